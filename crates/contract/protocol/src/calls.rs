@@ -1,5 +1,4 @@
-//! Node RPCs for sandbox channels and snapshots. Append new variants to keep the encoding
-//! compatible.
+//! Node RPCs for sandbox channels and snapshots. Add new calls to [`crate::rpc`] instead.
 
 use bytes::Bytes as Blob;
 use prism_spec::{ImageRef, IsolationSpec};

@@ -68,7 +68,7 @@ pub struct InstanceUsage {
     pub pids: u32,
 }
 
-/// A call to a node.
+/// A closed group of node calls. Add new calls to [`crate::rpc`] instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataCall {
     /// Returns the digests that a namespace lacks, as [`DataAnswer::Missing`].
@@ -148,6 +148,19 @@ pub struct StreamWriter {
     pub effect_key: Option<Id>,
     /// Whether the attempt reported a result or an error. `None` if it has reported neither.
     pub succeeded: Option<bool>,
+}
+
+/// Part of a step's streamed text.
+#[derive(Debug)]
+pub struct StreamPiece {
+    /// The newest attempt on the node, or 0 if there is none.
+    pub attempt: u32,
+    /// The byte offset of `text`.
+    pub offset: u64,
+    /// The text.
+    pub text: String,
+    /// Absent if an older version wrote the stream.
+    pub writer: Option<StreamWriter>,
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].

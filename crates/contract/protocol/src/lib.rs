@@ -14,8 +14,10 @@ mod node;
 mod readings;
 mod result_upload;
 pub mod resume;
+pub mod rpc;
 mod snapshot_transfer;
 mod table_keys;
+pub mod versions;
 
 pub use agent_host::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
 pub use agent_link::{AgentCaller, AgentFrame, AgentResponder, CallerConnection};
@@ -26,7 +28,7 @@ pub use calls::{
 };
 pub use data::{
     ContentQuery, DataAnswer, DataCall, DataRequest, InstanceUsage, RedactedBytes, RetainedInputs,
-    StreamWriter,
+    StreamPiece, StreamWriter,
 };
 pub use message::{
     AssignedTask, ControlEnd, Hello, JobBundle, Resume, StopWhy, TaskMetric, TaskOutcome,
@@ -38,5 +40,7 @@ pub use node::{
 };
 pub use readings::{NodeFacts, Readings};
 pub use result_upload::{AttemptFiles, RelayedUpload, UploadPart};
+pub use rpc::call::{EncodedResponse, NodeCall, NodeFuture, invalid_response};
+pub use rpc::{NodeRequest, NodeResponse};
 pub use snapshot_transfer::SnapshotPart;
 pub use table_keys::TableKeys;

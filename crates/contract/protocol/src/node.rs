@@ -1,5 +1,4 @@
-//! RPCs from the gateway to a node for execs, output, files and snapshots. Reads use offsets and
-//! chunks so that they can resume after a broken connection.
+//! The interface of a node, and the values in its calls for execs, output, files and snapshots.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,7 +8,7 @@ use bytes::Bytes as Blob;
 use prism_types::{InstanceId, Reason, Rejection, RunReport, TaskRef, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChannelAnswer, ChannelCall, InstanceAnswer, InstanceCall, Snapshot, SnapshotCall};
+use crate::{NodeFuture, NodeRequest, NodeResponse};
 
 /// A boxed future, which keeps the trait object safe.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -26,7 +25,7 @@ pub struct ExecRequest {
     pub env: Vec<(String, String)>,
     /// Working directory; `/work` by default.
     pub cwd: Option<String>,
-    /// Whether standard input stays open for [`NodeRpc::exec_input`].
+    /// Whether standard input stays open for [`crate::rpc::ExecInput`].
     pub stdin: bool,
     /// Rows and columns of the terminal to allocate, if any.
     pub tty: Option<(u16, u16)>,
@@ -154,139 +153,8 @@ pub type NodeError = Rejection;
 /// The RPC interface of a node. Errors are [`Rejection`]s with the reason `not_found`, `invalid`,
 /// `wrong_state`, `unsupported` or `internal`.
 pub trait NodeRpc: Send + Sync + 'static {
-    /// Starts an exec, or finds the one with this ID. Returns once it is running or has failed to
-    /// start.
-    fn exec(
-        &self,
-        sandbox: InstanceId,
-        exec: ExecRequest,
-    ) -> BoxFuture<'_, Result<ExecInfo, NodeError>>;
-    /// Returns an exec's status. With `wait`, blocks until the exec finishes or the time passes.
-    fn exec_info(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<ExecInfo, NodeError>>;
-    /// Lists a sandbox's execs, oldest first.
-    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>>;
-    /// Writes to standard input; `eof` closes it.
-    fn exec_input(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        data: Blob,
-        eof: bool,
-    ) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Sends a signal.
-    fn exec_signal(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        signal: i32,
-    ) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Changes the size of the terminal.
-    fn exec_resize(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        rows: u16,
-        columns: u16,
-    ) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Reads up to `max` bytes of output from `offset`. With `wait`, blocks until there is output,
-    /// the stream ends or the time passes. Reading zero bytes without `wait` unregisters a
-    /// follower.
-    fn output(
-        &self,
-        of: LogOf,
-        stream: Stream,
-        offset: u64,
-        max: usize,
-        wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>>;
-    /// Reads part of a file.
-    fn file_read(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-        offset: u64,
-        max: usize,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>>;
-    /// Creates or replaces a file.
-    fn file_write(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-        data: Blob,
-        mode: u32,
-    ) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Lists a directory sorted by name, or returns a file's own entry.
-    fn file_list(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>>;
-    /// Returns the metadata of a path.
-    fn file_stat(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<FileEntry, NodeError>>;
-    /// Creates a directory and its parents.
-    fn file_mkdir(&self, sandbox: InstanceId, path: String)
-    -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Removes a file or a directory tree.
-    fn file_remove(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<(), NodeError>>;
-    /// Saves the file system of a sandbox.
-    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>>;
-    /// Lists the snapshots of one sandbox, or all snapshots.
-    fn snapshots(
-        &self,
-        sandbox: Option<InstanceId>,
-    ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>>;
-    /// Loads an image from an archive or layout directory on the node and returns its name.
-    fn image_load(
-        &self,
-        path: String,
-        name: Option<String>,
-    ) -> BoxFuture<'_, Result<String, NodeError>>;
-    /// Names of loaded images.
-    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>>;
-    /// Opens, uses or closes a channel into a sandbox.
-    fn channel(
-        &self,
-        _sandbox: InstanceId,
-        _call: ChannelCall,
-    ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
-        Box::pin(async { Err(too_old()) })
-    }
-    /// Takes, lists or removes snapshots with their names and namespaces.
-    fn snapshot_call(
-        &self,
-        _call: SnapshotCall,
-    ) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
-        Box::pin(async { Err(too_old()) })
-    }
-    /// Pauses or resumes an instance, or manages its disk snapshots.
-    fn instance_call(
-        &self,
-        _id: InstanceId,
-        _call: InstanceCall,
-    ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
-        Box::pin(async { Err(too_old()) })
-    }
-    /// Whether a sandbox is stopped. Fails with `not_found` if its files are not on this node.
-    fn is_stopped(&self, _sandbox: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
-        Box::pin(async { Err(too_old()) })
-    }
-    /// Handles a call for content, outputs, images, volumes or keys.
-    fn data(&self, _call: crate::DataCall) -> BoxFuture<'_, Result<crate::DataAnswer, NodeError>> {
-        Box::pin(async { Err(too_old()) })
-    }
+    /// Serves any request. Callers use the typed `call` instead.
+    fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse>;
     /// Whether the worker can stage a job's inputs. Older workers cannot.
     fn supports_staging(&self) -> bool {
         true

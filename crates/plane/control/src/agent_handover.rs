@@ -8,7 +8,7 @@ use crate::program_backup::{Digests, program_trees, users};
 
 async fn hold(server: &dyn NodeRpc, (namespace, digest): &(Name, String)) -> bool {
     let call = DataCall::Hold(namespace.clone(), vec![digest.clone()], None);
-    server.data(call).await.is_ok()
+    server.call(call).await.is_ok()
 }
 
 impl Control {

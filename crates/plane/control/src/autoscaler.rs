@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use prism_controllers::{ScaleHistory, ScaleMetrics, autoscale};
-use prism_protocol::{DataAnswer, DataCall, InstanceUsage};
+use prism_protocol::{InstanceUsage, rpc};
 use prism_state::State;
 use prism_types::{InstanceId, NodeId, WorkloadId};
 use tokio::sync::Mutex;
@@ -118,11 +118,11 @@ async fn read_usage(
     let mut calls = Vec::new();
     for (node, ids) in &mut asked {
         ids.sort_unstable();
-        calls.push((*node, DataCall::InstanceUsage(ids.clone())));
+        calls.push((*node, rpc::SampleUsage(ids.clone())));
     }
     let mut usage = BTreeMap::new();
     for (node, answer) in control.call_nodes(calls, USAGE_WAIT).await {
-        if let Ok(DataAnswer::InstanceUsage(mut readings)) = answer {
+        if let Ok(mut readings) = answer {
             // A node may only report on its own instances.
             readings.retain(|reading| asked[&node].binary_search(&reading.id).is_ok());
             usage.extend(readings.into_iter().map(|reading| (reading.id, reading)));

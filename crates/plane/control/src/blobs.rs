@@ -9,7 +9,7 @@ use prism_blobs::{
     BlobAnswer, BlobCall, BlobCluster, BlobError, BlobRequest, LiveRoots, ReplicatedBlobs, Root,
     ServerSet,
 };
-use prism_protocol::{DataAnswer, DataCall};
+use prism_protocol::rpc;
 use prism_state::{DataFormat, State};
 use prism_types::{InstanceId, NodeId, NodeState};
 use tokio::time::{Instant, sleep, timeout};
@@ -49,9 +49,8 @@ async fn call_store(
     let node = control
         .node(server)
         .ok_or_else(|| failed("not connected"))?;
-    match timeout(CALL_TIMEOUT, node.data(DataCall::Blobs(call))).await {
-        Ok(Ok(DataAnswer::Blobs(result))) => result,
-        Ok(Ok(_)) => Err(BlobError::unexpected_answer()),
+    match timeout(CALL_TIMEOUT, node.call(rpc::Blobs(call))).await {
+        Ok(Ok(result)) => result,
         Ok(Err(error)) => Err(failed(&error.message)),
         Err(_) => Err(failed("timed out")),
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 
 use prism_backup::{Item, Reader, Writer};
-use prism_protocol::{ContentQuery, DataAnswer, DataCall, RedactedBytes};
+use prism_protocol::{DataCall, NodeCall, RedactedBytes, rpc};
 use prism_spec::{BATCH_BYTES, BATCH_PIECES, ContentRange, Manifest};
 use prism_state::State;
 use prism_types::{Name, Reason, Rejection};
@@ -87,7 +87,7 @@ fn is_batch(pieces: &[ContentRange]) -> bool {
 }
 
 /// Calls the leader's own node.
-fn call(control: &Control, call: DataCall) -> Result<DataAnswer, Rejection> {
+fn call<C: NodeCall>(control: &Control, call: C) -> Result<C::Response, Rejection> {
     let own = control
         .sessions()
         .iter()
@@ -99,7 +99,7 @@ fn call(control: &Control, call: DataCall) -> Result<DataAnswer, Rejection> {
             "the server's own node is not connected yet; try again",
         )
     })?;
-    Handle::current().block_on(own.data(call))
+    Handle::current().block_on(own.call(call))
 }
 
 fn damaged() -> Rejection {
@@ -114,15 +114,14 @@ fn read(
     namespace: &Name,
     batch: &[ContentRange],
 ) -> Result<RedactedBytes, Rejection> {
-    let query = ContentQuery::Read(batch.to_vec());
-    match call(control, DataCall::Content(namespace.to_string(), query))? {
-        DataAnswer::Bytes(data)
-            if ContentRange::checked_length(batch) == Some(data.0.len() as u64) =>
-        {
-            Ok(data)
-        }
-        _ => Err(damaged()),
+    let data = call(
+        control,
+        rpc::ReadContent(namespace.to_string(), batch.to_vec()),
+    )?;
+    if ContentRange::checked_length(batch) != Some(data.len() as u64) {
+        return Err(damaged());
     }
+    Ok(RedactedBytes(data))
 }
 
 /// Fetches a tree to the leader, and returns the digests and sizes of its manifest and files.
@@ -135,11 +134,10 @@ fn contents(
         control,
         DataCall::Hold(namespace.clone(), vec![tree.to_owned()], None),
     )?;
-    let query = ContentQuery::Size(tree.to_owned());
-    let DataAnswer::Size(size) = call(control, DataCall::Content(namespace.to_string(), query))?
-    else {
-        return Err(damaged());
-    };
+    let size = call(
+        control,
+        rpc::ContentSize(namespace.to_string(), tree.to_owned()),
+    )?;
     let mut bytes = Vec::new();
     for batch in ContentRange::batches([ContentRange::rest(tree, size, 0)]) {
         bytes.extend_from_slice(&read(control, namespace, &batch)?.0);

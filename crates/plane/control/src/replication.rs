@@ -34,7 +34,7 @@ impl ActiveCopies {
             return copy.clone();
         }
         let call = DataCall::Hold(key.1.clone(), key.2.clone(), None);
-        let copy = async move { server.data(call).await.map(drop) }
+        let copy = async move { server.call(call).await.map(drop) }
             .boxed()
             .shared();
         active.insert(key.clone(), copy.clone());

@@ -80,7 +80,7 @@ impl Control {
                 }
                 // Copying can take minutes, in which revisions may have been added.
                 let latest = updates.borrow().clone().unwrap_or(inputs);
-                if let Err(error) = service.data(DataCall::Retain((*latest).clone())).await {
+                if let Err(error) = service.call(DataCall::Retain((*latest).clone())).await {
                     tracing::debug!(%node, %error, "could not update a node's retained images and files");
                     is_complete = false;
                 }
@@ -106,7 +106,7 @@ async fn copy_trees(
     copied.retain(|tree| inputs.trees.contains(tree));
     for (namespace, digest) in &inputs.trees - &*copied {
         let call = DataCall::Hold(namespace.clone(), vec![digest.clone()], None);
-        match server.data(call).await {
+        match server.call(call).await {
             Ok(_) => _ = copied.insert((namespace, digest)),
             Err(error) => {
                 tracing::warn!(%node, %digest, %error, "a server could not copy a workload's files; retrying")

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_protocol::{DataCall, RedactedBytes};
+use prism_protocol::{DataCall, RedactedBytes, rpc};
 use prism_secrets::{SealingKey, key_id};
 use prism_state::State;
 use prism_types::{Id, InstanceId, JobId, Name, NodeId, Reason, Rejection};
@@ -33,9 +33,9 @@ impl Control {
     async fn key(&self, id: u64) -> Result<SealingKey, usize> {
         let mut lacking = 0;
         for server in self.data_nodes().await.iter().filter(|node| node.is_server) {
-            let bytes = match server.service.data(DataCall::Key(id)).await {
+            let bytes = match server.service.call(rpc::ReadKey(id)).await {
                 Err(why) if why.reason == Reason::Lost => continue,
-                answer => answer.map(|answer| answer.into_bytes()).unwrap_or_default(),
+                answer => answer.unwrap_or_default(),
             };
             match bytes[..].try_into().map(SealingKey) {
                 Ok(key) if key.id() == id => return Ok(key),
@@ -69,7 +69,7 @@ impl Control {
         let asked: Vec<_> = nodes
             .iter()
             .filter(|node| node.is_server)
-            .map(|node| node.service.data(call.clone()))
+            .map(|node| node.service.call(call.clone()))
             .collect();
         futures::future::join_all(asked)
             .await

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_protocol::{NodeError, NodeRpc, Snapshot, SnapshotCall};
+use prism_protocol::{NodeError, NodeRpc, Snapshot, SnapshotCall, rpc};
 use prism_state::{
     AccessCommand, ClusterCommand, Command, NamespaceRecord, RemovedKind, RemovedRecord, State,
 };
@@ -56,9 +56,12 @@ pub fn snapshot_namespace<'a>(
 /// # Errors
 /// Returns the node's error.
 pub async fn snapshots_of(node: &dyn NodeRpc) -> Result<Vec<Snapshot>, NodeError> {
-    match node.snapshot_call(SnapshotCall::List).await {
+    match node.call(SnapshotCall::List).await {
         Err(e) if e.reason == Reason::Unsupported => {
-            let all = node.snapshots(None).await?.into_iter();
+            let all = node
+                .call(rpc::Snapshots { sandbox: None })
+                .await?
+                .into_iter();
             Ok(all.map(|info| Snapshot { info, origin: None }).collect())
         }
         listed => listed,
@@ -167,10 +170,7 @@ impl Control {
                         && !existing.any(|b| b.spec.snapshot() == Some(id.as_str()))
                 };
                 if self.read(is_due).await
-                    && node
-                        .snapshot_call(SnapshotCall::Remove(id.clone()))
-                        .await
-                        .is_ok()
+                    && node.call(SnapshotCall::Remove(id.clone())).await.is_ok()
                 {
                     let why = format!(
                         "by the retention policy: it was not used for {}",

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use prism_protocol::{
-    ContentQuery, DataAnswer, DataCall, DataRequest, NodeError, NodeRpc, ToWorker,
+    ContentQuery, DataAnswer, DataCall, DataRequest, NodeCall, NodeError, NodeRpc, ToWorker,
 };
 use prism_types::NodeId;
 
@@ -65,11 +65,11 @@ impl Control {
     }
 
     /// Makes the calls whose nodes are connected, and returns the responses that arrive within `limit`.
-    pub(crate) async fn call_nodes(
+    pub(crate) async fn call_nodes<C: NodeCall>(
         &self,
-        calls: Vec<(NodeId, DataCall)>,
+        calls: Vec<(NodeId, C)>,
         limit: Duration,
-    ) -> Vec<(NodeId, Result<DataAnswer, NodeError>)> {
+    ) -> Vec<(NodeId, Result<C::Response, NodeError>)> {
         let deadline = tokio::time::Instant::now() + limit;
         let (mut calls, mut answers) = (calls.into_iter(), Vec::new());
         let mut in_flight = FuturesUnordered::new();
@@ -78,7 +78,7 @@ impl Control {
                 && let Some((id, call)) = calls.next()
             {
                 if let Some(node) = self.node(id) {
-                    in_flight.push(async move { (id, node.data(call).await) });
+                    in_flight.push(async move { (id, node.call(call).await) });
                 }
             }
             match tokio::time::timeout_at(deadline, in_flight.next()).await {
@@ -106,7 +106,7 @@ impl Control {
             let Some(server) = self.node(node).filter(|server| server.supports_staging()) else {
                 return;
             };
-            let _its_tasks_say_so = server.data(call).await;
+            let _its_tasks_say_so = server.call(call).await;
         }
     }
 
@@ -127,7 +127,7 @@ impl Control {
             };
             for node in control.data_nodes().await {
                 if node.is_server
-                    && let Err(error) = node.service.data(call.clone()).await
+                    && let Err(error) = node.service.call(call.clone()).await
                 {
                     tracing::warn!(%job, node = %node.id, %error, "could not pin a scheduled job's files");
                 }
@@ -157,7 +157,7 @@ impl Control {
         {
             prism_spawn::task(async move {
                 for key in keys {
-                    let _else_with_its_job = node.data(DataCall::RemoveVolume(key)).await;
+                    let _else_with_its_job = node.call(DataCall::RemoveVolume(key)).await;
                 }
             });
         }
@@ -232,7 +232,7 @@ impl Control {
             return None;
         };
         for other in self.pullers().await.iter().filter(|other| other.id != node) {
-            if let Ok(done) = other.service.data(DataCall::Pull(name.clone())).await {
+            if let Ok(done) = other.service.call(DataCall::Pull(name.clone())).await {
                 return Some(done);
             }
         }
@@ -264,7 +264,7 @@ impl Control {
         for node in others.iter().take(ASKED_MAX) {
             if let Ok(answer) = node
                 .service
-                .data(DataCall::Content(scope.clone(), query.clone()))
+                .call(DataCall::Content(scope.clone(), query.clone()))
                 .await
             {
                 return Ok(answer);

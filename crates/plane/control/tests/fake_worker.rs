@@ -7,9 +7,8 @@ use std::time::Duration;
 use bytes::Bytes as Blob;
 use prism_control::Control;
 use prism_protocol::{
-    BoxFuture, Chunk, DataAnswer, DataCall, DataRequest, ExecInfo, ExecRequest, FileEntry, Hello,
-    InstanceUsage, LogOf, NodeError, NodeFacts, NodeRpc, SnapshotInfo, Stream, ToControl, ToWorker,
-    WorkerEnd, pair, too_old,
+    DataAnswer, DataCall, DataRequest, Hello, InstanceUsage, NodeFacts, NodeFuture, NodeRequest,
+    NodeResponse, NodeRpc, ToControl, ToWorker, WorkerEnd, pair, serve_calls, too_old,
 };
 use prism_services::ServiceTable;
 use prism_spec::InstanceOrder;
@@ -147,16 +146,17 @@ struct BusyNode {
     key: OnceLock<Blob>,
 }
 
-macro_rules! unsupported {
-    ($($name:ident($($argument:ty),*) -> $result:ty;)+) => {$(
-        fn $name(&self, $(_: $argument),*) -> BoxFuture<'_, Result<$result, NodeError>> {
-            Box::pin(async { Err(too_old()) })
-        }
-    )+};
+impl NodeRpc for BusyNode {
+    fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
+        serve_calls!(request, {
+            Data { call } => self.data(call),
+            _ => too_old(),
+        })
+    }
 }
 
-impl NodeRpc for BusyNode {
-    fn data(&self, call: DataCall) -> BoxFuture<'_, Result<DataAnswer, NodeError>> {
+impl BusyNode {
+    fn data(&self, call: DataCall) -> NodeFuture<'_, DataAnswer> {
         let sampled_ms = self.clock_ms.fetch_add(1_000, Ordering::Relaxed);
         let reading = |id: &InstanceId| InstanceUsage {
             id: *id,
@@ -178,25 +178,5 @@ impl NodeRpc for BusyNode {
         };
         let _unread = self.calls.try_send(call);
         Box::pin(async move { Ok(answer) })
-    }
-
-    unsupported! {
-        exec(InstanceId, ExecRequest) -> ExecInfo;
-        exec_info(InstanceId, String, Option<Duration>) -> ExecInfo;
-        execs(InstanceId) -> Vec<ExecInfo>;
-        exec_input(InstanceId, String, Blob, bool) -> ();
-        exec_signal(InstanceId, String, i32) -> ();
-        exec_resize(InstanceId, String, u16, u16) -> ();
-        output(LogOf, Stream, u64, usize, Option<Duration>) -> Chunk;
-        file_read(InstanceId, String, u64, usize) -> Chunk;
-        file_write(InstanceId, String, Blob, u32) -> ();
-        file_list(InstanceId, String) -> Vec<FileEntry>;
-        file_stat(InstanceId, String) -> FileEntry;
-        file_mkdir(InstanceId, String) -> ();
-        file_remove(InstanceId, String) -> ();
-        snapshot(InstanceId) -> SnapshotInfo;
-        snapshots(Option<InstanceId>) -> Vec<SnapshotInfo>;
-        image_load(String, Option<String>) -> String;
-        images() -> Vec<String>;
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use hyper::Method;
 use prism_api::{ContentsOffer, MissingContent, Page};
-use prism_protocol::{ContentQuery, DataAnswer, DataCall};
+use prism_protocol::{DataCall, NodeCall, rpc};
 use prism_spec::{ContentRange, JobSpec, Manifest};
 use prism_state::CopyRecord;
 use prism_types::Name;
@@ -75,12 +75,8 @@ impl Federation {
         namespace: &Name,
         digest: &str,
     ) -> Result<BTreeMap<String, u64>, LinkError> {
-        let query = DataCall::Content(namespace.to_string(), ContentQuery::Size(digest.into()));
-        let DataAnswer::Size(size) = self.call_own_node(query).await? else {
-            return Err(LinkError::Local(
-                "the node sent an unexpected response".into(),
-            ));
-        };
+        let query = rpc::ContentSize(namespace.to_string(), digest.into());
+        let size = self.call_own_node(query).await?;
         let mut text = Vec::new();
         for batch in ContentRange::batches([ContentRange::rest(digest, size, 0)]) {
             text.extend_from_slice(&self.read_contents(namespace, batch).await?);
@@ -98,15 +94,15 @@ impl Federation {
         namespace: &Name,
         batch: Vec<ContentRange>,
     ) -> Result<Bytes, LinkError> {
-        let query = DataCall::Content(namespace.to_string(), ContentQuery::Read(batch));
-        Ok(self.call_own_node(query).await?.into_bytes())
+        self.call_own_node(rpc::ReadContent(namespace.to_string(), batch))
+            .await
     }
 
-    async fn call_own_node(&self, call: DataCall) -> Result<DataAnswer, LinkError> {
+    async fn call_own_node<C: NodeCall>(&self, call: C) -> Result<C::Response, LinkError> {
         let first = self.control.data_nodes().await.into_iter().next();
         let node = first.filter(|node| node.is_server);
         let node = node.ok_or_else(|| LinkError::Local("no server's node is connected".into()))?;
-        Ok(node.service.data(call).await?)
+        Ok(node.service.call(call).await?)
     }
 }
 

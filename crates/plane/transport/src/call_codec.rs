@@ -1,5 +1,6 @@
 //! Encodes node calls and their answers for a protocol version.
 
+use prism_protocol::{EncodedResponse, NodeRequest, NodeResponse};
 use prism_types::{Reason, Rejection, named};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -52,4 +53,24 @@ pub(crate) fn decode_answer<T: DeserializeOwned>(
         rejection.infer_legacy_cause();
     }
     answer
+}
+
+struct ResponseBody<'a>(u16, &'a [u8]);
+
+impl EncodedResponse for ResponseBody<'_> {
+    fn decode<T: DeserializeOwned>(&self) -> Result<T, Rejection> {
+        decode_answer(self.0, self.1)
+    }
+}
+
+pub(crate) fn decode_response(
+    version: u16,
+    request: &NodeRequest,
+    bytes: &[u8],
+) -> Result<NodeResponse, Rejection> {
+    let mut response = request.decode_response(&ResponseBody(version, bytes))?;
+    if version < NAMED {
+        response.infer_legacy_notes();
+    }
+    Ok(response)
 }

@@ -16,7 +16,6 @@ mod limits;
 mod message;
 mod read;
 mod relay;
-mod request;
 mod rpc_client;
 mod rpc_server;
 mod versions;

@@ -3,20 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes as Blob;
 use prism_protocol::{
-    BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, InstanceAnswer,
-    InstanceCall, LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, too_old,
+    NodeCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc, too_old,
 };
-use prism_types::{InstanceId, Reason, Rejection};
-use serde::de::DeserializeOwned;
+use prism_types::{Reason, Rejection};
 
-use crate::call_codec::{decode_answer, encode};
+use crate::call_codec::{decode_response, encode};
 use crate::calls::{PendingCalls, not_connected};
 use crate::frame::FrameKind;
 use crate::read::{LastReceived, RoundTrip};
-use crate::request::Request;
-use crate::versions::{NAMED, STAGING};
+use crate::versions::STAGING;
 use crate::write::{OutgoingMessage, SendQueues};
 
 /// Calls fail once the node has been silent for this long. A live node sends a frame at least every 5 s.
@@ -69,7 +65,12 @@ impl RemoteNode {
         Rejection::unknown(Reason::Lost, why)
     }
 
-    async fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T, NodeError> {
+    /// Makes a typed call.
+    pub fn call<C: NodeCall>(&self, call: C) -> NodeFuture<'_, C::Response> {
+        <dyn NodeRpc>::call(self, call)
+    }
+
+    async fn exchange(&self, request: NodeRequest) -> Result<NodeResponse, NodeError> {
         if self.version < request.since() {
             return Err(too_old());
         }
@@ -97,242 +98,20 @@ impl RemoteNode {
             response = response => response?,
             () = self.last_received.silent_for(UNRESPONSIVE_AFTER) => return Err(self.no_response_error()),
         };
-        decode_answer(self.version, &response)
+        decode_response(self.version, &request, &response)
     }
-
-    async fn call_exec(&self, request: Request) -> Result<ExecInfo, NodeError> {
-        let mut exec: ExecInfo = self.call(request).await?;
-        self.infer_legacy_notes(&mut exec);
-        Ok(exec)
-    }
-
-    fn infer_legacy_notes(&self, exec: &mut ExecInfo) {
-        if self.version < NAMED
-            && let Some(report) = &mut exec.report
-        {
-            report.infer_legacy_notes();
-        }
-    }
-}
-
-/// Converts a length to its wire type.
-fn wire_length(length: usize) -> u64 {
-    u64::try_from(length).unwrap_or(u64::MAX)
 }
 
 impl NodeRpc for RemoteNode {
+    fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
+        Box::pin(self.exchange(request))
+    }
+
     fn supports_staging(&self) -> bool {
         self.version >= STAGING
     }
 
-    fn data(
-        &self,
-        call: prism_protocol::DataCall,
-    ) -> BoxFuture<'_, Result<prism_protocol::DataAnswer, NodeError>> {
-        Box::pin(self.call(Request::Data { call }))
-    }
-
     fn round_trip(&self) -> Option<Duration> {
         self.round_trip.get()
-    }
-
-    fn exec(
-        &self,
-        sandbox: InstanceId,
-        exec: ExecRequest,
-    ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        Box::pin(self.call_exec(Request::Exec { sandbox, exec }))
-    }
-
-    fn exec_info(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        Box::pin(self.call_exec(Request::ExecInfo {
-            sandbox,
-            exec,
-            wait,
-        }))
-    }
-
-    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
-        Box::pin(async move {
-            let mut execs: Vec<ExecInfo> = self.call(Request::Execs { sandbox }).await?;
-            for exec in &mut execs {
-                self.infer_legacy_notes(exec);
-            }
-            Ok(execs)
-        })
-    }
-
-    fn exec_input(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        data: Blob,
-        eof: bool,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.call(Request::ExecInput {
-            sandbox,
-            exec,
-            data,
-            eof,
-        }))
-    }
-
-    fn exec_signal(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        signal: i32,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.call(Request::ExecSignal {
-            sandbox,
-            exec,
-            signal,
-        }))
-    }
-
-    fn exec_resize(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        rows: u16,
-        columns: u16,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.call(Request::ExecResize {
-            sandbox,
-            exec,
-            rows,
-            columns,
-        }))
-    }
-
-    fn output(
-        &self,
-        of: LogOf,
-        stream: Stream,
-        offset: u64,
-        max: usize,
-        wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        Box::pin(self.call(Request::Output {
-            of,
-            stream,
-            offset,
-            max: wire_length(max),
-            wait,
-        }))
-    }
-
-    fn file_read(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-        offset: u64,
-        max: usize,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        Box::pin(self.call(Request::FileRead {
-            sandbox,
-            path,
-            offset,
-            max: wire_length(max),
-        }))
-    }
-
-    fn file_write(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-        data: Blob,
-        mode: u32,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.call(Request::FileWrite {
-            sandbox,
-            path,
-            data,
-            mode,
-        }))
-    }
-
-    fn file_list(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
-        Box::pin(self.call(Request::FileList { sandbox, path }))
-    }
-
-    fn file_stat(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
-        Box::pin(self.call(Request::FileStat { sandbox, path }))
-    }
-
-    fn file_mkdir(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.call(Request::FileMkdir { sandbox, path }))
-    }
-
-    fn file_remove(
-        &self,
-        sandbox: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.call(Request::FileRemove { sandbox, path }))
-    }
-
-    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
-        Box::pin(self.call(Request::Snapshot { sandbox }))
-    }
-
-    fn snapshots(
-        &self,
-        sandbox: Option<InstanceId>,
-    ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
-        Box::pin(self.call(Request::Snapshots { sandbox }))
-    }
-
-    fn image_load(
-        &self,
-        path: String,
-        name: Option<String>,
-    ) -> BoxFuture<'_, Result<String, NodeError>> {
-        Box::pin(self.call(Request::ImageLoad { path, name }))
-    }
-
-    fn channel(
-        &self,
-        sandbox: InstanceId,
-        call: ChannelCall,
-    ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
-        Box::pin(self.call(Request::Channel { sandbox, call }))
-    }
-
-    fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
-        Box::pin(self.call(Request::SnapshotCall { call }))
-    }
-
-    fn instance_call(
-        &self,
-        id: InstanceId,
-        call: InstanceCall,
-    ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
-        Box::pin(self.call(Request::Instance { id, call }))
-    }
-
-    fn is_stopped(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
-        Box::pin(self.call(Request::IsStopped { sandbox }))
-    }
-
-    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {
-        Box::pin(self.call(Request::Images))
     }
 }

@@ -3,13 +3,12 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use prism_protocol::NodeRpc;
+use prism_protocol::{NodeRequest, NodeRpc};
 use tokio::task::AbortHandle;
 
 use crate::WireError;
-use crate::call_codec::{decode, encode_answer as encode};
+use crate::call_codec::{decode, encode_answer};
 use crate::frame::FrameKind;
-use crate::request::Request;
 use crate::write::{OutgoingMessage, SendQueues};
 
 /// Maximum number of concurrent calls. It exceeds the client's limit, because the client stops
@@ -17,7 +16,7 @@ use crate::write::{OutgoingMessage, SendQueues};
 const RUNNING_CALLS_MAX: usize = 2 * crate::calls::PENDING_CALLS_MAX;
 
 /// Maximum size of one output or file chunk in a response, in bytes.
-const CHUNK_MAX: u64 = 4 << 20;
+const CHUNK_MAX: usize = 4 << 20;
 
 /// Runs incoming calls and tracks them for cancellation.
 pub(crate) struct CallDispatcher {
@@ -52,7 +51,7 @@ impl CallDispatcher {
     /// Fails if the call is malformed, its number is in use, or too many are running.
     pub(crate) fn call(&self, number: u64, body: &[u8]) -> Result<(), WireError> {
         let version = self.version;
-        let request: Request =
+        let request: NodeRequest =
             decode(version, body).map_err(|_| WireError::Protocol("malformed call"))?;
         let mut calls = self.running.lock();
         if calls.contains_key(&number) {
@@ -99,78 +98,7 @@ async fn send_response(queues: SendQueues, number: u64, body: Vec<u8>) {
     let _ = queues.calls.send(response).await;
 }
 
-/// Clamps a requested length to the maximum chunk size.
-fn bounded(max: u64) -> usize {
-    usize::try_from(max.min(CHUNK_MAX)).unwrap_or(usize::MAX)
-}
-
-async fn dispatch(node: &dyn NodeRpc, request: Request, version: u16) -> Vec<u8> {
-    use Request::*;
-    match request {
-        Exec { sandbox, exec } => encode(version, node.exec(sandbox, exec).await),
-        ExecInfo {
-            sandbox,
-            exec,
-            wait,
-        } => encode(version, node.exec_info(sandbox, exec, wait).await),
-        Execs { sandbox } => encode(version, node.execs(sandbox).await),
-        ExecInput {
-            sandbox,
-            exec,
-            data,
-            eof,
-        } => encode(version, node.exec_input(sandbox, exec, data, eof).await),
-        ExecSignal {
-            sandbox,
-            exec,
-            signal,
-        } => encode(version, node.exec_signal(sandbox, exec, signal).await),
-        ExecResize {
-            sandbox,
-            exec,
-            rows,
-            columns,
-        } => encode(
-            version,
-            node.exec_resize(sandbox, exec, rows, columns).await,
-        ),
-        Output {
-            of,
-            stream,
-            offset,
-            max,
-            wait,
-        } => encode(
-            version,
-            node.output(of, stream, offset, bounded(max), wait).await,
-        ),
-        FileRead {
-            sandbox,
-            path,
-            offset,
-            max,
-        } => encode(
-            version,
-            node.file_read(sandbox, path, offset, bounded(max)).await,
-        ),
-        FileWrite {
-            sandbox,
-            path,
-            data,
-            mode,
-        } => encode(version, node.file_write(sandbox, path, data, mode).await),
-        FileList { sandbox, path } => encode(version, node.file_list(sandbox, path).await),
-        FileStat { sandbox, path } => encode(version, node.file_stat(sandbox, path).await),
-        FileMkdir { sandbox, path } => encode(version, node.file_mkdir(sandbox, path).await),
-        FileRemove { sandbox, path } => encode(version, node.file_remove(sandbox, path).await),
-        Snapshot { sandbox } => encode(version, node.snapshot(sandbox).await),
-        Snapshots { sandbox } => encode(version, node.snapshots(sandbox).await),
-        ImageLoad { path, name } => encode(version, node.image_load(path, name).await),
-        Channel { sandbox, call } => encode(version, node.channel(sandbox, call).await),
-        SnapshotCall { call } => encode(version, node.snapshot_call(call).await),
-        IsStopped { sandbox } => encode(version, node.is_stopped(sandbox).await),
-        Data { call } => encode(version, node.data(call).await),
-        Instance { id, call } => encode(version, node.instance_call(id, call).await),
-        Images => encode(version, node.images().await),
-    }
+async fn dispatch(node: &dyn NodeRpc, mut request: NodeRequest, version: u16) -> Vec<u8> {
+    request.limit_read(CHUNK_MAX);
+    encode_answer(version, node.handle(request).await)
 }

@@ -10,9 +10,9 @@ use bytes::Bytes as Blob;
 use prism_driver::{Entry, EntryKind, ExecCommand, ExecFacet, FilesFacet};
 use prism_lifecycle::SavedInstance;
 use prism_protocol::{
-    BoxFuture, ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest,
-    FileEntry, FileKind, InstanceAnswer, InstanceCall, LogOf, NodeError, NodeRpc, Snapshot,
-    SnapshotCall, SnapshotInfo, Stream, not_found,
+    Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest, FileEntry, FileKind, InstanceAnswer,
+    InstanceCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc, Snapshot,
+    SnapshotCall, SnapshotInfo, not_found, serve_calls,
 };
 use prism_runtime::RuntimeError;
 use prism_spec::InstanceSpec;
@@ -111,7 +111,7 @@ impl Service {
     fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&WorkerShared) -> Result<T, NodeError> + Send + 'static,
-    ) -> BoxFuture<'_, Result<T, NodeError>> {
+    ) -> NodeFuture<'_, T> {
         let shared = self.shared.clone();
         Box::pin(async move {
             prism_spawn::blocking(move || work(&shared)).await.unwrap_or_else(|e| {
@@ -125,7 +125,7 @@ impl Service {
         &self,
         sandbox: InstanceId,
         work: impl FnOnce(&dyn FilesFacet, &InstanceSpec) -> Result<T, RuntimeError> + Send + 'static,
-    ) -> BoxFuture<'_, Result<T, NodeError>> {
+    ) -> NodeFuture<'_, T> {
         self.blocking(move |shared| {
             let spec = running(shared, sandbox)?.spec;
             let files = shared.drivers.files(&spec).map_err(rejection)?;
@@ -302,9 +302,38 @@ pub(crate) fn exec_command(
     })
 }
 
-type NodeFuture<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
-
 impl NodeRpc for Service {
+    fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
+        serve_calls!(request, {
+            Exec { sandbox, exec } => self.exec(sandbox, exec),
+            ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
+            Execs { sandbox } => self.execs(sandbox),
+            ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
+            ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
+            ExecResize { sandbox, exec, rows, columns } =>
+                self.exec_resize(sandbox, exec, rows, columns),
+            Output { of, stream, offset, max, wait } =>
+                self.read_output(of, stream, offset, max, wait),
+            FileRead { sandbox, path, offset, max } => self.file_read(sandbox, path, offset, max),
+            FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
+            FileList { sandbox, path } => self.file_list(sandbox, path),
+            FileStat { sandbox, path } => self.file_stat(sandbox, path),
+            FileMkdir { sandbox, path } => self.file_mkdir(sandbox, path),
+            FileRemove { sandbox, path } => self.file_remove(sandbox, path),
+            Snapshot { sandbox } => self.snapshot(sandbox),
+            Snapshots { sandbox } => self.snapshots(sandbox),
+            ImageLoad { path, name } => self.image_load(path, name),
+            Images {} => self.images(),
+            Channel { sandbox, call } => crate::channels::call(self.shared.clone(), sandbox, call),
+            SnapshotCall { call } => self.snapshot_call(call),
+            IsStopped { sandbox } => self.is_stopped(sandbox),
+            Data { call } => self.data(call),
+            Instance { id, call } => self.instance_call(id, call),
+        })
+    }
+}
+
+impl Service {
     fn exec(&self, sandbox: InstanceId, exec: ExecRequest) -> NodeFuture<'_, ExecInfo> {
         Box::pin(async move {
             let is_login = exec.login;
@@ -400,17 +429,6 @@ impl NodeRpc for Service {
         })
     }
 
-    fn output(
-        &self,
-        of: LogOf,
-        stream: Stream,
-        offset: u64,
-        max: usize,
-        wait: Option<Duration>,
-    ) -> NodeFuture<'_, Chunk> {
-        Box::pin(self.read_output(of, stream, offset, max, wait))
-    }
-
     fn file_read(
         &self,
         sandbox: InstanceId,
@@ -497,10 +515,6 @@ impl NodeRpc for Service {
             },
             SnapshotCall::Remove(id) => Ok(vec![snapshots::remove(s, &id)?]),
         })
-    }
-
-    fn channel(&self, sandbox: InstanceId, call: ChannelCall) -> NodeFuture<'_, ChannelAnswer> {
-        Box::pin(crate::channels::call(self.shared.clone(), sandbox, call))
     }
 
     fn instance_call(&self, id: InstanceId, call: InstanceCall) -> NodeFuture<'_, InstanceAnswer> {

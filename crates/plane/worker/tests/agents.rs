@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use prism_protocol::{
     AgentResponder, ControlEnd, HostCall, HostReply, LogOf, RunStatus, Stream, ToControl, ToWorker,
+    rpc,
 };
 use prism_runtime::{RunEvent, RunObservation};
 use prism_runtime_kit::Script;
@@ -164,7 +165,13 @@ async fn logs_are_served_without_an_instance() {
     std::fs::write(logs.join(format!("stdout.{:020}", 0)), "hello").unwrap();
     let service = open_worker(&Arc::default(), dir.path(), NO_HEARTBEAT).service();
     let chunk = service
-        .output(LogOf::Agent(AGENT), Stream::Stdout, 0, 64, None)
+        .call(rpc::Output {
+            of: LogOf::Agent(AGENT),
+            stream: Stream::Stdout,
+            offset: 0,
+            max: 64,
+            wait: None,
+        })
         .await
         .unwrap();
     assert_eq!((&chunk.data[..], chunk.end), (&b"hello"[..], true));

@@ -146,12 +146,12 @@ async fn an_image_volume_is_seeded_unlimited_and_protected_while_in_use() {
         worker.driver.state().prepared[0].seed,
         [PathBuf::from("/data")]
     );
-    let Ok(DataAnswer::Usage(mut volumes)) = worker.service.data(DataCall::Volumes).await else {
+    let Ok(DataAnswer::Usage(mut volumes)) = worker.service.call(DataCall::Volumes).await else {
         panic!("expected volumes")
     };
     let (key, _, limit) = volumes.remove(0);
     assert_eq!(limit, 0);
-    let removed = worker.service.data(DataCall::RemoveVolume(key)).await;
+    let removed = worker.service.call(DataCall::RemoveVolume(key)).await;
     assert_eq!(removed.unwrap_err().reason, Reason::Conflict);
 }
 
@@ -181,7 +181,7 @@ async fn a_tag_is_resolved_anew_each_time() {
             name: "db".into(),
         };
         assert_eq!(
-            worker.service.data(call).await,
+            worker.service.call(call).await,
             Ok(DataAnswer::Resolved(Box::new(image(digest))))
         );
     }
@@ -196,7 +196,7 @@ async fn cleanup_spares_rollback_images_and_images_in_use() {
     };
     worker
         .service
-        .data(DataCall::Retain(retained))
+        .call(DataCall::Retain(retained))
         .await
         .unwrap();
     let kept = Vec::from_iter(worker.driver.state().retained.clone());
@@ -207,7 +207,7 @@ async fn cleanup_spares_rollback_images_and_images_in_use() {
 async fn usage_omits_instances_that_are_not_running() {
     let worker = TestWorker::running().await;
     let call = DataCall::InstanceUsage((1..20).map(|n| InstanceId(Id(n))).collect());
-    let answer = worker.service.data(call).await;
+    let answer = worker.service.call(call).await;
     assert!(matches!(answer, Ok(DataAnswer::InstanceUsage(all)) if all.len() == 1));
 }
 

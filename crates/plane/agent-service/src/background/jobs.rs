@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use prism_agents::{AgentCommand, Usage};
-use prism_protocol::{DataAnswer, DataCall};
+use prism_protocol::rpc;
 use prism_state::State;
 use prism_types::{JobId, Millis, NodeId, TaskRef, TaskState};
 use tokio::time::{MissedTickBehavior, timeout};
@@ -125,8 +125,6 @@ fn limited_tasks(state: &State, id: JobId) -> Option<TasksByNode> {
 
 async fn read_cpu_us(service: &AgentService, node: NodeId, tasks: Vec<TaskRef>) -> Option<u64> {
     let node = service.control.node(node)?;
-    match timeout(NODE_TIMEOUT, node.data(DataCall::TaskCpu(tasks))).await {
-        Ok(Ok(DataAnswer::CpuMicros(total))) => Some(total),
-        _ => None,
-    }
+    let call = node.call(rpc::TaskCpu(tasks));
+    timeout(NODE_TIMEOUT, call).await.ok()?.ok()
 }

@@ -50,9 +50,7 @@ impl Control {
         let Some(cluster) = self.read(|state: &State| state.cluster()).await else {
             return false;
         };
-        node.snapshot_call(SnapshotCall::EnableBucket(cluster))
-            .await
-            .is_ok()
+        node.call(SnapshotCall::EnableBucket(cluster)).await.is_ok()
     }
 
     /// All snapshots, or those that were `unused` for that long, and the number of sources (nodes
@@ -85,9 +83,7 @@ impl Control {
         // A removal reaches one node. Other copies are deleted here, or by a later listing.
         for LocatedSnapshot { snapshot, node, .. } in stale {
             prism_spawn::task(async move {
-                let _ = node
-                    .snapshot_call(SnapshotCall::Remove(snapshot.info.id))
-                    .await;
+                let _ = node.call(SnapshotCall::Remove(snapshot.info.id)).await;
             });
         }
         let mut seen = BTreeSet::new();
@@ -111,7 +107,7 @@ impl Control {
             let node = self.wait_connected(on).await?;
             let has_bucket = self.enable_snapshot_bucket(&*node).await;
             let all = match unused {
-                Some(age) => node.snapshot_call(SnapshotCall::Unused(age)).await,
+                Some(age) => node.call(SnapshotCall::Unused(age)).await,
                 None => snapshots_of(&*node).await,
             };
             Some((
@@ -135,11 +131,7 @@ impl Control {
         readers.truncate(BUCKET_READERS);
         for &on in &readers {
             let Some(node) = self.node(on) else { continue };
-            let listed = timeout(
-                NODE_TIMEOUT,
-                node.snapshot_call(SnapshotCall::ListBucket(unused)),
-            )
-            .await;
+            let listed = timeout(NODE_TIMEOUT, node.call(SnapshotCall::ListBucket(unused))).await;
             match listed {
                 Ok(Ok(all)) => {
                     found.extend(locate(all, on, &node, true));

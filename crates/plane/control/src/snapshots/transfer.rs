@@ -1,6 +1,6 @@
 //! Relays a snapshot to the node that starts a sandbox from it.
 
-use prism_protocol::{DataAnswer, DataCall, RedactedBytes, SnapshotPart};
+use prism_protocol::{DataAnswer, RedactedBytes, SnapshotPart, rpc};
 use prism_state::State;
 use prism_types::{InstanceId, NodeId};
 
@@ -41,13 +41,10 @@ impl Control {
             .ok()
             .flatten()
             .ok_or("the node that has it disconnected")?;
-        let answer = node
-            .data(DataCall::ReadSnapshot(id, part))
+        let data = node
+            .call(rpc::ReadSnapshot(id, part))
             .await
             .map_err(|e| e.message)?;
-        Ok(DataAnswer::SnapshotPart(
-            holder,
-            RedactedBytes(answer.into_bytes()),
-        ))
+        Ok(DataAnswer::SnapshotPart(holder, RedactedBytes(data)))
     }
 }

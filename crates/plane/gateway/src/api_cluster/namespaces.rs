@@ -264,9 +264,7 @@ pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
         let is_orphaned = |s: &State| snapshot_namespace(s, &snapshot).is_none();
         if was_in_namespace && app.control.read(is_orphaned).await {
             // On failure, the snapshot expires by age.
-            let _ = node
-                .snapshot_call(SnapshotCall::Remove(snapshot.info.id))
-                .await;
+            let _ = node.call(SnapshotCall::Remove(snapshot.info.id)).await;
         }
     }
     Ok(response::no_content())

@@ -4,7 +4,7 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ContentsOffer, MissingContent, Page};
-use prism_protocol::{DataAnswer, DataCall, NodeError, RedactedBytes};
+use prism_protocol::{DataCall, NodeCall, NodeError, RedactedBytes, rpc};
 use prism_spec::{JobSpec, Project};
 use prism_types::{JobId, Name, Reason, Rejection};
 
@@ -27,8 +27,8 @@ pub(crate) async fn own_node(app: &App) -> Result<prism_control::DataNode, NodeE
     })
 }
 
-pub(crate) async fn call(app: &App, call: DataCall) -> Result<DataAnswer, NodeError> {
-    own_node(app).await?.service.data(call).await
+pub(crate) async fn call<C: NodeCall>(app: &App, call: C) -> Result<C::Response, NodeError> {
+    own_node(app).await?.service.call(call).await
 }
 
 pub(crate) async fn missing(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -36,14 +36,7 @@ pub(crate) async fn missing(app: &App, request: &ApiRequest) -> ApiResult<Respon
         app.namespace(request).await?,
         request.json::<ContentsOffer>()?,
     );
-    let DataAnswer::Missing(missing) =
-        call(app, DataCall::Missing(namespace, offer.sha256)).await?
-    else {
-        return Err(ApiError::new(
-            Reason::Internal,
-            "the node sent an unexpected response",
-        ));
-    };
+    let missing = call(app, rpc::MissingContent(namespace, offer.sha256)).await?;
     response::json(&Page {
         items: missing
             .into_iter()
@@ -135,7 +128,7 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
     {
         let call = DataCall::hold(spec, Some(job));
         copies.push(prism_spawn::task(async move {
-            if let Err(e) = server.service.data(call).await {
+            if let Err(e) = server.service.call(call).await {
                 tracing::warn!(%job, node = %server.id, error = %e, "could not copy uploaded files to a server");
             }
         }));

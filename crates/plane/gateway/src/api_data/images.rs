@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ImageLoad, ImageView};
-use prism_protocol::NodeRpc;
+use prism_protocol::{NodeRpc, rpc};
 use prism_state::{NodeRecord, Subject};
 use prism_types::{FailureCause, Outcome, Reason};
 
@@ -81,9 +81,10 @@ pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let mut image: Option<String> = body.name.clone();
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for node in nodes(app, body.node.as_deref()).await? {
-        let work = node
-            .service
-            .image_load(body.path.clone(), body.name.clone());
+        let work = node.service.call(rpc::ImageLoad {
+            path: body.path.clone(),
+            name: body.name.clone(),
+        });
         match app.on_node(request, Subject::Cluster, work).await {
             Ok(loaded) => {
                 image = Some(loaded);
@@ -143,7 +144,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     // With no connected node, the list is simply empty.
     let queries = nodes(app, None).await.unwrap_or_default();
     let queries = queries.into_iter().map(|node| async move {
-        let response = tokio::time::timeout(NODE_TIMEOUT, node.service.images()).await;
+        let response = tokio::time::timeout(NODE_TIMEOUT, node.service.call(rpc::Images {})).await;
         // If a node does not respond in time, use the images from its hello.
         let names = response
             .ok()

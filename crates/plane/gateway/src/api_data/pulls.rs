@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::http::Response;
 use futures::future::join_all;
 use prism_api::{ImagePull, ImageView, PullView};
-use prism_protocol::{DataAnswer, DataCall, NodeError};
+use prism_protocol::{DataCall, NodeCall, NodeError, rpc};
 use prism_state::Subject;
 use prism_types::{Reason, Rejection};
 
@@ -21,10 +21,10 @@ pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String,
     for node in app.control.pullers().await {
         match node
             .service
-            .data(DataCall::Resolve(name.to_owned(), anew))
+            .call(rpc::PinImage(name.to_owned(), anew))
             .await
         {
-            Ok(DataAnswer::Image(pinned)) => return Ok(pinned),
+            Ok(pinned) => return Ok(pinned),
             other => first = first.or(other.err()),
         }
     }
@@ -54,13 +54,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     };
     let (ids, nodes): (Vec<_>, Vec<_>) = app.control.read(having).await;
     let name = match ids.iter().find_map(|id| app.control.node(*id)) {
-        Some(node) => match node
-            .data(DataCall::Resolve(asked.to_owned(), false))
-            .await?
-        {
-            DataAnswer::Image(name) => name,
-            _ => asked.to_owned(),
-        },
+        Some(node) => node.call(rpc::PinImage(asked.to_owned(), false)).await?,
         None if ids.is_empty() => resolve(app, asked, false).await.map_err(|e| {
             if e.retryable {
                 e.into()
@@ -87,7 +81,7 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
     {
         if first
             .service
-            .data(DataCall::Pull(name.clone()))
+            .call(DataCall::Pull(name.clone()))
             .await
             .is_ok()
         {
@@ -101,7 +95,7 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
                 app.on_node(
                     request,
                     Subject::Cluster,
-                    node.service.data(DataCall::Pull(name.clone())),
+                    node.service.call(DataCall::Pull(name.clone())),
                 )
             })
             .collect();
@@ -122,14 +116,17 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
 }
 
 /// What the nodes say in time to a call that is answered with usage, each with its node's name.
-pub(crate) async fn usage(app: &App, call: DataCall) -> Vec<PullView> {
+pub(crate) async fn usage(
+    app: &App,
+    call: impl NodeCall<Response = Vec<(String, u64, u64)>> + Clone + Sync,
+) -> Vec<PullView> {
     let (nodes, mut all) = (nodes(app, None).await.unwrap_or_default(), Vec::new());
     let asked: Vec<_> = nodes
         .iter()
-        .map(|node| tokio::time::timeout(NODE_TIMEOUT, node.service.data(call.clone())))
+        .map(|node| tokio::time::timeout(NODE_TIMEOUT, node.service.call(call.clone())))
         .collect();
     for (node, answer) in nodes.iter().zip(join_all(asked).await) {
-        if let Ok(Ok(DataAnswer::Usage(each))) = answer {
+        if let Ok(Ok(each)) = answer {
             all.extend(each.into_iter().map(|(name, done, total)| PullView {
                 name,
                 node: node.name.clone(),
@@ -142,7 +139,7 @@ pub(crate) async fn usage(app: &App, call: DataCall) -> Vec<PullView> {
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (mut all, key) = (usage(app, DataCall::Pulls).await, |pull: &PullView| {
+    let (mut all, key) = (usage(app, rpc::ListPulls()).await, |pull: &PullView| {
         format!("{}.{}", pull.node, pull.name)
     });
     all.sort_by_key(key);
@@ -186,7 +183,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .on_node(
                 request,
                 Subject::Cluster,
-                node.service.data(DataCall::RemoveImage(name.to_owned())),
+                node.service.call(DataCall::RemoveImage(name.to_owned())),
             )
             .await
         {

@@ -122,7 +122,7 @@ pub(crate) async fn change(
     if size.is_none() {
         set_removing(app, node, key, true).await?;
     }
-    if let Err(refusal) = service.data(call).await {
+    if let Err(refusal) = service.call(call).await {
         if size.is_none()
             && refusal.outcome == Outcome::NotApplied
             && refusal.reason != Reason::NotFound

@@ -8,10 +8,10 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use prism_api::{ChannelOpen, ChannelTaken, ChannelView, ConsoleView, FileSessionKind, Op, Route};
-use prism_protocol::{ChannelAnswer, ChannelCall, NodeError};
+use prism_protocol::{NodeError, invalid_response, rpc};
 use prism_state::Subject;
 use prism_types::file_session::SessionKind;
-use prism_types::{Endpoint, Noun, Reason, Rejection};
+use prism_types::{Endpoint, Noun, Reason};
 
 use crate::api_instances::files::absolute;
 use crate::api_instances::sandboxes::place;
@@ -33,19 +33,11 @@ pub(crate) struct Channel {
     number: u64,
 }
 
-pub(crate) fn unexpected() -> NodeError {
-    Rejection::new(Reason::Internal, "the node sent an unexpected response")
-}
-
 impl Channel {
     pub(crate) async fn open(place: &LocatedInstance, to: Endpoint) -> Result<Self, NodeError> {
-        match place.node.channel(place.id, ChannelCall::Open(to)).await? {
-            ChannelAnswer::Opened(number) => Ok(Self {
-                place: place.clone(),
-                number,
-            }),
-            _ => Err(unexpected()),
-        }
+        let number = place.node.call(rpc::OpenChannel(place.id, to)).await?;
+        let place = place.clone();
+        Ok(Self { place, number })
     }
 
     async fn named(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
@@ -58,27 +50,24 @@ impl Channel {
         Ok(Self { place, number })
     }
 
-    async fn call(&self, call: ChannelCall) -> Result<ChannelAnswer, NodeError> {
-        self.place.node.channel(self.place.id, call).await
+    async fn read(&self, max: u32) -> Result<Option<Bytes>, NodeError> {
+        let call = rpc::ReadChannel(self.place.id, self.number, max);
+        self.place.node.call(call).await
     }
 
     /// Answers how many of the bytes it took.
     pub(crate) async fn write(&self, data: Bytes, last: bool) -> Result<usize, NodeError> {
         let most = data.len();
-        match self
-            .call(ChannelCall::Write(self.number, data, last))
-            .await?
-        {
-            ChannelAnswer::Taken(bytes) => usize::try_from(bytes)
-                .ok()
-                .filter(|n| *n <= most)
-                .ok_or_else(unexpected),
-            _ => Err(unexpected()),
-        }
+        let call = rpc::WriteChannel(self.place.id, self.number, data, last);
+        usize::try_from(self.place.node.call(call).await?)
+            .ok()
+            .filter(|n| *n <= most)
+            .ok_or_else(invalid_response)
     }
 
     pub(crate) async fn close(&self) -> Result<(), NodeError> {
-        self.call(ChannelCall::Close(self.number)).await.map(drop)
+        let call = rpc::CloseChannel(self.place.id, self.number);
+        self.place.node.call(call).await
     }
 
     /// All that comes out of it as an answer. One that `closes` it at the end breaks off if the far end failed.
@@ -107,15 +96,14 @@ impl Channel {
     async fn send(&self, sink: &Sink, once: bool) -> Result<(), NodeError> {
         loop {
             let most = u32::try_from(sink.chunk_size()).unwrap_or(u32::MAX);
-            let data = match self.call(ChannelCall::Read(self.number, most)).await? {
-                ChannelAnswer::Data(data) => data,
-                ChannelAnswer::NotYet => continue,
-                ChannelAnswer::End => return Ok(()),
-                _ => return Err(unexpected()),
+            let data = match self.read(most).await? {
+                Some(data) if data.is_empty() => continue,
+                Some(data) => data,
+                None => return Ok(()),
             };
             let mut sent = std::pin::pin!(sink.send(data));
             while tokio::time::timeout(REMIND, &mut sent).await.is_err() {
-                self.call(ChannelCall::Read(self.number, 0)).await?;
+                self.read(0).await?;
             }
             if once {
                 return Ok(());
@@ -144,12 +132,8 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         (None, Some(port @ 1..), None, None, None, None) => Endpoint::Listen(port),
         (None, None, Some(id), None, None, None) => {
             let listener = Channel::named(app, request, &id).await?;
-            return view(
-                match listener.call(ChannelCall::Accept(listener.number)).await? {
-                    ChannelAnswer::Opened(number) => Some(number),
-                    _ => None,
-                },
-            );
+            let call = rpc::AcceptChannel(listener.place.id, listener.number);
+            return view(listener.place.node.call(call).await?);
         }
         (None, None, None, Some(paths), None, None) => {
             Endpoint::Pack(paths.iter().map(|path| absolute(path)).collect())
@@ -190,10 +174,8 @@ pub(crate) async fn open_console(
     let LocatedInstance {
         id, node, subject, ..
     } = locate::for_exec(app, request, false).await?;
-    let call = node.channel(id, ChannelCall::OpenConsole);
-    let ChannelAnswer::Opened(number) = app.on_node(request, subject, call).await? else {
-        return Err(unexpected().into());
-    };
+    let call = node.call(rpc::OpenConsole(id));
+    let number = app.on_node(request, subject, call).await?;
     response::json(&ConsoleView {
         id: format!("{number:016x}"),
         instance: id,
@@ -202,7 +184,7 @@ pub(crate) async fn open_console(
 
 pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::named(app, request, request.param("channel")?).await?;
-    channel.call(ChannelCall::Read(channel.number, 0)).await?;
+    channel.read(0).await?;
     let mut answer = channel.stream(app, false, request.query.flag("once"));
     answer.headers_mut().insert(
         "x-accel-buffering",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ExecBody, ExecView};
-use prism_protocol::ExecRequest;
+use prism_protocol::{ExecRequest, rpc};
 use prism_state::{AccessCommand, Command};
 use prism_types::{InstanceId, InstanceState, Noun, Outcome, Reason, RunReport, StopCause};
 
@@ -51,11 +51,22 @@ async fn where_it_ran(
     let place = place(app, api_request, true).await.ok()?;
     place
         .node
-        .exec_info(place.id, request.id.clone(), None)
+        .call(rpc::ExecInfo {
+            sandbox: place.id,
+            exec: request.id.clone(),
+            wait: None,
+        })
         .await
         .ok()?;
     // As the id is taken this starts nothing, and is refused unless the request is the same.
-    place.node.exec(place.id, request.clone()).await.ok()?;
+    place
+        .node
+        .call(rpc::Exec {
+            sandbox: place.id,
+            exec: request.clone(),
+        })
+        .await
+        .ok()?;
     Some(place)
 }
 
@@ -75,10 +86,23 @@ async fn begin(
         place => (place?, is_repeat),
     };
     let info = match key.zip(api_request.legacy_digest) {
-        _ if is_repeat => place.node.exec_info(place.id, request.id, None).await?,
+        _ if is_repeat => {
+            place
+                .node
+                .call(rpc::ExecInfo {
+                    sandbox: place.id,
+                    exec: request.id,
+                    wait: None,
+                })
+                .await?
+        }
         Some((key, of_bytes)) => match place
             .node
-            .exec_info(place.id, id_of_key(&key.key, of_bytes), None)
+            .call(rpc::ExecInfo {
+                sandbox: place.id,
+                exec: id_of_key(&key.key, of_bytes),
+                wait: None,
+            })
             .await
         {
             Ok(of_earlier_release) => of_earlier_release,
@@ -87,7 +111,10 @@ async fn begin(
                     .on_node(
                         api_request,
                         place.subject.clone(),
-                        place.node.exec(place.id, request),
+                        place.node.call(rpc::Exec {
+                            sandbox: place.id,
+                            exec: request,
+                        }),
                     )
                     .await?;
                 let keep_key = Command::Access(AccessCommand::RecordAudit {
@@ -104,7 +131,10 @@ async fn begin(
             app.on_node(
                 api_request,
                 place.subject.clone(),
-                place.node.exec(place.id, request),
+                place.node.call(rpc::Exec {
+                    sandbox: place.id,
+                    exec: request,
+                }),
             )
             .await?
         }
@@ -124,7 +154,14 @@ async fn begun_before(
         Noun::Workloads => workloads::locate::by_id(app, instance).await?,
         _ => sandboxes::place_of(app, instance, true).await?,
     };
-    let info = place.node.exec_info(instance, exec, None).await?;
+    let info = place
+        .node
+        .call(rpc::ExecInfo {
+            sandbox: instance,
+            exec,
+            wait: None,
+        })
+        .await?;
     Ok((place, info))
 }
 
@@ -176,7 +213,11 @@ pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
     let place = place(app, &api_request, true).await?;
     let info = place
         .node
-        .exec_info(place.id, api_request.param("exec")?.to_owned(), None)
+        .call(rpc::ExecInfo {
+            sandbox: place.id,
+            exec: api_request.param("exec")?.to_owned(),
+            wait: None,
+        })
         .await?;
     Ok(streamed(app, place, info, api_request))
 }
@@ -217,7 +258,7 @@ pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<
     let limit = list::limit(api_request)?;
     let after: Option<String> = list::cursor(api_request, "e")?;
     let place = place(app, api_request, true).await?;
-    let mut all = place.node.execs(place.id).await?;
+    let mut all = place.node.call(rpc::Execs { sandbox: place.id }).await?;
     let query = &api_request.query;
     let (pid, tag) = (query.number("pid"), query.text("tag"));
     all.retain(|info| {
@@ -264,11 +305,22 @@ pub(crate) async fn look(
 ) -> ApiResult<ExecView> {
     let place = place(app, api_request, true).await?;
     let exec = api_request.param("exec")?.to_owned();
-    let mut info = place.node.exec_info(place.id, exec.clone(), None).await?;
+    let mut info = place
+        .node
+        .call(rpc::ExecInfo {
+            sandbox: place.id,
+            exec: exec.clone(),
+            wait: None,
+        })
+        .await?;
     if wait.is_some() && info.report.is_none() {
         let later = app
             .stop
-            .run_until_cancelled(place.node.exec_info(place.id, exec, wait))
+            .run_until_cancelled(place.node.call(rpc::ExecInfo {
+                sandbox: place.id,
+                exec,
+                wait,
+            }))
             .await;
         info = match later {
             Some(Err(why)) if why.reason == Reason::Lost && !app.stop.is_cancelled() => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{FileList, Page, Written};
-use prism_protocol::FileEntry;
+use prism_protocol::{FileEntry, rpc};
 use prism_spec::TASK_DIR;
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason};
@@ -97,14 +97,33 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let path = path_of(request)?;
     let sandbox = place(app, request, false).await?;
     let listed = if request.query.flag("stat") {
-        vec![sandbox.node.file_stat(sandbox.id, path.clone()).await?]
+        vec![
+            sandbox
+                .node
+                .call(rpc::FileStat {
+                    sandbox: sandbox.id,
+                    path: path.clone(),
+                })
+                .await?,
+        ]
     } else if request.query.flag("list") || request.route.op == prism_api::Op::FileEntries {
-        sandbox.node.file_list(sandbox.id, path.clone()).await?
+        sandbox
+            .node
+            .call(rpc::FileList {
+                sandbox: sandbox.id,
+                path: path.clone(),
+            })
+            .await?
     } else {
         let offset = request.query.number("offset").unwrap_or(0);
         let first = sandbox
             .node
-            .file_read(sandbox.id, path.clone(), offset, app.streams.chunk_size())
+            .call(rpc::FileRead {
+                sandbox: sandbox.id,
+                path: path.clone(),
+                offset,
+                max: app.streams.chunk_size(),
+            })
             .await?;
         if !first.end {
             // Hold the file open so that all chunks come from one version. Older nodes reopen it by
@@ -124,7 +143,12 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 }
                 chunk = match sandbox
                     .node
-                    .file_read(sandbox.id, path.clone(), next, sink.chunk_size())
+                    .call(rpc::FileRead {
+                        sandbox: sandbox.id,
+                        path: path.clone(),
+                        offset: next,
+                        max: sink.chunk_size(),
+                    })
                     .await
                 {
                     Ok(chunk) => chunk,
@@ -164,13 +188,19 @@ pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
                 "a request that creates a directory must have no body",
             ));
         }
-        let work = sandbox.node.file_mkdir(sandbox.id, path.clone());
+        let work = sandbox.node.call(rpc::FileMkdir {
+            sandbox: sandbox.id,
+            path: path.clone(),
+        });
         app.on_node(&request, Subject::Sandbox(sandbox.id), work)
             .await?;
     } else {
-        let work = sandbox
-            .node
-            .file_write(sandbox.id, path.clone(), request.body.clone(), mode);
+        let work = sandbox.node.call(rpc::FileWrite {
+            sandbox: sandbox.id,
+            path: path.clone(),
+            data: request.body.clone(),
+            mode,
+        });
         app.on_node(&request, Subject::Sandbox(sandbox.id), work)
             .await?;
     }
@@ -180,7 +210,10 @@ pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
 pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
     let sandbox = place(app, request, false).await?;
-    let work = sandbox.node.file_remove(sandbox.id, path);
+    let work = sandbox.node.call(rpc::FileRemove {
+        sandbox: sandbox.id,
+        path,
+    });
     app.on_node(request, Subject::Sandbox(sandbox.id), work)
         .await?;
     Ok(response::no_content())

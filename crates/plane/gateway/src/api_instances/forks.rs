@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{FORK_MAX, Op, SandboxForks};
-use prism_protocol::{NodeRpc, SnapshotCall};
+use prism_protocol::{NodeRpc, SnapshotCall, invalid_response};
 use prism_state::{Command, InstanceCommand, Reply, State};
 use prism_types::{InstanceId, InstanceState, Outcome, Reason, parse_duration};
 
-use crate::api_instances::{channels, sandbox_start, sandboxes};
+use crate::api_instances::{sandbox_start, sandboxes};
 use crate::api_jobs::submit;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -67,9 +67,9 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
     let _turn = app.locks.turn(format!("fork {}", source.id)).await;
     let mut taken = source
         .node
-        .snapshot_call(SnapshotCall::TakeForFork(source.id))
+        .call(SnapshotCall::TakeForFork(source.id))
         .await?;
-    let snapshot = taken.pop().ok_or_else(channels::unexpected)?.info.id;
+    let snapshot = taken.pop().ok_or_else(invalid_response)?.info.id;
     let copies = Vec::from_iter((0..count).map(|_| {
         let (ms, entropy) = app.control.new_id_parts();
         InstanceId::new(ms, entropy)
@@ -114,8 +114,7 @@ async fn remove_snapshot(
 ) {
     for _ in 0..CLEANUP_WAITS {
         if wait_for_starts(&app, &copies).await {
-            let _else_removed_by_the_node =
-                node.snapshot_call(SnapshotCall::Remove(snapshot)).await;
+            let _else_removed_by_the_node = node.call(SnapshotCall::Remove(snapshot)).await;
             return;
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_protocol::{Chunk, LogOf, NodeError, NodeRpc, Stream};
+use prism_protocol::{Chunk, LogOf, NodeError, NodeRpc, Stream, rpc};
 
 use crate::handler::stream::{ReaderGone, Sink};
 
@@ -30,7 +30,13 @@ impl LogSource {
         wait: Option<Duration>,
     ) -> Result<Chunk, NodeError> {
         self.node
-            .output(self.of.clone(), self.stream, offset, most, wait)
+            .call(rpc::Output {
+                of: self.of.clone(),
+                stream: self.stream,
+                offset,
+                max: most,
+                wait,
+            })
             .await
     }
 

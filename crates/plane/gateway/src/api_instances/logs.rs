@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
-use prism_protocol::{Chunk, LogOf, NodeRpc, Stream};
+use prism_protocol::{Chunk, LogOf, NodeRpc, Stream, rpc};
 use prism_state::State;
 use prism_types::{Backoff, NodeId, Reason, TaskRef, TaskState};
 
@@ -215,7 +215,14 @@ pub(crate) async fn resolve_exec(
     Ok(
         match request.param("exec").ok().or(request.query.text("exec")) {
             Some(exec) => exec.to_owned(),
-            None => match located.node.execs(located.id).await?.pop() {
+            None => match located
+                .node
+                .call(rpc::Execs {
+                    sandbox: located.id,
+                })
+                .await?
+                .pop()
+            {
                 Some(last) => last.id,
                 None => {
                     return Err(ApiError::not_found(

@@ -10,6 +10,7 @@ use axum::body::Body;
 use axum::http::Response;
 
 use prism_api::{SandboxView, TimeoutBody};
+use prism_protocol::rpc;
 use prism_spec::ImageRef;
 use prism_state::{Command, InstanceCommand, InstanceRecord, State, Subject};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
@@ -135,7 +136,11 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let id = with_files(app, request).await?.id;
     if !is_repeat(app, request).await? {
         // A node that would not keep the files refuses this.
-        place_of(app, id, true).await?.node.is_stopped(id).await?;
+        place_of(app, id, true)
+            .await?
+            .node
+            .call(rpc::IsStopped { sandbox: id })
+            .await?;
     }
     app.propose(
         request,
@@ -184,13 +189,21 @@ async fn await_stopped(
     let mut state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
     // Right after a reboot its node has not told of its end yet.
     if state == Some(InstanceState::Running)
-        && place_of(app, id, true).await?.node.is_stopped(id).await?
+        && place_of(app, id, true)
+            .await?
+            .node
+            .call(rpc::IsStopped { sandbox: id })
+            .await?
     {
         state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Running]).await;
     }
     if node.is_some()
         && state.is_some_and(InstanceState::is_final)
-        && !place_of(app, id, true).await?.node.is_stopped(id).await?
+        && !place_of(app, id, true)
+            .await?
+            .node
+            .call(rpc::IsStopped { sandbox: id })
+            .await?
         && app
             .control
             .read(|s| s.sandbox(id).is_some_and(InstanceRecord::is_kept))

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SnapshotView;
 use prism_control::{LocatedSnapshot, snapshot_namespace, snapshots_of};
-use prism_protocol::{NodeRpc, Snapshot, SnapshotCall, SnapshotOrigin};
+use prism_protocol::{NodeRpc, Snapshot, SnapshotCall, SnapshotOrigin, rpc};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{InstanceRecord, KnownSnapshot, RemovedRecord, State, Subject, Visibility};
 use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
@@ -272,7 +272,7 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let work = found
         .node
         .1
-        .snapshot_call(SnapshotCall::Remove(found.view.id.clone()));
+        .call(SnapshotCall::Remove(found.view.id.clone()));
     let whose = found
         .view
         .namespace
@@ -313,11 +313,11 @@ async fn take(
         Some(_) => SnapshotCall::Take(place.id, name),
         // Older nodes have only this call.
         None => {
-            let info = place.node.snapshot(place.id).await?;
+            let info = place.node.call(rpc::Snapshot { sandbox: place.id }).await?;
             return Ok(vec![Snapshot { info, origin: None }]);
         }
     };
-    place.node.snapshot_call(call).await
+    place.node.call(call).await
 }
 
 pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
@@ -397,7 +397,7 @@ async fn within_quota(
     let Some((used, all)) = app.control.read(beyond).await else {
         return Ok(());
     };
-    node.snapshot_call(SnapshotCall::Remove(taken.info.id.clone()))
+    node.call(SnapshotCall::Remove(taken.info.id.clone()))
         .await?;
     app.control.update_snapshot_usage().await?;
     let [size, used] =

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_protocol::{LogOf, Stream};
+use prism_protocol::{LogOf, Stream, rpc};
 use prism_state::State;
 use prism_types::{NodeId, NodeState, Reason, TaskRef, TaskState};
 
@@ -91,7 +91,16 @@ async fn with_output_first(
             continue;
         };
         for stream in [Stream::Stdout, Stream::Stderr] {
-            match node.output(LogOf::Task(task), stream, 0, 1, None).await {
+            match node
+                .call(rpc::Output {
+                    of: LogOf::Task(task),
+                    stream,
+                    offset: 0,
+                    max: 1,
+                    wait: None,
+                })
+                .await
+            {
                 Ok(chunk) if !chunk.data.is_empty() => {
                     nodes.swap(0, at);
                     return (nodes, None);
@@ -113,7 +122,13 @@ pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
             .read(|s| s.nodes().map(|n| n.record().id).take(64).collect());
         let (nodes, _) = with_output_first(app, all.await, task).await;
         let node = app.control.node(*nodes.first()?)?;
-        let read = node.output(LogOf::Task(task), Stream::Stderr, 0, MOST, None);
+        let read = node.call(rpc::Output {
+            of: LogOf::Task(task),
+            stream: Stream::Stderr,
+            offset: 0,
+            max: MOST,
+            wait: None,
+        });
         read.await
             .ok()
             .filter(|chunk| chunk.end && !chunk.data.is_empty())

@@ -6,7 +6,7 @@ use axum::http::Response;
 use axum::http::{HeaderValue, StatusCode, header};
 use prism_api::{OutputFile, Page, TaskFiles};
 use prism_control::DataNode;
-use prism_protocol::DataCall;
+use prism_protocol::rpc;
 use prism_spec::{ContentRange, Manifest};
 use prism_state::State;
 use prism_types::{JobId, Reason, TaskRef, TaskState};
@@ -82,11 +82,10 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
     let mut why = "the files are not in a bucket".to_owned();
     let mut none_were_kept = false;
     for node in nodes.into_iter().take(ASKED_MAX) {
-        match node.service.data(DataCall::Outputs(task)).await {
-            Ok(answer) => {
+        match node.service.call(rpc::OutputManifest(task)).await {
+            Ok(manifest) => {
                 return Ok(Some((
-                    Manifest::parse(&answer.into_bytes())
-                        .map_err(|why| ApiError::new(Reason::Lost, why))?,
+                    Manifest::parse(&manifest).map_err(|why| ApiError::new(Reason::Lost, why))?,
                     node,
                 )));
             }
@@ -244,9 +243,8 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             piece.length = (end - piece.offset).min(4 * sink.chunk_size() as u64);
             let data = node
                 .service
-                .data(DataCall::Output(id, piece.clone()))
+                .call(rpc::ReadJobOutput(id, piece.clone()))
                 .await
-                .map(|answer| answer.into_bytes())
                 .unwrap_or_default();
             piece.offset += piece.length;
             if data.len() as u64 != piece.length || sink.send(data).await.is_err() {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::header::ETAG;
 use axum::http::{HeaderValue, Response, StatusCode};
+use prism_protocol::rpc;
 use prism_state::State;
 use prism_types::{Name, Noun, Reason};
 use serde_json::json;
@@ -78,7 +79,14 @@ impl Resource {
                 found.map(|found| Sha256::digest(found.to_string()))
             }
             Self::File(place, path) => {
-                let mut entry = match place.node.file_stat(place.id, path.clone()).await {
+                let mut entry = match place
+                    .node
+                    .call(rpc::FileStat {
+                        sandbox: place.id,
+                        path: path.clone(),
+                    })
+                    .await
+                {
                     Err(why) if why.reason == Reason::NotFound => return Ok(None),
                     entry => entry?,
                 };
@@ -91,13 +99,21 @@ impl Resource {
                     at = at.with_file_name(target);
                     entry = place
                         .node
-                        .file_stat(place.id, at.to_string_lossy().into_owned())
+                        .call(rpc::FileStat {
+                            sandbox: place.id,
+                            path: at.to_string_lossy().into_owned(),
+                        })
                         .await
                         .unwrap_or(entry);
                 }
                 let begin = place
                     .node
-                    .file_read(place.id, path.clone(), 0, HASHED)
+                    .call(rpc::FileRead {
+                        sandbox: place.id,
+                        path: path.clone(),
+                        offset: 0,
+                        max: HASHED,
+                    })
                     .await;
                 let digest =
                     Sha256::new_with_prefix(format!("{} {} ", entry.size, entry.modified.0));

@@ -1,7 +1,7 @@
 //! The fake node's channels, pauses, forks and disk snapshots. `FakeData::enable` turns them on.
 
 use prism_protocol::{
-    ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, NodeError, NodeRpc,
+    ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, NodeError,
     Snapshot, SnapshotCall, ToControl,
 };
 use prism_types::{

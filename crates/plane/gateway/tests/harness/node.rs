@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prism_protocol::{
-    BoxFuture, ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest,
-    FileEntry, FileKind, Hello, InstanceAnswer, InstanceCall, LogOf, NodeError, NodeFacts, NodeRpc,
-    Readings, Snapshot, SnapshotCall, SnapshotInfo, Stream, TaskOutcome, ToControl, ToWorker,
-    WorkerEnd, not_found,
+    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, Hello, LogOf, NodeError,
+    NodeFacts, NodeFuture, NodeRequest, NodeResponse, NodeRpc, Readings, Snapshot, SnapshotCall,
+    SnapshotInfo, Stream, TaskOutcome, ToControl, ToWorker, WorkerEnd, not_found, serve_calls,
+    too_old,
 };
 use prism_spec::InstanceOrder;
 use prism_types::{
@@ -290,44 +290,43 @@ fn ready_future<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, T> {
 }
 
 impl NodeRpc for FakeNode {
-    fn data(&self, call: DataCall) -> BoxFuture<'_, Result<DataAnswer, NodeError>> {
-        Box::pin(self.data.answer(call))
+    #[allow(unreachable_patterns, reason = "a new call needs no arm here")]
+    fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
+        serve_calls!(request, {
+            Exec { sandbox, exec } => async move { self.start(sandbox, exec) },
+            ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
+            Execs { sandbox } => self.execs(sandbox),
+            ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
+            ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
+            ExecResize { .. } => ready_future(Ok(())),
+            Output { of, stream, offset, max, wait } => self.output(of, stream, offset, max, wait),
+            FileRead { sandbox, path, offset, max } => self.file_read(sandbox, path, offset, max),
+            FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
+            FileList { sandbox, path } => self.file_list(sandbox, path),
+            FileStat { path, .. } => ready_future(self.entry(&path)),
+            FileMkdir { .. } => ready_future(Ok(())),
+            FileRemove { sandbox, path } => self.file_remove(sandbox, path),
+            Snapshot { sandbox } => self.snapshot(sandbox),
+            Snapshots { .. } => ready_future(Ok(self.snapshots.lock().unwrap().clone())),
+            ImageLoad { path, name } => ready_future(Ok(name.unwrap_or(path))),
+            Images {} => ready_future(Ok(vec!["host".to_owned()])),
+            Channel { call, .. } => ready_future(self.serve_channel(call)),
+            SnapshotCall { call } => self.serve_snapshot(call),
+            IsStopped { .. } => ready_future(Ok(true)),
+            Data { call } => self.data.answer(call),
+            Instance { call, .. } => ready_future(self.serve_instance(call)),
+            _ => too_old(),
+        })
     }
+}
 
-    fn channel(
-        &self,
-        _: InstanceId,
-        call: ChannelCall,
-    ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
-        ready_future(self.serve_channel(call))
-    }
-
-    fn instance_call(
-        &self,
-        _: InstanceId,
-        call: InstanceCall,
-    ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
-        ready_future(self.serve_instance(call))
-    }
-
-    fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
-        Box::pin(self.serve_snapshot(call))
-    }
-
-    fn exec(
-        &self,
-        sandbox: InstanceId,
-        exec: ExecRequest,
-    ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        Box::pin(async move { self.start(sandbox, exec) })
-    }
-
+impl FakeNode {
     fn exec_info(
         &self,
         sandbox: InstanceId,
         exec: String,
         wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
+    ) -> NodeFuture<'_, ExecInfo> {
         Box::pin(async move {
             let deadline = tokio::time::Instant::now() + wait.unwrap_or_default();
             loop {
@@ -340,7 +339,7 @@ impl NodeRpc for FakeNode {
         })
     }
 
-    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
+    fn execs(&self, sandbox: InstanceId) -> NodeFuture<'_, Vec<ExecInfo>> {
         let execs = self.execs.lock().unwrap();
         let in_sandbox = execs.iter().filter(|((s, _), _)| *s == sandbox);
         ready_future(Ok(in_sandbox.filter_map(|(_, e)| e.info.clone()).collect()))
@@ -352,7 +351,7 @@ impl NodeRpc for FakeNode {
         exec: String,
         data: Bytes,
         eof: bool,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
+    ) -> NodeFuture<'_, ()> {
         let mut execs = self.execs.lock().unwrap();
         let Some(entry) = execs.get_mut(&(sandbox, exec)) else {
             return ready_future(Err(not_found("there is no such exec")));
@@ -365,12 +364,7 @@ impl NodeRpc for FakeNode {
         ready_future(Ok(()))
     }
 
-    fn exec_signal(
-        &self,
-        sandbox: InstanceId,
-        exec: String,
-        signal: i32,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn exec_signal(&self, sandbox: InstanceId, exec: String, signal: i32) -> NodeFuture<'_, ()> {
         self.signals.lock().unwrap().push(signal);
         let mut execs = self.execs.lock().unwrap();
         if let Some(info) = execs
@@ -382,16 +376,6 @@ impl NodeRpc for FakeNode {
         ready_future(Ok(()))
     }
 
-    fn exec_resize(
-        &self,
-        _: InstanceId,
-        _: String,
-        _: u16,
-        _: u16,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        ready_future(Ok(()))
-    }
-
     fn output(
         &self,
         of: LogOf,
@@ -399,7 +383,7 @@ impl NodeRpc for FakeNode {
         offset: u64,
         max: usize,
         wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
+    ) -> NodeFuture<'_, Chunk> {
         Box::pin(async move {
             let deadline = tokio::time::Instant::now() + wait.unwrap_or_default();
             loop {
@@ -418,7 +402,7 @@ impl NodeRpc for FakeNode {
         path: String,
         offset: u64,
         max: usize,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
+    ) -> NodeFuture<'_, Chunk> {
         let files = self.files.lock().unwrap();
         let Some(data) = files.get(&path) else {
             return ready_future(Err(not_found(format!("there is no file {path:?}"))));
@@ -432,39 +416,17 @@ impl NodeRpc for FakeNode {
         }))
     }
 
-    fn file_write(
-        &self,
-        _: InstanceId,
-        path: String,
-        data: Bytes,
-        _: u32,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn file_write(&self, _: InstanceId, path: String, data: Bytes, _: u32) -> NodeFuture<'_, ()> {
         self.files.lock().unwrap().insert(path, data);
         ready_future(Ok(()))
     }
 
-    fn file_list(
-        &self,
-        _: InstanceId,
-        _: String,
-    ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
+    fn file_list(&self, _: InstanceId, _: String) -> NodeFuture<'_, Vec<FileEntry>> {
         let names: Vec<String> = self.files.lock().unwrap().keys().cloned().collect();
         ready_future(names.iter().map(|n| self.entry(n)).collect())
     }
 
-    fn file_stat(
-        &self,
-        _: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
-        ready_future(self.entry(&path))
-    }
-
-    fn file_mkdir(&self, _: InstanceId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
-        ready_future(Ok(()))
-    }
-
-    fn file_remove(&self, _: InstanceId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn file_remove(&self, _: InstanceId, path: String) -> NodeFuture<'_, ()> {
         let removed = self.files.lock().unwrap().remove(&path);
         ready_future(
             removed
@@ -473,7 +435,7 @@ impl NodeRpc for FakeNode {
         )
     }
 
-    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
+    pub(super) fn snapshot(&self, sandbox: InstanceId) -> NodeFuture<'_, SnapshotInfo> {
         let mut all = self.snapshots.lock().unwrap();
         let info = SnapshotInfo {
             id: format!("snap-{}", all.len()),
@@ -485,28 +447,5 @@ impl NodeRpc for FakeNode {
         };
         all.push(info.clone());
         ready_future(Ok(info))
-    }
-
-    fn snapshots(
-        &self,
-        _: Option<InstanceId>,
-    ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
-        ready_future(Ok(self.snapshots.lock().unwrap().clone()))
-    }
-
-    fn image_load(
-        &self,
-        path: String,
-        name: Option<String>,
-    ) -> BoxFuture<'_, Result<String, NodeError>> {
-        ready_future(Ok(name.unwrap_or(path)))
-    }
-
-    fn is_stopped(&self, _: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
-        ready_future(Ok(true))
-    }
-
-    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {
-        ready_future(Ok(vec!["host".to_owned()]))
     }
 }

@@ -34,59 +34,170 @@ async fn check_every_call(version: u16) {
         login: false,
         tag: None,
     };
-    assert_eq!(node.exec(s, request).await.unwrap().argv, ["a", "b"]);
-    assert_eq!(node.exec_info(s, "i".into(), None).await.unwrap().id, "i");
-    assert_eq!(node.execs(s).await.unwrap()[0].id, s.to_string());
+    assert_eq!(
+        node.call(rpc::Exec {
+            sandbox: s,
+            exec: request
+        })
+        .await
+        .unwrap()
+        .argv,
+        ["a", "b"]
+    );
+    assert_eq!(
+        node.call(rpc::ExecInfo {
+            sandbox: s,
+            exec: "i".into(),
+            wait: None
+        })
+        .await
+        .unwrap()
+        .id,
+        "i"
+    );
+    assert_eq!(
+        node.call(rpc::Execs { sandbox: s }).await.unwrap()[0].id,
+        s.to_string()
+    );
     let data = Blob::from(vec![1; 100_000]);
     let error = node
-        .exec_input(s, "i".into(), data.clone(), true)
+        .call(rpc::ExecInput {
+            sandbox: s,
+            exec: "i".into(),
+            data: data.clone(),
+            eof: true,
+        })
         .await
         .unwrap_err();
     assert_eq!(
         (error.reason, error.message.as_str()),
         (Reason::WrongState, "100000 bytes, eof true")
     );
-    let error = node.exec_signal(s, "i".into(), -9).await.unwrap_err();
+    let error = node
+        .call(rpc::ExecSignal {
+            sandbox: s,
+            exec: "i".into(),
+            signal: -9,
+        })
+        .await
+        .unwrap_err();
     assert_eq!(error.message, "signal -9");
-    let error = node.exec_resize(s, "i".into(), 24, 80).await.unwrap_err();
+    let error = node
+        .call(rpc::ExecResize {
+            sandbox: s,
+            exec: "i".into(),
+            rows: 24,
+            columns: 80,
+        })
+        .await
+        .unwrap_err();
     assert_eq!(error.message, "24 x 80");
     let of = LogOf::Exec(s, "i".into());
     let out = node
-        .output(of, Stream::Stderr, 9, 70_000, None)
+        .call(rpc::Output {
+            of,
+            stream: Stream::Stderr,
+            offset: 9,
+            max: 70_000,
+            wait: None,
+        })
         .await
         .unwrap();
     assert_eq!((out.offset, out.data.len(), out.end), (9, 70_000, true));
-    let part = node.file_read(s, "/p".into(), 4, 10).await.unwrap();
+    let part = node
+        .call(rpc::FileRead {
+            sandbox: s,
+            path: "/p".into(),
+            offset: 4,
+            max: 10,
+        })
+        .await
+        .unwrap();
     assert_eq!(
         (part.offset, &part.data[..], part.end),
         (4, &b"/p"[..], false)
     );
     let error = node
-        .file_write(s, "/p".into(), data, 0o600)
+        .call(rpc::FileWrite {
+            sandbox: s,
+            path: "/p".into(),
+            data,
+            mode: 0o600,
+        })
         .await
         .unwrap_err();
     assert_eq!(error.message, "100000 bytes, 600");
-    assert_eq!(node.file_list(s, "/l".into()).await.unwrap().len(), 2);
-    assert_eq!(node.file_stat(s, "/s".into()).await.unwrap().name, "/s");
-    node.file_mkdir(s, "/d".into()).await.unwrap();
     assert_eq!(
-        node.file_remove(s, "/r".into()).await.unwrap_err().message,
+        node.call(rpc::FileList {
+            sandbox: s,
+            path: "/l".into()
+        })
+        .await
+        .unwrap()
+        .len(),
+        2
+    );
+    assert_eq!(
+        node.call(rpc::FileStat {
+            sandbox: s,
+            path: "/s".into()
+        })
+        .await
+        .unwrap()
+        .name,
+        "/s"
+    );
+    node.call(rpc::FileMkdir {
+        sandbox: s,
+        path: "/d".into(),
+    })
+    .await
+    .unwrap();
+    assert_eq!(
+        node.call(rpc::FileRemove {
+            sandbox: s,
+            path: "/r".into()
+        })
+        .await
+        .unwrap_err()
+        .message,
         "/r"
     );
-    assert_eq!(node.snapshot(s).await.unwrap().sandbox, s);
-    assert!(node.snapshots(None).await.unwrap().is_empty());
     assert_eq!(
-        node.image_load("f".into(), Some("n".into())).await.unwrap(),
+        node.call(rpc::Snapshot { sandbox: s })
+            .await
+            .unwrap()
+            .sandbox,
+        s
+    );
+    assert!(
+        node.call(rpc::Snapshots { sandbox: None })
+            .await
+            .unwrap()
+            .is_empty()
+    );
+    assert_eq!(
+        node.call(rpc::ImageLoad {
+            path: "f".into(),
+            name: Some("n".into())
+        })
+        .await
+        .unwrap(),
         "n"
     );
-    assert_eq!(node.images().await.unwrap(), ["host"]);
+    assert_eq!(node.call(rpc::Images {}).await.unwrap(), ["host"]);
 }
 
 #[tokio::test]
 async fn an_oversized_response_fails_only_its_call() {
     for (version, limit) in [(9, 12 << 20), (10, 24 << 20)] {
         let session = session_pair_at(version, 1 << 20).await;
-        let echo = |length: usize| session.link.node.image_load("x".repeat(length), None);
+        let echo = |length: usize| {
+            session.link.node.call(rpc::ImageLoad {
+                path: "x".repeat(length),
+                name: None,
+            })
+        };
         assert_eq!(echo(limit).await.unwrap_err().reason, Reason::Internal);
         assert_eq!(echo(limit - 16).await.unwrap().len(), limit - 16);
     }
@@ -99,7 +210,13 @@ async fn output_chunks_are_capped() {
     let out = session
         .link
         .node
-        .output(of, Stream::Stdout, 0, usize::MAX, None)
+        .call(rpc::Output {
+            of,
+            stream: Stream::Stdout,
+            offset: 0,
+            max: usize::MAX,
+            wait: None,
+        })
         .await
         .unwrap();
     assert_eq!(out.data.len(), 4 << 20);
@@ -111,7 +228,15 @@ async fn a_long_response_does_not_block_session_messages() {
     let node = session.link.node.clone();
     let of = LogOf::Exec(sandbox(), "i".into());
     let long = tokio::spawn(async move {
-        let out = node.output(of, Stream::Stdout, 0, 4 << 20, None).await;
+        let out = node
+            .call(rpc::Output {
+                of,
+                stream: Stream::Stdout,
+                offset: 0,
+                max: 4 << 20,
+                wait: None,
+            })
+            .await;
         out.unwrap().data.len()
     });
     // Each message waits for the previous one. If they queued behind the long response, it would be
@@ -141,23 +266,30 @@ async fn a_long_response_does_not_block_session_messages() {
 async fn cancellation_reaches_the_worker() {
     let session = session_pair(4096).await;
     for _ in 0..50 {
-        let waiting = session
-            .link
-            .node
-            .exec_info(sandbox(), "i".into(), Some(Duration::MAX));
+        let waiting = session.link.node.call(rpc::ExecInfo {
+            sandbox: sandbox(),
+            exec: "i".into(),
+            wait: Some(Duration::MAX),
+        });
         let timed_out = tokio::time::timeout(Duration::from_millis(1), waiting).await;
         assert!(timed_out.is_err());
     }
     let calls = (0..10).map(|_| {
         let node = session.link.node.clone();
         tokio::spawn(async move {
-            node.exec_info(sandbox(), "i".into(), Some(Duration::MAX))
-                .await
+            node.call(rpc::ExecInfo {
+                sandbox: sandbox(),
+                exec: "i".into(),
+                wait: Some(Duration::MAX),
+            })
+            .await
         })
     });
     let calls: Vec<_> = calls.collect();
     // This call is ordered after all the others.
-    with_timeout(session.link.node.images()).await.unwrap();
+    with_timeout(session.link.node.call(rpc::Images {}))
+        .await
+        .unwrap();
     while session.echo.waiting.load(Ordering::SeqCst) != 10 {
         tokio::task::yield_now().await;
     }
@@ -184,7 +316,15 @@ async fn a_cancel_never_comes_before_its_call() {
     let long = |n: usize| {
         let node = link.node.clone();
         let data = Blob::from(vec![7; n]);
-        tokio::spawn(async move { node.file_write(sandbox(), "/f".into(), data, 0).await })
+        tokio::spawn(async move {
+            node.call(rpc::FileWrite {
+                sandbox: sandbox(),
+                path: "/f".into(),
+                data,
+                mode: 0,
+            })
+            .await
+        })
     };
     let calls: Vec<_> = (0..200).map(|n| long((n % 3) * 40_000)).collect();
     // Read two call frames before cancelling anything.
@@ -242,17 +382,26 @@ async fn concurrent_calls_are_limited() {
         .map(|_| {
             let node = session.link.node.clone();
             let wait = Some(Duration::MAX);
-            tokio::spawn(async move { node.exec_info(sandbox(), "i".into(), wait).await })
+            tokio::spawn(async move {
+                node.call(rpc::ExecInfo {
+                    sandbox: sandbox(),
+                    exec: "i".into(),
+                    wait,
+                })
+                .await
+            })
         })
         .collect();
     while session.echo.waiting.load(Ordering::SeqCst) != 1_024 {
         tokio::task::yield_now().await;
     }
-    let rejection = session.link.node.images().await.unwrap_err();
+    let rejection = session.link.node.call(rpc::Images {}).await.unwrap_err();
     assert_eq!(rejection.reason, Reason::Overloaded);
     all[0].abort();
     while session.echo.waiting.load(Ordering::SeqCst) != 1_023 {
         tokio::task::yield_now().await;
     }
-    with_timeout(session.link.node.images()).await.unwrap();
+    with_timeout(session.link.node.call(rpc::Images {}))
+        .await
+        .unwrap();
 }

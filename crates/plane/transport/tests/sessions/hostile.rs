@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_protocol::{NodeRpc, pair};
+use prism_protocol::{pair, rpc};
 use prism_transport::{WireError, relay_control, relay_worker};
 use proptest::prelude::*;
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
@@ -109,7 +109,13 @@ async fn a_worker_disconnects_a_misbehaving_control_plane() {
     let (link, mut peer, _relay) = raw_worker(4096).await;
     let waits = async {
         let wait = Some(Duration::MAX);
-        link.node.exec_info(sandbox(), "i".into(), wait).await
+        link.node
+            .call(rpc::ExecInfo {
+                sandbox: sandbox(),
+                exec: "i".into(),
+                wait,
+            })
+            .await
     };
     let call = tokio::select! {
         _ = waits => unreachable!(),

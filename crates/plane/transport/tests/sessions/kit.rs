@@ -52,7 +52,36 @@ fn entry(name: String, size: u64) -> FileEntry {
 }
 
 impl NodeRpc for Echo {
-    fn exec(&self, _: InstanceId, exec: ExecRequest) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
+    fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
+        serve_calls!(request, {
+            Exec { sandbox, exec } => self.exec(sandbox, exec),
+            ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
+            Execs { sandbox } => respond(vec![info(sandbox.to_string())]),
+            ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
+            ExecSignal { signal, .. } => async move { Err(not_found(format!("signal {signal}"))) },
+            ExecResize { rows, columns, .. } =>
+                async move { Err(not_found(format!("{rows} x {columns}"))) },
+            Output { offset, max, .. } =>
+                respond(Chunk { offset, data: vec![7; max].into(), end: true }),
+            FileRead { path, offset, .. } =>
+                respond(Chunk { offset, data: path.into(), end: false }),
+            FileWrite { data, mode, .. } =>
+                async move { Err(not_found(format!("{} bytes, {mode:o}", data.len()))) },
+            FileList { path, .. } => respond(vec![entry(path, 1), entry("b".into(), 2)]),
+            FileStat { path, .. } => respond(entry(path, 3)),
+            FileMkdir { .. } => respond(()),
+            FileRemove { path, .. } => async move { Err(not_found(path)) },
+            Snapshot { sandbox } => self.snapshot(sandbox),
+            Snapshots { .. } => respond(Vec::new()),
+            ImageLoad { path, name } => respond(name.unwrap_or(path)),
+            Images {} => respond(vec!["host".into()]),
+            _ => too_old(),
+        })
+    }
+}
+
+impl Echo {
+    fn exec(&self, _: InstanceId, exec: ExecRequest) -> NodeFuture<'_, ExecInfo> {
         respond(ExecInfo {
             argv: exec.argv,
             ..info(exec.id)
@@ -65,7 +94,7 @@ impl NodeRpc for Echo {
         _: InstanceId,
         exec: String,
         wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
+    ) -> NodeFuture<'_, ExecInfo> {
         Box::pin(async move {
             if wait.is_some() {
                 self.waiting.fetch_add(1, Ordering::SeqCst);
@@ -76,106 +105,14 @@ impl NodeRpc for Echo {
         })
     }
 
-    fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
-        respond(vec![info(sandbox.to_string())])
-    }
-
-    fn exec_input(
-        &self,
-        _: InstanceId,
-        _: String,
-        data: Blob,
-        eof: bool,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
+    fn exec_input(&self, _: InstanceId, _: String, data: Blob, eof: bool) -> NodeFuture<'_, ()> {
         Box::pin(async move {
             let text = format!("{} bytes, eof {eof}", data.len());
             Err(NodeError::new(Reason::WrongState, text))
         })
     }
 
-    fn exec_signal(
-        &self,
-        _: InstanceId,
-        _: String,
-        signal: i32,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(async move { Err(not_found(format!("signal {signal}"))) })
-    }
-
-    fn exec_resize(
-        &self,
-        _: InstanceId,
-        _: String,
-        rows: u16,
-        columns: u16,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(async move { Err(not_found(format!("{rows} x {columns}"))) })
-    }
-
-    fn output(
-        &self,
-        _: LogOf,
-        _: Stream,
-        offset: u64,
-        max: usize,
-        _: Option<Duration>,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        respond(Chunk {
-            offset,
-            data: vec![7; max].into(),
-            end: true,
-        })
-    }
-
-    fn file_read(
-        &self,
-        _: InstanceId,
-        path: String,
-        offset: u64,
-        _: usize,
-    ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        respond(Chunk {
-            offset,
-            data: path.into(),
-            end: false,
-        })
-    }
-
-    fn file_write(
-        &self,
-        _: InstanceId,
-        _: String,
-        data: Blob,
-        mode: u32,
-    ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(async move { Err(not_found(format!("{} bytes, {mode:o}", data.len()))) })
-    }
-
-    fn file_list(
-        &self,
-        _: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
-        respond(vec![entry(path, 1), entry("b".into(), 2)])
-    }
-
-    fn file_stat(
-        &self,
-        _: InstanceId,
-        path: String,
-    ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
-        respond(entry(path, 3))
-    }
-
-    fn file_mkdir(&self, _: InstanceId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
-        respond(())
-    }
-
-    fn file_remove(&self, _: InstanceId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(async move { Err(not_found(path)) })
-    }
-
-    fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
+    fn snapshot(&self, sandbox: InstanceId) -> NodeFuture<'_, SnapshotInfo> {
         respond(SnapshotInfo {
             id: "s".into(),
             sandbox,
@@ -184,25 +121,6 @@ impl NodeRpc for Echo {
             created: TimeMs(3),
             upload_failed: false,
         })
-    }
-
-    fn snapshots(
-        &self,
-        _: Option<InstanceId>,
-    ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
-        respond(Vec::new())
-    }
-
-    fn image_load(
-        &self,
-        path: String,
-        name: Option<String>,
-    ) -> BoxFuture<'_, Result<String, NodeError>> {
-        respond(name.unwrap_or(path))
-    }
-
-    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {
-        respond(vec!["host".into()])
     }
 }
 

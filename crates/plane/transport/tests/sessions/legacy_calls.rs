@@ -1,6 +1,6 @@
 //! Tests node calls against the bytes that released versions send.
 
-use prism_protocol::{DataAnswer, DataCall, LogOf, NodeRpc, Stream};
+use prism_protocol::{DataAnswer, DataCall, LogOf, Stream, rpc};
 use prism_transport::RemoteNode;
 use prism_types::{FailureCause, Id, InstanceId, Reason, RunNote, RunNotes};
 use tokio::io::AsyncWriteExt;
@@ -29,12 +29,20 @@ async fn exchange<T>(request: &[u8], answer: &[u8], call: impl AsyncFnOnce(Remot
 
 #[tokio::test]
 async fn version_9_calls_keep_their_released_bytes() {
-    let write = async |node: RemoteNode| node.file_write(SANDBOX, "p".into(), "z".into(), 7).await;
+    let write = async |node: RemoteNode| {
+        node.call(rpc::FileWrite {
+            sandbox: SANDBOX,
+            path: "p".into(),
+            data: "z".into(),
+            mode: 7,
+        })
+        .await
+    };
     assert_eq!(
         exchange(b"\x08\x08\x01p\x01z\x07", &[0], write).await,
         Ok(())
     );
-    let key = async |node: RemoteNode| node.data(DataCall::Key(5)).await;
+    let key = async |node: RemoteNode| node.call(DataCall::Key(5)).await;
     let answer = exchange(&[20, 13, 5], b"\x00\x01\x01z", key).await;
     assert_eq!(answer, Ok(DataAnswer::bytes("z")));
 }
@@ -42,14 +50,24 @@ async fn version_9_calls_keep_their_released_bytes() {
 #[tokio::test]
 async fn version_3_is_not_sent_later_calls() {
     let (link, _stream, _carried) = raw_worker_at(3, 4096).await;
-    let rejection = link.node.is_stopped(SANDBOX).await.unwrap_err();
+    let rejection = link
+        .node
+        .call(rpc::IsStopped { sandbox: SANDBOX })
+        .await
+        .unwrap_err();
     assert_eq!(rejection.reason, Reason::Unsupported);
 }
 
 #[tokio::test]
 async fn a_version_9_rejection_gains_its_cause() {
     let answer = b"\x01\x00\x25a: cannot open it; nothing was loaded\x00\x00\x01";
-    let load = async |node: RemoteNode| node.image_load("a".into(), None).await;
+    let load = async |node: RemoteNode| {
+        node.call(rpc::ImageLoad {
+            path: "a".into(),
+            name: None,
+        })
+        .await
+    };
     let rejection = exchange(b"\x0f\x01a\x00", answer, load).await.unwrap_err();
     assert_eq!(rejection.cause, Some(FailureCause::ImageUnreadable));
 }
@@ -58,7 +76,14 @@ async fn a_version_9_rejection_gains_its_cause() {
 async fn a_version_9_exec_report_gains_its_notes() {
     let answer = b"\x00\x01e\x00\x00\x01\x02\0\0\0\0\0\0\0\
         \x2cthe limit of 8 processes and threads was hit";
-    let info = async |node: RemoteNode| node.exec_info(SANDBOX, "e".into(), None).await;
+    let info = async |node: RemoteNode| {
+        node.call(rpc::ExecInfo {
+            sandbox: SANDBOX,
+            exec: "e".into(),
+            wait: None,
+        })
+        .await
+    };
     let exec = exchange(b"\x01\x08\x01e\x00", answer, info).await.unwrap();
     assert_eq!(
         exec.report.unwrap().notes,
@@ -69,9 +94,13 @@ async fn a_version_9_exec_report_gains_its_notes() {
 #[tokio::test]
 async fn version_9_is_not_asked_for_instance_logs() {
     let (link, _stream, _carried) = raw_worker_at(9, 4096).await;
-    let output = link
-        .node
-        .output(LogOf::Instance(SANDBOX), Stream::Stdout, 0, 64, None);
+    let output = link.node.call(rpc::Output {
+        of: LogOf::Instance(SANDBOX),
+        stream: Stream::Stdout,
+        offset: 0,
+        max: 64,
+        wait: None,
+    });
     assert_eq!(output.await.unwrap_err().reason, Reason::Unsupported);
 }
 
@@ -86,7 +115,7 @@ async fn version_9_is_not_sent_workload_calls() {
         DataCall::InstanceUsage(vec![SANDBOX]),
         DataCall::Retain(Default::default()),
     ] {
-        let rejection = link.node.data(call).await.unwrap_err();
+        let rejection = link.node.call(call).await.unwrap_err();
         assert_eq!(rejection.reason, Reason::Unsupported);
     }
 }

@@ -67,7 +67,9 @@ async fn messages_sent_before_closing_are_delivered() {
         WireError::Closed
     ));
     assert_eq!(with_timeout(session.control.from_worker.recv()).await, None);
-    let rejection = with_timeout(session.link.node.images()).await.unwrap_err();
+    let rejection = with_timeout(session.link.node.call(rpc::Images {}))
+        .await
+        .unwrap_err();
     assert_eq!(rejection.reason, Reason::Lost);
     assert!(rejection.retryable && rejection.outcome == Outcome::NotApplied);
 }

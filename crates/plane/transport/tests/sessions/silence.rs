@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use prism_protocol::{NodeRpc, pair};
+use prism_protocol::{pair, rpc};
 use prism_transport::{WireError, relay_control};
 use prism_types::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
@@ -55,7 +55,13 @@ async fn calls_to_a_silent_node_fail() {
     let start = tokio::time::Instant::now();
     // A call may wait hours for an exec, but not for an unresponsive node.
     let hours = Some(Duration::from_secs(7_200));
-    let rejection = node.exec_info(sandbox(), "e1".into(), hours).await;
+    let rejection = node
+        .call(rpc::ExecInfo {
+            sandbox: sandbox(),
+            exec: "e1".into(),
+            wait: hours,
+        })
+        .await;
     let rejection = rejection.unwrap_err();
     let took = start.elapsed();
     assert!((8..10).contains(&took.as_secs()), "{took:?}");
@@ -70,7 +76,10 @@ async fn calls_to_a_silent_node_fail() {
         "{rejection}"
     );
     // Later calls fail immediately and report that nothing was applied.
-    let rejection = node.execs(sandbox()).await.unwrap_err();
+    let rejection = node
+        .call(rpc::Execs { sandbox: sandbox() })
+        .await
+        .unwrap_err();
     assert!(start.elapsed() - took < Duration::from_secs(1));
     assert_eq!(
         (rejection.reason, rejection.outcome),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{VolumeStatus, VolumeView};
-use prism_protocol::DataCall;
+use prism_protocol::rpc;
 use prism_state::{NodeRecord, State, VolumeRecord, VolumeState, VolumeUser};
 use prism_types::{NodeState, VolumeAccess};
 
@@ -86,7 +86,7 @@ struct VolumeUsage(BTreeMap<(String, String), u64>);
 
 impl VolumeUsage {
     async fn read(app: &App) -> Self {
-        let all = crate::api_data::pulls::usage(app, DataCall::Volumes).await;
+        let all = crate::api_data::pulls::usage(app, rpc::ListVolumes()).await;
         Self(
             all.into_iter()
                 .map(|it| ((it.name, it.node), it.done))

@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Response};
 use prism_agents::{StepRecord, StepState};
 use prism_api::agent::{STREAM_STATE_HEADER, StreamState};
-use prism_protocol::{DataAnswer, DataCall, NodeRpc, StreamWriter};
+use prism_protocol::{NodeRpc, StreamPiece, StreamWriter, rpc};
 use prism_types::{AgentId, Id, Reason};
 
 use super::output::connect;
@@ -33,14 +33,6 @@ struct StreamReader {
     effect_key: Option<Id>,
     attempt: u32,
     offset: u64,
-}
-
-/// Part of the newest stream that a node has under the step's name.
-struct StreamPiece {
-    attempt: u32,
-    offset: u64,
-    text: String,
-    writer: Option<StreamWriter>,
 }
 
 /// A newer attempt than the requested one is served from its start, as `X-Attempt` and `X-Offset` report.
@@ -109,29 +101,8 @@ impl StreamReader {
     }
 
     async fn read(&self) -> ApiResult<StreamPiece> {
-        let call = DataCall::AgentStream {
-            agent: self.agent,
-            step: self.step.clone(),
-            attempt: Some(self.attempt),
-            offset: self.offset,
-        };
-        match self.node.data(call).await? {
-            DataAnswer::AgentStream {
-                attempt,
-                offset,
-                text,
-                writer,
-            } => Ok(StreamPiece {
-                attempt,
-                offset,
-                text,
-                writer,
-            }),
-            _ => Err(ApiError::new(
-                Reason::Internal,
-                "the node sent an unexpected response",
-            )),
-        }
+        let call = rpc::ReadStepStream(self.agent, self.step.clone(), self.attempt, self.offset);
+        Ok(self.node.call(call).await?)
     }
 
     /// Returns the attempt's state and its next text, which is empty at the current end.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{SignalBody, TtySize};
+use prism_protocol::rpc;
 use prism_types::Reason;
 
 use super::{legacy, place};
@@ -19,7 +20,12 @@ pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     let eof = api_request.query.flag("eof");
     place
         .node
-        .exec_input(place.id, exec, api_request.body.clone(), eof)
+        .call(rpc::ExecInput {
+            sandbox: place.id,
+            exec,
+            data: api_request.body.clone(),
+            eof,
+        })
         .await
         .map_err(|why| legacy::with_exec_label(why, place.id))?;
     Ok(response::no_content())
@@ -66,7 +72,11 @@ pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> ApiResul
     let work = async {
         place
             .node
-            .exec_signal(place.id, exec, number)
+            .call(rpc::ExecSignal {
+                sandbox: place.id,
+                exec,
+                signal: number,
+            })
             .await
             .map_err(|why| legacy::with_exec_label(why, place.id))
     };
@@ -81,9 +91,13 @@ pub(crate) async fn signal_all(
 ) -> ApiResult<Response<Body>> {
     let number = signal_number(api_request)?;
     let place = place(app, api_request, false).await?;
-    let running = place.node.execs(place.id).await?;
+    let running = place.node.call(rpc::Execs { sandbox: place.id }).await?;
     for exec in running.into_iter().filter(|e| e.report.is_none()) {
-        let work = place.node.exec_signal(place.id, exec.id, number);
+        let work = place.node.call(rpc::ExecSignal {
+            sandbox: place.id,
+            exec: exec.id,
+            signal: number,
+        });
         match app.on_node(api_request, place.subject.clone(), work).await {
             Ok(()) => {}
             // It ended in between.
@@ -106,7 +120,12 @@ pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> ApiResul
     let (rows, columns) = (size.rows, size.columns);
     place
         .node
-        .exec_resize(place.id, exec, rows, columns)
+        .call(rpc::ExecResize {
+            sandbox: place.id,
+            exec,
+            rows,
+            columns,
+        })
         .await
         .map_err(|why| legacy::with_exec_label(why, place.id))?;
     Ok(response::no_content())

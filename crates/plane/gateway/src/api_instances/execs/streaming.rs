@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::{Simd, general_purpose::PAD};
 use bytes::Bytes;
 use prism_api::{ErrorBody, ExecEvent, Stream};
-use prism_protocol::{LogOf, NodeError, NodeRpc};
+use prism_protocol::{LogOf, NodeError, NodeRpc, rpc};
 use prism_types::InstanceId;
 
 use super::add_stop_reason;
@@ -136,9 +136,11 @@ impl Streamer {
         out?;
         err?;
         loop {
-            let info = self
-                .node
-                .exec_info(self.instance, self.exec.clone(), Some(POLL_TIMEOUT));
+            let info = self.node.call(rpc::ExecInfo {
+                sandbox: self.instance,
+                exec: self.exec.clone(),
+                wait: Some(POLL_TIMEOUT),
+            });
             if let Some(mut report) = info.await?.report {
                 add_stop_reason(&self.app, self.instance, &mut report).await;
                 let last = ExecEvent {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::Op;
-use prism_protocol::InstanceCall;
+use prism_protocol::rpc;
 use prism_state::{Command, DataFormat, InstanceCommand, State};
 use prism_types::{InstanceId, InstanceState, Millis, Reason};
 
@@ -26,7 +26,7 @@ pub(crate) async fn set_paused(app: Arc<App>, request: ApiRequest) -> ApiResult<
         return Err(ApiError::new(Reason::WrongState, message).retryable());
     }
     let _turn = take_turn(&app, id).await;
-    let call = node.instance_call(id, InstanceCall::SetPaused(paused));
+    let call = node.call(rpc::SetPaused(id, paused));
     app.on_node(&request, subject, call).await?;
     await_report(&app, id, paused).await?;
     by_id(&app, id).await
@@ -54,10 +54,7 @@ pub(super) async fn wake(
         Some(true) => {
             let _turn = take_turn(app, id).await;
             if app.control.read(may_wake).await.is_some() {
-                located
-                    .node
-                    .instance_call(id, InstanceCall::SetPaused(false))
-                    .await?;
+                located.node.call(rpc::SetPaused(id, false)).await?;
             }
             await_report(app, id, false).await
         }

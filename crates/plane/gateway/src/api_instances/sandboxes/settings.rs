@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::SandboxUpdate;
-use prism_protocol::InstanceCall;
+use prism_protocol::rpc;
 use prism_state::{Command, InstanceCommand, State};
 use prism_types::{EgressRule, InstanceId, Outcome, parse_duration};
 
@@ -65,8 +65,7 @@ async fn send_rules(app: &App, id: InstanceId) -> ApiResult<()> {
     };
     if let Some(rules) = app.control.read(stored).await {
         let node = place_of(app, id, false).await?.node;
-        node.instance_call(id, InstanceCall::SetNetwork(rules))
-            .await?;
+        node.call(rpc::SetNetwork(id, rules)).await?;
     }
     Ok(())
 }

@@ -3,30 +3,18 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::SandboxUsage;
-use prism_protocol::{InstanceAnswer, InstanceCall};
-use prism_types::Reason;
+use prism_protocol::rpc;
 
 use super::{place_of, with_files};
 use crate::app::App;
-use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let sandbox = with_files(app, request).await?;
     let node = place_of(app, sandbox.id, false).await?.node;
-    let measured = node.instance_call(sandbox.id, InstanceCall::Usage).await?;
-    let InstanceAnswer::Usage {
-        reading,
-        cpu_millis,
-        disk,
-    } = measured
-    else {
-        return Err(ApiError::new(
-            Reason::Internal,
-            "the node did not report the usage",
-        ));
-    };
+    let (reading, cpu_millis, disk) = node.call(rpc::MeasureInstance(sandbox.id)).await?;
     response::json(&SandboxUsage {
         at: app.control.now(),
         cpu_millis,

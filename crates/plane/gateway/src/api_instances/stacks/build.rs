@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use prism_checkout::{DiskFiles, ImageBuilder};
+use prism_protocol::rpc;
 use prism_spec::StackEngine;
 use prism_stack::BuildInput;
 use prism_state::{State, has_image};
@@ -112,7 +113,10 @@ async fn load(app: &App, archive: String, name: &str) -> ApiResult<()> {
     let mut commits = app.control.changed();
     let node = contents::own_node(app).await?;
     node.service
-        .image_load(archive, Some(name.to_owned()))
+        .call(rpc::ImageLoad {
+            path: archive,
+            name: Some(name.to_owned()),
+        })
         .await?;
     let reported =
         async { while !is_loaded(app, name).await && commits.changed().await.is_ok() {} };

@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use prism_protocol::{DataAnswer, DataCall, RedactedBytes};
+use prism_protocol::{DataCall, RedactedBytes, rpc};
 use prism_spec::limits::TREE_FILES_MAX;
 use prism_spec::{ContentRange, Manifest, ManifestEntry};
 use prism_stack::SourceTree;
@@ -185,19 +185,13 @@ fn utf8(path: &Path) -> io::Result<&str> {
 
 /// Writes the missing contents to the server's own node. Blocks.
 pub(super) fn store(task: &LoadTask, contents: &TreeContents, runtime: &Handle) -> ApiResult<()> {
-    let call = |call: DataCall| {
-        task.block_on(runtime, async {
-            Ok(crate::api_data::contents::call(&task.app, call).await?)
-        })
-    };
     let namespace = || task.key.namespace.clone();
     let digests: Vec<String> = contents.by_digest.keys().cloned().collect();
     for some in digests.chunks(DIGESTS_PER_CALL) {
         task.report("storing the mounted files".to_owned());
-        let DataAnswer::Missing(missing) = call(DataCall::Missing(namespace(), some.to_vec()))?
-        else {
-            return Err(internal("the node sent an unexpected response"));
-        };
+        let query = rpc::MissingContent(namespace(), some.to_vec());
+        let query = crate::api_data::contents::call(&task.app, query);
+        let missing = task.block_on(runtime, async { Ok(query.await?) })?;
         let ranges = missing.iter().filter_map(|(digest, offset)| {
             Some(ContentRange::rest(
                 digest,
@@ -207,7 +201,9 @@ pub(super) fn store(task: &LoadTask, contents: &TreeContents, runtime: &Handle) 
         });
         for batch in ContentRange::batches(ranges) {
             let data = contents.read(&batch).map_err(internal)?;
-            call(DataCall::Write(namespace(), batch, RedactedBytes(data)))?;
+            let write = DataCall::Write(namespace(), batch, RedactedBytes(data));
+            let write = crate::api_data::contents::call(&task.app, write);
+            task.block_on(runtime, async { Ok(write.await?) })?;
         }
     }
     Ok(())

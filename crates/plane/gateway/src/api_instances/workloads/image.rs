@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use prism_control::DataNode;
-use prism_protocol::{DataAnswer, DataCall};
+use prism_protocol::rpc;
 use prism_spec::{DockerSpec, InstanceSpec, WorkloadSpec};
 use prism_state::{Node, NodeRecord, State, has_image, instance_misfit, unmet_constraint};
 use prism_types::{FailureCause, NodeId, NodeState, Reason, Rejection, ResolvedImage};
@@ -55,29 +55,22 @@ pub(crate) async fn resolve(
     nodes.retain(|node| failures.iter().all(|(id, _)| *id != node.id));
     let began = Instant::now();
     for node in nodes {
-        let call = DataCall::ResolveImage {
-            kind: kind.to_owned(),
-            name: name.to_owned(),
-        };
+        let call = rpc::ResolveImage(kind.to_owned(), name.to_owned());
         let answer = match began.elapsed() < REQUEST_BUDGET {
-            true => node.service.data(call).await,
-            false => Ok(DataAnswer::StillPulling),
+            true => node.service.call(call).await,
+            false => Ok(None),
         };
         match answer {
-            Ok(DataAnswer::Resolved(image)) => {
+            Ok(Some(image)) => {
                 if image.local {
                     await_offer(app, node.id, kind, &image.reference).await;
                 }
                 return Ok(*image);
             }
-            Ok(DataAnswer::StillPulling) => {
+            Ok(None) => {
                 app.image_lookups.suspend(key, failures).await;
                 return Err(prism_api::image_pulling(name).into());
             }
-            Ok(_) => failures.push((
-                node.id,
-                Rejection::new(Reason::Internal, "unexpected response"),
-            )),
             Err(error) => failures.push((node.id, error)),
         }
     }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{DiskSnapshotView, Op};
-use prism_protocol::{DiskSnapshotCall, InstanceAnswer, InstanceCall, NodeError};
+use prism_protocol::{DiskSnapshotCall, NodeError, invalid_response, rpc};
 use prism_types::Name;
 
 use super::{instances, locate};
-use crate::api_instances::channels::unexpected;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -20,11 +19,8 @@ async fn call_node(
     instance: &LocatedInstance,
     call: DiskSnapshotCall,
 ) -> Result<Vec<DiskSnapshotView>, NodeError> {
-    let call = InstanceCall::DiskSnapshots(call);
-    let answer = instance.node.instance_call(instance.id, call).await?;
-    let InstanceAnswer::DiskSnapshots(all) = answer else {
-        return Err(unexpected());
-    };
+    let call = rpc::DiskSnapshots(instance.id, call);
+    let all = instance.node.call(call).await?;
     let views = all.into_iter().map(|snapshot| DiskSnapshotView {
         name: snapshot.name.to_string(),
         created: snapshot.created,
@@ -62,5 +58,5 @@ pub(crate) async fn change(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let affected = app
         .on_node(&request, instance.subject.clone(), work)
         .await?;
-    response::json(affected.first().ok_or_else(unexpected)?)
+    response::json(affected.first().ok_or_else(invalid_response)?)
 }

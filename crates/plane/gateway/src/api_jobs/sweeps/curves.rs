@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use prism_api::BeamCurve;
-use prism_protocol::{LogOf, Stream};
+use prism_protocol::{LogOf, Stream, rpc};
 use prism_state::{State, TaskView};
 use prism_types::{JobId, TaskRef};
 use tokio::time::timeout;
@@ -112,7 +112,13 @@ async fn catch_up(
         .node(crate::api_jobs::log_location::holder(&app, task).await?)?;
     loop {
         let offset = reader.curve().offset;
-        let chunk = node.output(LogOf::Task(task), Stream::Stdout, offset, CHUNK_BYTES, None);
+        let chunk = node.call(rpc::Output {
+            of: LogOf::Task(task),
+            stream: Stream::Stdout,
+            offset,
+            max: CHUNK_BYTES,
+            wait: None,
+        });
         let chunk = chunk.await.ok()?;
         if chunk.data.is_empty() {
             break;

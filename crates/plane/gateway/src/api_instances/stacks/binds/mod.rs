@@ -15,7 +15,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{BindMode, StackBinds};
 use prism_compose::ComposeProject;
-use prism_protocol::{BindCall, DataAnswer, DataCall, PathStatus};
+use prism_protocol::{BindCall, NodeCall, PathStatus, invalid_response, rpc};
 use prism_spec::{BindStorage, StackFiles};
 use prism_stack::{BindInput, HostBinds, TranslateOptions};
 use prism_state::{DataFormat, DataImpact, State};
@@ -24,7 +24,7 @@ use prism_types::{NodeId, Reason};
 use super::background::LoadTask;
 use super::request::{authorize, parse_body};
 use super::sources::SourceFiles;
-use super::{StackKey, blocking, internal, load};
+use super::{StackKey, blocking, load};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -203,15 +203,15 @@ async fn node_name(app: &App, node: NodeId) -> String {
         .unwrap_or_else(|| node.to_string())
 }
 
-async fn call_node(
+async fn call_node<C: NodeCall>(
     app: &App,
     node: NodeId,
-    call: DataCall,
+    call: C,
     limit: Duration,
-) -> ApiResult<DataAnswer> {
+) -> ApiResult<C::Response> {
     app.await_node(node).await;
     if let Some(service) = app.control.node(node)
-        && let Ok(answer) = tokio::time::timeout(limit, service.data(call)).await
+        && let Ok(answer) = tokio::time::timeout(limit, service.call(call)).await
     {
         return Ok(answer?);
     }
@@ -233,8 +233,9 @@ async fn path_statuses(
     if count == 0 {
         return Ok(Vec::new());
     }
-    match call_node(app, node, DataCall::Binds(call(paths)), INSPECT_TIMEOUT).await? {
-        DataAnswer::Paths(found) if found.len() == count => Ok(found),
-        _ => Err(internal("the node sent an unexpected response")),
+    let found = call_node(app, node, rpc::BindPaths(call(paths)), INSPECT_TIMEOUT).await?;
+    if found.len() != count {
+        return Err(invalid_response().into());
     }
+    Ok(found)
 }

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use prism_protocol::{
-    BindCall, ContentQuery, DataAnswer, DataCall, RedactedBytes, SkipReason, SkippedPaths,
-};
+use prism_protocol::{DataCall, RedactedBytes, SkipReason, SkippedPaths, rpc};
 use prism_spec::{ContentRange, NamedVolume, StackEngine, limits};
 use prism_stack::Translation;
 use prism_state::{DataEffect, DataImpact, DataKind, State};
@@ -66,20 +64,15 @@ pub(in crate::api_instances::stacks) async fn preview(
         }
         task.report(format!("comparing {label} with its volume"));
         let tree = exact_digest(&task.body, &prism_compose::clean_path(label)).unwrap_or(tree);
-        let call = DataCall::Binds(BindCall::Preview {
-            namespace: namespace.clone(),
-            volume,
-            tree: tree.clone(),
-            sandboxed: translation.spec.engine == StackEngine::Prism,
-        });
+        let sandboxed = translation.spec.engine == StackEngine::Prism;
+        let call = rpc::PreviewSync(namespace.clone(), volume, tree.clone(), sandboxed);
         let answer = match send_manifest(task, node, &tree).await {
             Ok(()) => call_node(app, node, call, PREVIEW_TIMEOUT).await,
             Err(error) => Err(error),
         };
         let notes = &mut choice.files.unapplied;
         match answer {
-            Ok(DataAnswer::Skipped(all)) => notes.extend(all.iter().map(|it| describe(label, it))),
-            Ok(_) => {}
+            Ok(all) => notes.extend(all.iter().map(|it| describe(label, it))),
             Err(error) => notes.push(format!("{label}: removals, and changes to files that services wrote, are not applied. They could not be listed: {}", error.rejection.message)),
         }
     }
@@ -121,19 +114,18 @@ pub(in crate::api_instances::stacks) fn inexact_imports(
 /// Copies a manifest to a node, without the files that it lists.
 async fn send_manifest(task: &LoadTask, node: NodeId, digest: &str) -> ApiResult<()> {
     let (app, namespace) = (&task.app, &task.key.namespace);
-    let ask = DataCall::Missing(namespace.clone(), vec![digest.to_owned()]);
-    let offset = match call_node(app, node, ask, INSPECT_TIMEOUT).await? {
-        DataAnswer::Missing(missing) if !missing.is_empty() => missing[0].1,
-        _ => return Ok(()),
+    let query = rpc::MissingContent(namespace.clone(), vec![digest.to_owned()]);
+    let Some((_, offset)) = call_node(app, node, query, INSPECT_TIMEOUT).await?.pop() else {
+        return Ok(());
     };
-    let query =
-        |query: ContentQuery| contents::call(app, DataCall::Content(namespace.to_string(), query));
-    let size = match query(ContentQuery::Size(digest.to_owned())).await? {
-        DataAnswer::Size(size) if size <= limits::MANIFEST_MAX => size,
-        _ => return Err(ApiError::invalid("the manifest is too large")),
-    };
+    let query = rpc::ContentSize(namespace.to_string(), digest.to_owned());
+    let size = contents::call(app, query).await?;
+    if size > limits::MANIFEST_MAX {
+        return Err(ApiError::invalid("the manifest is too large"));
+    }
     for batch in ContentRange::batches([ContentRange::rest(digest, size, offset)]) {
-        let data = query(ContentQuery::Read(batch.clone())).await?.into_bytes();
+        let read = rpc::ReadContent(namespace.to_string(), batch.clone());
+        let data = contents::call(app, read).await?;
         let write = DataCall::Write(namespace.clone(), batch, RedactedBytes(data));
         call_node(app, node, write, PREVIEW_TIMEOUT).await?;
     }

@@ -1,0 +1,92 @@
+//! Declares each node call with its fields, its response and its first protocol version.
+//!
+//! The names are sent, and versions below 10 encode by position. Append new calls, and mark new
+//! fields of existing calls with [`prism_types::named::only`].
+
+#![allow(missing_docs, reason = "each call's comment describes its fields")]
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prism_types::InstanceId;
+
+use super::declare::node_calls;
+use crate::versions::{NAMED, OLDEST, STAGING};
+use crate::{
+    ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecRequest, FileEntry,
+    InstanceAnswer, InstanceCall, LogOf, SnapshotInfo, Stream,
+};
+
+node_calls! {
+    /// Starts an exec, or finds the one with this ID. Returns once it runs or has failed to start.
+    Exec { sandbox: InstanceId, exec: ExecRequest } -> crate::ExecInfo,
+        since if exec.login || exec.tag.is_some() { NAMED } else { OLDEST };
+    /// Returns an exec's status. With `wait`, blocks until the exec finishes or the time passes.
+    ExecInfo { sandbox: InstanceId, exec: String, wait: Option<Duration> } -> crate::ExecInfo,
+        since OLDEST;
+    /// Lists a sandbox's execs, oldest first.
+    Execs { sandbox: InstanceId } -> Vec<crate::ExecInfo>, since OLDEST;
+    /// Writes to standard input; `eof` closes it.
+    ExecInput { sandbox: InstanceId, exec: String, data: Bytes, eof: bool } -> (), since OLDEST;
+    /// Sends a signal.
+    ExecSignal { sandbox: InstanceId, exec: String, signal: i32 } -> (), since OLDEST;
+    /// Changes the size of the terminal.
+    ExecResize { sandbox: InstanceId, exec: String, rows: u16, columns: u16 } -> (), since OLDEST;
+    /// Reads up to `max` bytes of output from `offset`. With `wait`, blocks until there is output,
+    /// the stream ends or the time passes. Reading zero bytes without `wait` unregisters a follower.
+    Output { of: LogOf, stream: Stream, offset: u64, max: usize, wait: Option<Duration> } -> Chunk,
+        since if matches!(of, LogOf::Task(_) | LogOf::Exec(..)) { OLDEST } else { NAMED };
+    /// Reads up to `max` bytes of a file.
+    FileRead { sandbox: InstanceId, path: String, offset: u64, max: usize } -> Chunk, since OLDEST;
+    /// Creates or replaces a file.
+    FileWrite { sandbox: InstanceId, path: String, data: Bytes, mode: u32 } -> (), since OLDEST;
+    /// Lists a directory sorted by name, or returns a file's own entry.
+    FileList { sandbox: InstanceId, path: String } -> Vec<FileEntry>, since OLDEST;
+    /// Returns the metadata of a path.
+    FileStat { sandbox: InstanceId, path: String } -> FileEntry, since OLDEST;
+    /// Creates a directory and its parents.
+    FileMkdir { sandbox: InstanceId, path: String } -> (), since OLDEST;
+    /// Removes a file or a directory tree.
+    FileRemove { sandbox: InstanceId, path: String } -> (), since OLDEST;
+    /// Saves the file system of a sandbox.
+    Snapshot { sandbox: InstanceId } -> SnapshotInfo, since OLDEST;
+    /// Lists the snapshots of one sandbox, or all snapshots.
+    Snapshots { sandbox: Option<InstanceId> } -> Vec<SnapshotInfo>, since OLDEST;
+    /// Loads an image from an archive or layout directory on the node and returns its name.
+    ImageLoad { path: String, name: Option<String> } -> String, since OLDEST;
+    /// Lists the names of loaded images.
+    Images -> Vec<String>, since OLDEST;
+    /// The group of calls on channels into a sandbox.
+    Channel { sandbox: InstanceId, call: ChannelCall } -> ChannelAnswer, since call.since();
+    /// The group of calls on named snapshots.
+    SnapshotCall { call: crate::SnapshotCall } -> Vec<crate::Snapshot>, since call.since();
+    /// Whether a sandbox is stopped. Fails with `not_found` if its files are not on this node.
+    IsStopped { sandbox: InstanceId } -> bool, since STAGING;
+    /// The group of calls for content, outputs, images, volumes and keys.
+    Data { call: DataCall } -> DataAnswer, since call.since();
+    /// The group of calls that only some drivers support.
+    Instance { id: InstanceId, call: InstanceCall } -> InstanceAnswer, since NAMED;
+}
+
+impl NodeRequest {
+    /// Reduces the number of bytes that a read requests to at most `limit`.
+    pub fn limit_read(&mut self, limit: usize) {
+        if let Self::Output { max, .. } | Self::FileRead { max, .. } = self {
+            *max = limit.min(*max);
+        }
+    }
+}
+
+impl NodeResponse {
+    /// Derives the notes of exit reports, which versions below 10 send only as text.
+    pub fn infer_legacy_notes(&mut self) {
+        let execs = match self {
+            Self::Exec(exec) | Self::ExecInfo(exec) => std::slice::from_mut(exec),
+            Self::Execs(execs) => execs.as_mut_slice(),
+            _ => return,
+        };
+        for report in execs.iter_mut().filter_map(|exec| exec.report.as_mut()) {
+            report.infer_legacy_notes();
+        }
+    }
+}

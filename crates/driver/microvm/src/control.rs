@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use prism_driver::{DriverError, DriverResult, OpenedChannel};
+use prism_fs::FileLock;
 use prism_jail::{RunDir, failed_to};
 use prism_types::{Endpoint, InstanceId};
 use prism_vm_protocol::guest::{self, Reply, Request};
@@ -20,16 +21,6 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct GuestControl {
     id: InstanceId,
     pub(crate) dir: RunDir,
-}
-
-/// Excludes other pauses, snapshots and preparations of an instance.
-pub(crate) struct InstanceLock(File);
-
-impl Drop for InstanceLock {
-    fn drop(&mut self) {
-        // Closing would not release the lock while a forked child shares the descriptor.
-        let _ = self.0.unlock();
-    }
 }
 
 impl MicroVmHost {
@@ -51,11 +42,10 @@ impl GuestControl {
         }
     }
 
-    pub(crate) fn lock(&self) -> DriverResult<InstanceLock> {
+    /// Excludes other pauses, snapshots and preparations of the instance.
+    pub(crate) fn lock(&self) -> DriverResult<FileLock> {
         let file = File::open(self.dir.private()).map_err(|e| self.access_error(e))?;
-        file.lock()
-            .map_err(failed_to("lock the guest's directory"))?;
-        Ok(InstanceLock(file))
+        FileLock::acquire(file).map_err(failed_to("lock the guest's directory"))
     }
 
     /// Connects to the shim, or fails with `NotFound` if there is none.

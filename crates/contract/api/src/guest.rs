@@ -1,6 +1,6 @@
 //! API types for the guests of VMs and microVMs, and for storage pools.
 
-use prism_types::GuestStatus;
+use prism_types::DriverStatus;
 
 wire! {
     /// The guest of a running VM or microVM.
@@ -46,8 +46,8 @@ wire! {
     }
 }
 
-impl From<&GuestStatus> for GuestView {
-    fn from(guest: &GuestStatus) -> Self {
+impl From<&DriverStatus> for GuestView {
+    fn from(guest: &DriverStatus) -> Self {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let disks = guest.disks.iter().map(|disk| GuestDiskView {
             name: disk.name.clone(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_lifecycle::ObservedRun;
-use prism_types::{DriftReport, GuestStatus, InstanceId};
+use prism_types::{DriftReport, DriverStatus, InstanceId};
 
 /// A start or an exit. The events of one instance arrive in order and may be repeated. The start
 /// time identifies a run, so its two events must carry the same one.
@@ -30,13 +30,13 @@ pub enum DriverEvent {
     /// A run was removed, paused, stopped or started from outside. Precedes the resulting exit
     /// event. The worker only records it; the driver resumes or ends a paused run itself.
     Drift(DriftReport),
-    /// The guest of the current run changed. Sent again after `recover`. Each change is stored by
+    /// The status of the current run changed. Sent again after `recover`. Each change is stored by
     /// the leader, so a driver sends at most about one a second.
-    Guest {
+    Status {
         /// The instance.
         id: InstanceId,
         /// The new state.
-        status: GuestStatus,
+        status: DriverStatus,
     },
 }
 

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::pin::Pin;
 
 use prism_spec::{ImageRef, InstanceSpec};
-use prism_types::{DriverStatus, InstanceId, Millis, ResolvedImage};
+use prism_types::{DriverOffer, InstanceId, Millis, ResolvedImage};
 
 pub use event::{DriverEvent, EventSink};
 pub use facets::{
@@ -46,7 +46,7 @@ pub struct Fingerprint {
     /// The subset of [`Driver::kinds`] that can start now.
     pub kinds: BTreeSet<String>,
     /// Shown on the node for each of the driver's kinds, unless it is the default.
-    pub status: DriverStatus,
+    pub status: DriverOffer,
 }
 
 /// Runs the instances of some kinds. Runs outlive the driver object and the daemon.

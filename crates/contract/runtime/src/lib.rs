@@ -81,6 +81,13 @@ pub enum Isolation {
     MicroVm,
 }
 
+impl Isolation {
+    /// Whether the run has its own root file system and network.
+    pub fn is_isolated(self) -> bool {
+        self != Self::Plain
+    }
+}
+
 /// Hard limits. 0 means unlimited unless a field documents otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{ImageRef, InstanceOrder};
-use prism_types::{BootMs, GuestStatus, InstanceId, RunReport, TimeMs};
+use prism_types::{BootMs, DriverStatus, InstanceId, RunReport, TimeMs};
 
 use crate::PortScan;
 
@@ -106,12 +106,12 @@ pub enum Input {
         /// The state of its run.
         run: ObservedRun,
     },
-    /// A driver has reported on the guest of the current run.
-    Guest {
+    /// The driver reported the status of the current run.
+    DriverStatus {
         /// The instance.
         id: InstanceId,
         /// The state of its guest.
-        status: GuestStatus,
+        status: DriverStatus,
     },
     /// A health probe has finished.
     Probed {

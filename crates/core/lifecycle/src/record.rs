@@ -9,7 +9,7 @@ use prism_spec::{
     image_volume_name,
 };
 use prism_types::{
-    DesiredState, GuestStatus, Health, InstanceId, InstancePhase, InstanceStatus, PortCheck,
+    DesiredState, DriverStatus, Health, InstanceId, InstancePhase, InstanceStatus, PortCheck,
     PortStatus, RunReport, TimeMs, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
@@ -72,9 +72,9 @@ pub struct SavedInstance {
     /// Set while a dependency delays the next start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) waiting: Option<DependencyWait>,
-    /// The guest of the current run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) guest: Option<Box<GuestStatus>>,
+    /// The driver's report on the current run.
+    #[serde(rename = "guest", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) driver_status: Option<Box<DriverStatus>>,
     /// The ports that each run must open before it is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port_check: Option<Box<PortCheck>>,
@@ -115,7 +115,7 @@ impl SavedInstance {
             run_abandoned: false,
             exit_unconfirmed: false,
             waiting: None,
-            guest: None,
+            driver_status: None,
             port_check: None,
             ports: None,
             slow_start: false,
@@ -142,7 +142,7 @@ impl SavedInstance {
             health_detail: self.health_detail.clone(),
             cause: self.cause,
             paused: self.paused,
-            guest: self.guest.clone().filter(|_| self.is_running()),
+            driver_status: self.driver_status.clone().filter(|_| self.is_running()),
             ports: self.ports.clone().filter(|_| self.is_running()),
             slow_start: self.slow_start,
         })
@@ -272,7 +272,7 @@ impl SavedInstance {
 
     /// Whether this is a VM whose guest has not been ready in the current run.
     pub(crate) fn is_booting(&self) -> bool {
-        self.spec.vm().is_some() && self.guest.as_ref().is_none_or(|guest| !guest.ready)
+        self.spec.vm().is_some() && self.driver_status.as_ref().is_none_or(|guest| !guest.ready)
     }
 
     pub(crate) fn reset_health(&mut self) {

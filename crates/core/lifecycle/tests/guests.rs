@@ -2,7 +2,7 @@
 
 use prism_lifecycle::Input;
 use prism_spec::parse_workload_file;
-use prism_types::{GuestStatus, Health};
+use prism_types::{DriverStatus, Health};
 
 use crate::node::{ID, TestNode};
 
@@ -16,14 +16,14 @@ fn vm(extra: &str) -> TestNode {
     )
 }
 
-fn report(node: &mut TestNode, status: GuestStatus) {
-    node.step(Input::Guest { id: ID, status });
+fn report(node: &mut TestNode, status: DriverStatus) {
+    node.step(Input::DriverStatus { id: ID, status });
 }
 
-fn ready() -> GuestStatus {
-    GuestStatus {
+fn ready() -> DriverStatus {
+    DriverStatus {
         ready: true,
-        ..GuestStatus::default()
+        ..DriverStatus::default()
     }
 }
 
@@ -33,7 +33,7 @@ fn every_run_of_a_vm_waits_for_its_guest() {
     for _ in 0..2 {
         assert!(node.is_running());
         assert_eq!(
-            (node.status().health, node.status().guest),
+            (node.status().health, node.status().driver_status),
             (Health::Starting, None)
         );
         report(&mut node, ready());
@@ -50,8 +50,8 @@ fn a_guest_stays_ready_when_the_daemon_restarts() {
     let mut node = vm("");
     report(&mut node, ready());
     node.restart_daemon();
-    report(&mut node, GuestStatus::default());
-    assert!(node.status().health.is_ready() && node.status().guest.unwrap().ready);
+    report(&mut node, DriverStatus::default());
+    assert!(node.status().health.is_ready() && node.status().driver_status.unwrap().ready);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn probes_wait_while_the_guest_boots_or_is_paused() {
     assert_eq!(node.status().health, Health::Healthy);
     report(
         &mut node,
-        GuestStatus {
+        DriverStatus {
             paused_for_disk: true,
             ..ready()
         },
@@ -81,5 +81,8 @@ fn a_change_during_a_partition_is_reported_afterwards() {
     node.step(Input::SessionClosed);
     report(&mut node, ready());
     node.connect(&[ID]);
-    assert_eq!(node.reports.last().unwrap().guest, Some(Box::new(ready())));
+    assert_eq!(
+        node.reports.last().unwrap().driver_status,
+        Some(Box::new(ready()))
+    );
 }

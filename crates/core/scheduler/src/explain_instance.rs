@@ -65,7 +65,7 @@ fn placed_sentence(instance: &InstanceRecord, node: &str) -> String {
     } else if !instance.placement_note.is_empty() {
         sentence += &format!(" ({})", instance.placement_note);
     }
-    if instance.guest.as_ref().is_some_and(|guest| guest.emulated) {
+    if instance.guest().is_some_and(|guest| guest.emulated) {
         sentence += ", on an emulated CPU";
     }
     sentence

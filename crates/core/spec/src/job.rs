@@ -180,6 +180,11 @@ impl IsolationSpec {
         self != Self::None
     }
 
+    /// Whether the work has its own kernel.
+    pub fn is_guest(self) -> bool {
+        self == Self::MicroVm
+    }
+
     /// The resources that work with these limits reserves on its node.
     pub fn reserves(self, limits: Resources) -> Resources {
         match self {

@@ -184,17 +184,18 @@ fn a_clock_jump_keeps_the_remaining_backoff() {
 fn a_guest_and_its_progress_are_recorded_until_the_run_ends() {
     let (mut w, id) = running();
     let mut status = InstanceStatus::new(1, InstancePhase::Running { since: w.now });
-    status.guest = Some(Box::new(GuestStatus {
+    status.driver_status = Some(Box::new(DriverStatus {
+        monitor: "qemu".to_owned(),
         progress: "cloud-init".to_owned(),
         addresses: vec![[192, 0, 2, 1].into()],
-        ..GuestStatus::default()
+        ..DriverStatus::default()
     }));
     w.report_status(id, status.clone());
     w.check();
-    assert_eq!(w.instance(id).guest, status.guest);
+    assert_eq!(w.instance(id).driver_status, status.driver_status);
     assert!(w.instance(id).message.contains("cloud-init"));
     w.report_phase(id, 1, InstancePhase::Gone);
-    assert_eq!(w.instance(id).guest, None);
+    assert_eq!(w.instance(id).driver_status, None);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The names in [`crate::DriverStatus::missing_features`]. They are strings so that a server can
+//! The names in [`crate::DriverOffer::missing_features`]. They are strings so that a server can
 //! read the status of a newer node.
 
 /// Enforcing `network` rules.

@@ -1,4 +1,4 @@
-//! What a driver knows about the guest of a running VM or microVM.
+//! What a driver knows about a running instance.
 
 use core::net::{IpAddr, SocketAddr};
 
@@ -10,10 +10,11 @@ const MAX_ADDRESSES: usize = 16;
 const MAX_DISKS: usize = 32;
 const MAX_TEXT_CHARS: usize = 300;
 
-/// The state of a guest. Each status replaces the previous one.
+/// A driver's report on the current run. Each status replaces the previous one. The instance
+/// manager, the protocol and the state copy it whole, so a new field needs no change there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
-pub struct GuestStatus {
+pub struct DriverStatus {
     /// The program that runs the guest: `qemu`, `firecracker`, `cloud-hypervisor` or `libvirt`.
     pub monitor: String,
     /// Whether the CPU is emulated in software.
@@ -46,7 +47,12 @@ pub struct GuestDisk {
     pub filesystem_size: Option<Bytes>,
 }
 
-impl GuestStatus {
+impl DriverStatus {
+    /// Whether the fields about a guest apply.
+    pub fn has_guest(&self) -> bool {
+        !self.monitor.is_empty()
+    }
+
     /// Truncates lists and text and removes control characters, because guests are untrusted.
     #[must_use]
     pub fn bounded(mut self) -> Self {
@@ -71,7 +77,7 @@ impl GuestStatus {
     pub fn waiting_reason(&self) -> Option<String> {
         if self.paused_for_disk {
             Some("the guest is paused because the node's disk is full; it resumes when space is freed".to_owned())
-        } else if self.ready {
+        } else if self.ready || !self.has_guest() {
             None
         } else if self.progress.is_empty() {
             Some("the guest is booting".to_owned())
@@ -84,13 +90,32 @@ impl GuestStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{InstancePhase, InstanceStatus, named};
+
+    #[test]
+    fn the_status_keeps_its_released_key() {
+        #[derive(Deserialize)]
+        struct Released {
+            guest: DriverStatus,
+        }
+        let mut status = InstanceStatus::new(1, InstancePhase::Gone);
+        status.driver_status = Some(Box::default());
+        let bytes = named::append(&status, Vec::new()).unwrap();
+        let released: Released = named::decode(&bytes).unwrap();
+        assert_eq!(released.guest, DriverStatus::default());
+    }
+
+    #[test]
+    fn a_run_without_a_guest_does_not_wait_for_a_boot() {
+        assert_eq!(DriverStatus::default().waiting_reason(), None);
+    }
 
     #[test]
     fn text_and_lists_from_a_guest_are_bounded() {
-        let status = GuestStatus {
+        let status = DriverStatus {
             progress: "\u{1b}x\n".repeat(1000),
             addresses: vec![IpAddr::from([192, 0, 2, 1]); 1000],
-            ..GuestStatus::default()
+            ..DriverStatus::default()
         }
         .bounded();
         assert_eq!(status.progress, "x".repeat(MAX_TEXT_CHARS));

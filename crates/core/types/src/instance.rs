@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{GuestStatus, PortStatus, RunReport, TimeMs, WorkloadReason};
+use crate::{DriverStatus, PortStatus, RunReport, TimeMs, WorkloadReason};
 
 /// The state that the leader wants an instance to reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,9 +109,9 @@ pub struct InstanceStatus {
     /// Whether the current run is paused.
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub paused: bool,
-    /// The guest of a running VM or microVM.
-    #[serde(default)]
-    pub guest: Option<Box<GuestStatus>>,
+    /// The driver's report on the current run.
+    #[serde(rename = "guest", default)]
+    pub driver_status: Option<Box<DriverStatus>>,
     /// The ports of the current run, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<Box<PortStatus>>,
@@ -131,7 +131,7 @@ impl InstanceStatus {
             health_detail: String::new(),
             cause: None,
             paused: false,
-            guest: None,
+            driver_status: None,
             ports: None,
             slow_start: false,
         }

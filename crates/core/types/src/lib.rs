@@ -62,7 +62,7 @@ pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, SHUTDOWN_GRACE_MAX, grace_of, grace_text};
-pub use guest::{GuestDisk, GuestStatus};
+pub use guest::{DriverStatus, GuestDisk};
 pub use id::{
     AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef,
     TokenId, WorkloadId, fence_of,
@@ -79,7 +79,7 @@ pub use marker::{MessageMarker, reword_mount_failure};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
 pub use notes::{JobNotes, RunNote, RunNotes};
-pub use offer::{BucketState, DriverStatus, NodeOffers, VolumeAccess};
+pub use offer::{BucketState, DriverOffer, NodeOffers, VolumeAccess};
 pub use output_digests::OutputDigests;
 pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};

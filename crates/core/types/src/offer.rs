@@ -37,7 +37,7 @@ pub struct NodeOffers {
     /// The status of the driver for each kind, including kinds that cannot start now. The legacy
     /// formats drop it, because they have no workloads.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub drivers: BTreeMap<String, DriverStatus>,
+    pub drivers: BTreeMap<String, DriverOffer>,
     /// Storage pools and VM disks. The legacy formats drop them too.
     #[serde(skip_serializing_if = "is_default")]
     pub storage: NodeStorage,
@@ -46,7 +46,7 @@ pub struct NodeOffers {
 /// The health and capabilities of one driver on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct DriverStatus {
+pub struct DriverOffer {
     /// The version of the driver's runtime.
     pub version: Option<String>,
     /// Why the driver cannot start instances now.

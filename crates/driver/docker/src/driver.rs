@@ -11,7 +11,7 @@ use prism_driver::{
     StagedInstance, Usage,
 };
 use prism_spec::{DockerSpec, ImageRef, InstanceSpec};
-use prism_types::{DriverStatus, InstanceId, Millis, ResolvedImage};
+use prism_types::{DriverOffer, InstanceId, Millis, ResolvedImage};
 
 use crate::engine::{PING_TIMEOUT, request_within};
 use crate::{DockerDriver, blocking, lock};
@@ -26,12 +26,12 @@ impl Driver for DockerDriver {
             let engine = self.host.engine().await?;
             let pinged = request_within(PING_TIMEOUT, engine.api.ping()).await;
             pinged.inspect_err(|_| self.host.disconnect())?;
-            let status = DriverStatus {
+            let status = DriverOffer {
                 version: engine.info.server_version.clone(),
                 error: None,
                 privileged: self.host.config.allow_privileged,
                 local_images: self.host.local_images(&engine).await?,
-                ..DriverStatus::default()
+                ..DriverOffer::default()
             };
             Ok(Fingerprint {
                 kinds: BTreeSet::from_iter(self.kinds()),

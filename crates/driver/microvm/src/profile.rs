@@ -4,7 +4,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use prism_driver::{DriverError, DriverResult};
-use prism_types::{Bytes, GuestStatus};
+use prism_types::{Bytes, DriverStatus};
 use prism_vm_protocol::machine::MonitorKind;
 use serde::{Deserialize, Serialize};
 
@@ -38,13 +38,13 @@ impl MachineProfile {
         fs::write(dir.join(FILE), serde_json::to_vec(self)?)
     }
 
-    pub(crate) fn status(&self, paused_for_disk: bool) -> GuestStatus {
-        GuestStatus {
+    pub(crate) fn status(&self, paused_for_disk: bool) -> DriverStatus {
+        DriverStatus {
             monitor: self.monitor.to_string(),
             emulated: self.emulated,
             ready: true,
             paused_for_disk,
-            ..GuestStatus::default()
+            ..DriverStatus::default()
         }
     }
 

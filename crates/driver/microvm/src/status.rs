@@ -114,7 +114,7 @@ impl MicroVmHost {
         let previous = std::mem::replace(current, phase);
         if let Ok(profile) = profile {
             let status = profile.status(phase == GuestPhase::DiskFull);
-            self.status.emit(DriverEvent::Guest { id, status });
+            self.status.emit(DriverEvent::Status { id, status });
         }
         if previous == GuestPhase::Booting {
             let run = ObservedRun::Running { since };

@@ -257,6 +257,6 @@ fn the_native_driver_does_not_adopt_guests() {
     wait_for("the guest's status", || {
         rig.events()
             .into_iter()
-            .find(|event| matches!(event, DriverEvent::Guest { status, .. } if status.ready))
+            .find(|event| matches!(event, DriverEvent::Status { status, .. } if status.ready))
     });
 }

@@ -148,7 +148,7 @@ impl LaunchBuilder<'_> {
             (Some(name), _) => name.to_string(),
             (None, Some(_)) => id.to_string(),
             // Forks have no names, and their programs must be able to tell them apart.
-            (None, None) if matches!(spec.kind, KindSpec::MicroVm(_)) => id.to_string(),
+            (None, None) if spec.is_guest() => id.to_string(),
             (None, None) => "sandbox".to_owned(),
         };
         let launch = Launch {

@@ -8,7 +8,7 @@ use std::process::Command;
 use prism_driver::DriverError;
 use prism_driver_kit::conformance::{DriverFixture, FIRST, SECOND};
 use prism_spec::{DiskFormat, DiskLocation, InstanceSpec, VmDisk};
-use prism_types::{Bytes, GuestStatus, InstanceId};
+use prism_types::{Bytes, DriverStatus, InstanceId};
 
 use crate::fixture::{Rig, in_slot, rig_with, wait_status};
 use crate::specs::{pool_disk, run, tiny_spec, vm_mut};
@@ -28,7 +28,7 @@ pub const CASES: &[Case] = cases![
 ];
 
 #[track_caller]
-fn boot_once(rig: &Rig, id: InstanceId, spec: &InstanceSpec, output: &str) -> GuestStatus {
+fn boot_once(rig: &Rig, id: InstanceId, spec: &InstanceSpec, output: &str) -> DriverStatus {
     let since = rig.start_spec(id, spec, &in_slot(rig, id));
     let status = wait_status(rig, id, |status| status.ready);
     rig.expect_output(id, "stdout", output);

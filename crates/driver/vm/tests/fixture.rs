@@ -13,7 +13,7 @@ use prism_jail::EventRouter;
 use prism_runtime::Runtime;
 use prism_sandbox::{Config, ProcessRuntime};
 use prism_spec::{InstanceSpec, VmDisk};
-use prism_types::{Bytes, GuestStatus, InstanceId};
+use prism_types::{Bytes, DriverStatus, InstanceId};
 
 use crate::directories::{Scratch, scratch};
 use crate::host_files::EngineFiles;
@@ -112,13 +112,13 @@ pub fn in_slot(rig: &DriverRig<impl DriverFixture>, id: InstanceId) -> StagedIns
 }
 
 /// The latest status of the current run, which must not have exited.
-pub fn status(rig: &DriverRig<impl DriverFixture>, instance: InstanceId) -> Option<GuestStatus> {
+pub fn status(rig: &DriverRig<impl DriverFixture>, instance: InstanceId) -> Option<DriverStatus> {
     let last = rig
         .events()
         .into_iter()
         .rev()
         .find_map(|event| match event {
-            DriverEvent::Guest { id, status } if id == instance => Some(Some(status)),
+            DriverEvent::Status { id, status } if id == instance => Some(Some(status)),
             DriverEvent::Instance { id, run } if id == instance => {
                 assert!(matches!(run, ObservedRun::Running { .. }), "{run:?}");
                 Some(None)
@@ -132,7 +132,7 @@ pub fn status(rig: &DriverRig<impl DriverFixture>, instance: InstanceId) -> Opti
 pub fn wait_status(
     rig: &DriverRig<impl DriverFixture>,
     id: InstanceId,
-    is_wanted: fn(&GuestStatus) -> bool,
-) -> GuestStatus {
+    is_wanted: fn(&DriverStatus) -> bool,
+) -> DriverStatus {
     wait_for("the guest's status", || status(rig, id).filter(is_wanted))
 }

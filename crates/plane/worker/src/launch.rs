@@ -197,7 +197,7 @@ fn default_env(isolation: Isolation) -> impl Iterator<Item = (&'static str, &'st
     let in_sandbox = SANDBOX_ENV
         .iter()
         .chain(rootless)
-        .filter(move |_| isolation != Isolation::Plain);
+        .filter(move |_| isolation.is_isolated());
     in_sandbox.chain(NO_CPU_BINDING_ENV).copied()
 }
 
@@ -244,7 +244,7 @@ pub(crate) fn task(
     let mut command = command(job, spec, task)?;
     let (image, image_env) = image(files, spec, &mut command)?;
     let mut env = command.env;
-    if is_fallback || config.passes_own_env && isolation == Isolation::Plain {
+    if is_fallback || config.passes_own_env && !isolation.is_isolated() {
         crate::caller::pass_on(&mut env);
     }
     add_defaults(&mut env, spec, image_env, isolation);
@@ -292,7 +292,7 @@ pub(crate) fn task(
         hostname: hostname(spec, task.index),
         id,
         lanes: slots,
-        reuses_scratch: isolation == Isolation::Plain && !spec.has_outputs(),
+        reuses_scratch: !isolation.is_isolated() && !spec.has_outputs(),
         monitor: None,
         lease,
         workload: None,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use prism_api::{JobView, routes};
-use prism_spec::{IsolationSpec, JobSpec, limits};
+use prism_spec::{JobSpec, limits};
 
 use crate::directory::RunDir;
 use crate::directory::typed;
@@ -12,7 +12,7 @@ use crate::labels::{RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 /// The label by which earlier runs see whether this one may have written over their files, if it has room beside so many `others`. A run
 /// without it may have written anywhere.
 pub fn label(spec: &JobSpec, others: usize) -> Option<(String, String)> {
-    if spec.isolation == IsolationSpec::None || others >= limits::LABELS_MAX {
+    if !spec.isolation.is_isolated() || others >= limits::LABELS_MAX {
         return None;
     }
     let fits = |top: &&str| top.len() <= limits::LABEL_VALUE_MAX && !top.contains(char::is_control);
@@ -53,7 +53,7 @@ pub fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Option<&'
         let same_size = (other.kind, other.counts.total) == (run.kind, run.counts.total);
         // A plain process may have written anywhere.
         let writes = written(file).any(|path| path.starts_with(top) || top.starts_with(path))
-            || file.isolation == IsolationSpec::None && top.is_absolute() && same_size;
+            || !file.isolation.is_isolated() && top.is_absolute() && same_size;
         // Commands without a name have one in common, and may have nothing else.
         let is_related = run.name != UNNAMED || same_size;
         is_later

@@ -185,8 +185,8 @@ impl Worker {
                         DriverEvent::Drift(report) => {
                             self.instances.reports.push(ToControl::Drift(report))
                         }
-                        DriverEvent::Guest { id, status } => {
-                            self.step_instances(sim, Input::Guest { id, status })
+                        DriverEvent::Status { id, status } => {
+                            self.step_instances(sim, Input::DriverStatus { id, status })
                         }
                         DriverEvent::Exec { .. } => {}
                     }

@@ -14,7 +14,7 @@ mod specs;
 
 use prism_spec::{ContainerSpec, ProcessSpec};
 use prism_state::{Command, State, WorkloadCommand};
-use prism_types::{DriverStatus, NodeOffers, VolumeAccess};
+use prism_types::{DriverOffer, NodeOffers, VolumeAccess};
 
 use crate::rng::mix;
 use crate::sim::Sim;
@@ -47,9 +47,9 @@ impl Feature {
 }
 
 pub(crate) fn offers(sim: &Sim) -> NodeOffers {
-    let driver = DriverStatus {
+    let driver = DriverOffer {
         can_pause: true,
-        ..DriverStatus::default()
+        ..DriverOffer::default()
     };
     NodeOffers {
         drivers: Feature::Pauses

@@ -1,22 +1,26 @@
 //! Tracks the guest of a run, and suspends health probes while the guest cannot answer them.
 
-use prism_types::{GuestStatus, Millis};
+use prism_types::{DriverStatus, Millis};
 
 use super::ManagedInstance;
 use crate::NodeTime;
 
 impl ManagedInstance {
-    pub(crate) fn on_guest(&mut self, mut status: GuestStatus, now: NodeTime) {
+    pub(crate) fn on_driver_status(&mut self, mut status: DriverStatus, now: NodeTime) {
         if !self.has_run() {
             return;
         }
         // A restarted driver may need time to find out again that the guest is ready.
-        status.ready |= self.record.guest.as_ref().is_some_and(|guest| guest.ready);
+        status.ready |= self
+            .record
+            .driver_status
+            .as_ref()
+            .is_some_and(|guest| guest.ready);
         if status.ready {
             status.progress.clear();
         }
         let (was_booting, could_answer) = (self.record.is_booting(), self.can_answer_probes());
-        self.record.guest = Some(Box::new(status.bounded()));
+        self.record.driver_status = Some(Box::new(status.bounded()));
         if !self.record.is_running() || self.must_stop() {
             return;
         }
@@ -29,7 +33,7 @@ impl ManagedInstance {
     }
 
     pub(super) fn can_answer_probes(&self) -> bool {
-        let guest = self.record.guest.as_ref();
+        let guest = self.record.driver_status.as_ref();
         !self.record.is_booting() && guest.is_none_or(|guest| !guest.paused_for_disk)
     }
 }

@@ -45,7 +45,7 @@ impl ManagedInstance {
 
     fn recover_without_run(&mut self, now: NodeTime) {
         self.record.run_abandoned = false;
-        self.record.guest = None;
+        self.record.driver_status = None;
         match self.record.phase {
             // The greeting must include an exit, or the leader might repeat its order.
             None | Some(InstancePhase::Running { .. }) if self.is_agent() => {

@@ -74,7 +74,7 @@ impl ManagedInstance {
     pub(super) fn finish_run(&mut self, mut report: RunReport, now: NodeTime) {
         self.run = RunState::Finished;
         self.run_since = None;
-        self.record.guest = None;
+        self.record.driver_status = None;
         self.monitor = None;
         self.reset_attempts();
         let stable_at = self.stable_at.take();

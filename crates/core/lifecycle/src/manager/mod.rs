@@ -104,8 +104,8 @@ impl InstanceManager {
             Input::Observed { id, run } => {
                 self.update(id, now, |instance| instance.on_observed(run, now));
             }
-            Input::Guest { id, status } => {
-                self.update(id, now, |instance| instance.on_guest(status, now));
+            Input::DriverStatus { id, status } => {
+                self.update(id, now, |instance| instance.on_driver_status(status, now));
             }
             Input::Probed { id, token, result } => {
                 self.update(id, now, |instance| {

@@ -52,7 +52,7 @@ impl InstanceManager {
             instance.reported = instance
                 .record
                 .status()
-                .filter(|status| status.guest.is_none() && status.ports.is_none());
+                .filter(|status| status.driver_status.is_none() && status.ports.is_none());
         }
     }
 

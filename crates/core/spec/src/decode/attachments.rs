@@ -65,7 +65,7 @@ pub(super) fn attachments(
             return Err(top.require("secrets")?.error(why));
         }
     }
-    if isolation == IsolationSpec::None {
+    if !isolation.is_isolated() {
         attached
             .network
             .retain(|rule| rule.to != Destination::Internet || rule.ports.is_some());

@@ -19,7 +19,7 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     attached
         .check_offload()
         .map_err(|(field, why)| top.error_below(field, why))?;
-    if isolation == IsolationSpec::MicroVm {
+    if isolation.is_guest() {
         check_guest(top, &resources(top)?, &attached)?;
     }
     Ok(JobSpec {
@@ -282,7 +282,7 @@ pub(super) fn aggregate_resources(
     sweep: &JobSpec,
 ) -> Result<Resources, SpecError> {
     let resources = resources_or(aggregate, sweep.resources)?;
-    if sweep.isolation == IsolationSpec::MicroVm {
+    if sweep.isolation.is_guest() {
         check_guest(aggregate, &resources, &sweep.attached)?;
     }
     Ok(resources)

@@ -82,7 +82,7 @@ pub(super) fn sandbox(
         labels: common::labels(top)?,
         annotations: annotations(top)?,
     };
-    if isolation == crate::IsolationSpec::MicroVm {
+    if isolation.is_guest() {
         common::check_guest(top, &spec.resources, &spec.attached)?;
     }
     Ok(spec)

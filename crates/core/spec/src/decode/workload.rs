@@ -94,7 +94,7 @@ pub(super) fn instance(
         false => common::resources(top)?,
     };
     let mut requests = resources;
-    if is_vm || matches!(kind, KindSpec::MicroVm(_)) {
+    if kind.is_guest() {
         common::check_guest(top, &resources, &attached)?;
         requests = with_monitor_overhead(resources);
     }

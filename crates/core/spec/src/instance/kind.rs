@@ -36,6 +36,21 @@ impl KindSpec {
         }
     }
 
+    /// Whether instances have their own kernel.
+    pub fn is_guest(&self) -> bool {
+        matches!(self, Self::Vm(_) | Self::MicroVm(_))
+    }
+
+    /// Whether the runtime keeps container images outside the node's store.
+    pub fn has_own_image_store(&self) -> bool {
+        matches!(self, Self::Docker(_))
+    }
+
+    /// Whether the kind's settings forbid connections to outside networks.
+    pub fn blocks_egress(&self) -> bool {
+        matches!(self, Self::Docker(docker) if docker.host.no_egress)
+    }
+
     /// Whether `/usr` comes from an image instead of the node.
     pub(crate) fn has_own_usr(&self) -> bool {
         match self {

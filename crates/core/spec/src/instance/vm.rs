@@ -121,6 +121,6 @@ impl InstanceSpec {
 
     /// Whether the instance has its own kernel.
     pub fn is_guest(&self) -> bool {
-        matches!(self.kind, KindSpec::Vm(_) | KindSpec::MicroVm(_))
+        self.kind.is_guest()
     }
 }

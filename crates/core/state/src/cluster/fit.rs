@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use prism_spec::{
-    Attachments, Constraint, DockerSpec, ImageRef, InstanceSpec, IsolationSpec, JobSpec, KindSpec,
-    MicroVmSpec, VmSpec,
+    Attachments, Constraint, ImageRef, InstanceSpec, IsolationSpec, JobSpec, KindSpec, MicroVmSpec,
+    VmSpec,
 };
 use prism_types::{FailureCause, VolumeAccess};
 
@@ -153,7 +153,7 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
             format!("lacks the loaded image {name} (load it there, or push it to a registry)");
         return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
     }
-    if kind == DockerSpec::KIND
+    if spec.kind.has_own_image_store()
         && spec.resolved.local_image
         && let Some(id) = spec.resolved.image.as_ref().and_then(ImageRef::digest)
         && driver.is_none_or(|driver| !driver.local_images.contains(id))

@@ -75,7 +75,7 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         placement_note: record.placement_note,
         pause: record.pause,
         pausing: record.pausing,
-        guest: record.guest,
+        driver_status: record.driver_status,
         ports: record.ports,
         slow_start: record.slow_start,
         address: record.address,

@@ -94,7 +94,7 @@ pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         placement_note: String::new(),
         pause: None,
         pausing: false,
-        guest: None,
+        driver_status: None,
         ports: None,
         slow_start: false,
         address: None,

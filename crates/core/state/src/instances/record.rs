@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, ReplicaIdentity};
 use prism_types::{
-    AgentId, Bytes, DesiredState, GuestStatus, Health, InstanceId, InstanceRole, InstanceState,
+    AgentId, Bytes, DesiredState, DriverStatus, Health, InstanceId, InstanceRole, InstanceState,
     Millis, NodeId, PortStatus, Reason, TimeMs, WorkloadId, WorkloadReason, is_default,
 };
 use serde::{Deserialize, Serialize};
@@ -186,9 +186,9 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// The address of a replica or hook on the service network.
     #[serde(default, skip_serializing_if = "is_default")]
     pub address: Option<Ipv4Addr>,
-    /// The guest of a running VM or microVM.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub guest: Option<Box<GuestStatus>>,
+    /// The driver's report on the current run.
+    #[serde(rename = "guest", default, skip_serializing_if = "Option::is_none")]
+    pub driver_status: Option<Box<DriverStatus>>,
     /// The ports of a workload instance's latest run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<Box<PortStatus>>,
@@ -198,6 +198,11 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
 }
 
 impl InstanceRecord {
+    /// The status of a running VM or microVM.
+    pub fn guest(&self) -> Option<&DriverStatus> {
+        self.driver_status.as_deref().filter(|it| it.has_guest())
+    }
+
     /// The identity that the worker passes to a workload instance.
     pub fn replica(&self) -> Option<ReplicaIdentity> {
         Some(ReplicaIdentity {

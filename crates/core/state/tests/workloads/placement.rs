@@ -40,9 +40,9 @@ fn a_driver_error_excludes_only_nodes_without_a_replica() {
     for n in 0..2 {
         let mut node = registration(n, 4);
         node.offers.kinds.insert("process".into());
-        let status = DriverStatus {
+        let status = DriverOffer {
             error: Some("unreachable".into()),
-            ..DriverStatus::default()
+            ..DriverOffer::default()
         };
         node.offers.drivers.insert("process".into(), status);
         w.ok(ClusterCommand::RegisterNode(Box::new(node)));

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant, SystemTime};
 
 use prism_driver::{DriverEvent, DriverResult, EventSink};
-use prism_types::{Bytes, DriftKind, DriftReport, GuestDisk, GuestStatus, InstanceId};
+use prism_types::{Bytes, DriftKind, DriftReport, DriverStatus, GuestDisk, InstanceId};
 
 use super::readiness::{BootProgress, answers_ssh, boot_progress};
 use crate::VmHost;
@@ -24,7 +24,7 @@ const NO_ADDRESS: &str = "the host has no DHCP lease or neighbour entry for the 
 pub(super) struct GuestWatcher {
     id: InstanceId,
     events: EventSink,
-    pub status: GuestStatus,
+    pub status: DriverStatus,
     last_poll: (Instant, SystemTime),
     /// Excludes pauses.
     boot_time: Duration,
@@ -42,7 +42,7 @@ impl GuestWatcher {
         Self {
             id,
             events,
-            status: GuestStatus::default(),
+            status: DriverStatus::default(),
             last_poll: (now, SystemTime::now()),
             boot_time: Duration::ZERO,
             next_ssh: now + SSH_INTERVAL,
@@ -206,17 +206,17 @@ impl GuestWatcher {
     }
 }
 
-fn initial_status(record: &VmRecord) -> GuestStatus {
+fn initial_status(record: &VmRecord) -> DriverStatus {
     let disks = record.disks.iter().map(|disk| GuestDisk {
         name: disk.name.clone(),
         size: Bytes(disk.size),
         filesystem_size: None,
     });
-    GuestStatus {
+    DriverStatus {
         monitor: record.monitor.clone(),
         emulated: record.emulated,
         disks: disks.collect(),
-        ..GuestStatus::default()
+        ..DriverStatus::default()
     }
 }
 

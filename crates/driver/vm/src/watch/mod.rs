@@ -104,7 +104,7 @@ fn watch(host: &Weak<VmHost>, id: InstanceId, events: &EventSink, stop: &Receive
         let _watched = lock(&host.watched.0);
         if is_current() && reported.as_ref() != Some(&status) {
             reported = Some(status.clone());
-            events(DriverEvent::Guest { id, status });
+            events(DriverEvent::Status { id, status });
         }
     }
 }

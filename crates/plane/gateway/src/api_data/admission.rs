@@ -116,7 +116,7 @@ impl AdmissionRequest<'_> {
         }
         let fit = fit.unwrap_or(
             !self.resources.gpu.is_none()
-                || self.isolation == IsolationSpec::MicroVm
+                || self.isolation.is_guest()
                 || !self.attached.volumes.is_empty()
                 || !self.attached.devices.is_empty()
                 || !self.attached.inputs.is_empty()

@@ -1,6 +1,6 @@
 //! Finds the workload or agent that keeps a volume, image or secret from being removed.
 
-use prism_spec::{DockerSpec, ImageRef, InstanceSpec, image_volume_name, is_image_volume_of};
+use prism_spec::{ImageRef, InstanceSpec, image_volume_name, is_image_volume_of};
 use prism_state::{RevisionRecord, State, WorkloadRecord};
 use prism_types::Name;
 
@@ -74,7 +74,7 @@ fn uses_image_volume(
 /// A Docker engine has its own copies, so only the other kinds count.
 pub(crate) fn image_user(state: &State, matches: impl Fn(&str) -> bool) -> Option<String> {
     let uses = |spec: &InstanceSpec| {
-        spec.kind.name() != DockerSpec::KIND
+        !spec.kind.has_own_image_store()
             && (spec.written_image().is_some_and(&matches)
                 || pinned_image(spec).is_some_and(|name| matches(&name)))
     };

@@ -65,7 +65,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         reason: record.reason,
         message: jobs::non_empty(&record.message),
         kept: record.is_kept().then_some(true),
-        guest: record.guest.as_deref().map(Into::into),
+        guest: record.guest().map(Into::into),
         kept_until: record.due().filter(|_| record.is_kept()),
     }
 }

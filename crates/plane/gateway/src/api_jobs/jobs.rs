@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JobKind, JobView, Op, SelectedJobView, TaskCounts};
-use prism_spec::{IsolationSpec, JobSpec, MicroVmSpec, TaskSpec, Work};
+use prism_spec::{JobSpec, MicroVmSpec, TaskSpec, Work};
 use prism_state::{Command, Counts, Job, JobCommand, State, Visibility, infeasible_reason};
 use prism_types::{JobId, JobState, TaskState};
 
@@ -361,7 +361,7 @@ const NAMED_NODES_MAX: usize = 10;
 
 /// The nodes that would run the job's tasks on an emulated CPU.
 pub(crate) fn emulating_nodes(state: &State, spec: &JobSpec) -> Option<Vec<String>> {
-    if spec.isolation != IsolationSpec::MicroVm {
+    if !spec.isolation.is_guest() {
         return None;
     }
     let emulating = state.nodes().map(|node| node.record()).filter(|node| {

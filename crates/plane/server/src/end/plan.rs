@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use prism_spec::{InstanceSpec, KindSpec};
+use prism_spec::InstanceSpec;
 use prism_types::{GRACE, InstanceId, Millis, RunId, ServiceRelations, StopOrder};
 
 #[derive(Default)]
@@ -55,7 +55,7 @@ impl StopPlan {
     pub(super) fn is_guest(&self, id: InstanceId) -> bool {
         self.services
             .get(&id)
-            .is_some_and(|(spec, _)| matches!(spec.kind, KindSpec::Vm(_) | KindSpec::MicroVm(_)))
+            .is_some_and(|(spec, _)| spec.is_guest())
     }
 
     pub(super) fn label(&self, id: InstanceId) -> String {

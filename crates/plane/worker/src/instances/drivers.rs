@@ -11,7 +11,7 @@ use prism_driver::{
 };
 use prism_spec::InstanceSpec;
 use prism_telemetry::{catalog, global};
-use prism_types::DriverStatus;
+use prism_types::DriverOffer;
 use tokio::sync::{Semaphore, watch};
 
 use super::fetch::FetchQueue;
@@ -56,9 +56,9 @@ impl RegisteredDriver {
     pub(super) fn set_fingerprint(&self, result: DriverResult<Fingerprint>) -> bool {
         let new = result.unwrap_or_else(|e| Fingerprint {
             kinds: BTreeSet::new(),
-            status: DriverStatus {
+            status: DriverOffer {
                 error: Some(e.to_string()),
-                ..DriverStatus::default()
+                ..DriverOffer::default()
             },
         });
         let is_up = new.status.error.is_none();
@@ -192,7 +192,7 @@ impl DriverSet {
     }
 
     /// The latest status of each kind whose driver reports one.
-    pub(crate) fn statuses(&self) -> BTreeMap<String, DriverStatus> {
+    pub(crate) fn statuses(&self) -> BTreeMap<String, DriverOffer> {
         let mut statuses = BTreeMap::new();
         for registered in self.0.iter().rev() {
             let mut status = registered.fingerprint.borrow().status.clone();
@@ -205,7 +205,7 @@ impl DriverSet {
                     .map(|kind| (kind.clone(), status.clone())),
             );
         }
-        statuses.retain(|_, status| *status != DriverStatus::default());
+        statuses.retain(|_, status| *status != DriverOffer::default());
         statuses
     }
 

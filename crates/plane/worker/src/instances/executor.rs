@@ -209,7 +209,7 @@ impl InstanceExecutor {
                     self.has_due_stops = self.suspended.is_some();
                 }
             }
-            DriverEvent::Guest { id, status } => self.step(Input::Guest { id, status }),
+            DriverEvent::Status { id, status } => self.step(Input::DriverStatus { id, status }),
             DriverEvent::Drift(report) => self.report_drift(report),
             DriverEvent::Exec { id, exec, pid, run } => match run {
                 ObservedRun::Running { since } => {

@@ -6,14 +6,13 @@ use prism_lifecycle::SavedInstance;
 use prism_proxy::{MemberRegistration, ProxyClient};
 use prism_runtime::ServiceLink;
 use prism_services::{EndpointState, MemberIdentity};
-use prism_spec::KindSpec;
 use prism_types::InstanceId;
 
 use crate::session::WorkerShared;
 
 fn registration(shared: &WorkerShared, record: &SavedInstance) -> MemberRegistration {
     let spec = &record.spec;
-    let no_egress = matches!(&spec.kind, KindSpec::Docker(docker) if docker.host.no_egress);
+    let no_egress = spec.kind.blocks_egress();
     MemberRegistration {
         key: record.id.0.to_string(),
         identity: MemberIdentity::of_instance(spec, record.replica.map(|replica| replica.workload)),

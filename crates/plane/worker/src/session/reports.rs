@@ -10,7 +10,7 @@ use prism_faults::point;
 use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
 use prism_services::ProxyReport;
-use prism_spec::{IsolationSpec, JobSpec};
+use prism_spec::JobSpec;
 use prism_types::{RunId, RunNote, RunReport, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
@@ -513,7 +513,7 @@ impl Reports {
 fn has_disk(config: &crate::Config, task: TaskRef, spec: Option<&JobSpec>) -> bool {
     // An unsandboxed task has a directory, unless the runtime has reused it for another task.
     let scratch = || launch::scratch(&config.data_dir, &RunId::task(task));
-    let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None && scratch().exists();
+    let is_plain = |s: &JobSpec| !s.isolation.is_isolated() && scratch().exists();
     let on_disk =
         |s: &JobSpec| s.resources_of(task.index).disk.0 > 0 || is_plain(s) || s.needs_staging();
     config.unsandboxed_fallback != UnsandboxedFallback::None

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use prism_protocol::{DataAnswer, ToControl};
-use prism_runtime::{Isolation, Launch, RuntimeError};
+use prism_runtime::{Launch, RuntimeError};
 use prism_spec::JobSpec;
 use prism_types::{JobId, Millis, RunId, RunReport, StopCause, TaskRef};
 use tokio::sync::mpsc;
@@ -180,7 +180,7 @@ impl Worker {
             Some(StagingPhase::Ready(staged)) => staged.add_to(&mut launch),
             _ => return Ok(launch),
         }
-        if launch.isolation == Isolation::Plain
+        if !launch.isolation.is_isolated()
             && spec
                 .attached
                 .secrets

@@ -10,7 +10,7 @@ mod unsandboxed;
 
 use prism_api::routes;
 use prism_client::ViewNotes;
-use prism_spec::{IsolationSpec, JobSpec};
+use prism_spec::JobSpec;
 use prism_types::{RunNote, RunNotes, TaskState};
 
 use crate::listing::fetch_all;
@@ -35,7 +35,7 @@ pub async fn note_missing(
         return;
     };
     if let Some(task) = list.first() {
-        let is_plain = server.runs_unsandboxed || spec.isolation == IsolationSpec::None;
+        let is_plain = server.runs_unsandboxed || !spec.isolation.is_isolated();
         let notes = task.run_notes();
         let message = task
             .message
@@ -93,7 +93,7 @@ fn note_missing_of(
         return;
     }
     if said(&[NO_MODULE])
-        && spec.isolation == IsolationSpec::None
+        && !spec.isolation.is_isolated()
         && let Some(flags) = own_packages(spec)
     {
         out.note(&format!("tasks do not inherit your home directory or variables; to use your Python packages, add {flags} or select an environment with `python: NAME` (--python)"));

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use prism_spec::{IsolationSpec, JobSpec};
+use prism_spec::JobSpec;
 
 use super::error_patterns::{NO_VARIABLE, not_found, says};
 use crate::missing_files::{NO_FILE, ends_path};
@@ -36,7 +36,7 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
         .and_then(not_found)
         .filter(|name| !name.contains('/'))
         .and_then(|name| of_shell(name, &std::env::var_os("PATH")?));
-    if let Some(program) = own.filter(|_| spec.isolation == IsolationSpec::None) {
+    if let Some(program) = own.filter(|_| !spec.isolation.is_isolated()) {
         out.note(&format!(
             "tasks on a server do not inherit your PATH: use {}, or add --env PATH",
             program.display()

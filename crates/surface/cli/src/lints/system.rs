@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use prism_spec::{IsolationSpec, JobSpec, TASK_DIR, VolumeSpec, Work};
+use prism_spec::{JobSpec, TASK_DIR, VolumeSpec, Work};
 
 use crate::symlinks::entries;
 
@@ -17,7 +17,7 @@ fn words(spec: &JobSpec) -> Vec<&str> {
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return Vec::new();
     };
-    if spec.isolation == IsolationSpec::None || spec.volumes.is_empty() {
+    if !spec.isolation.is_isolated() || spec.volumes.is_empty() {
         return Vec::new();
     }
     let is_between = |c: char| c.is_whitespace() || "=\"';&|<>()".contains(c);

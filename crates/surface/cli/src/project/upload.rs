@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prism_api::{ContentsOffer, MissingContent, routes};
-use prism_spec::{ContentRange, IsolationSpec, Manifest, Submission, VolumeSpec};
+use prism_spec::{ContentRange, Manifest, Submission, VolumeSpec};
 use prism_types::FailureCause;
 use serde_json::Value;
 
@@ -59,7 +59,7 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
 /// # Errors
 /// As [`body`].
 pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), Failure> {
-    let in_place = submission.spec.isolation == IsolationSpec::None
+    let in_place = !submission.spec.isolation.is_isolated()
         || !submission.local.environments.is_empty()
             && !crate::offload_args::may_leave(&submission.spec)
             && shows_own_folders(server).await == Some(true);

@@ -73,8 +73,7 @@ pub(crate) fn may_require(state: &State, name: &Name) -> Result<(), Rejection> {
 
 /// Names work that runs on a node's kernel, or could do so without another request.
 fn shared_kernel_work(state: &State, name: &Name) -> Option<String> {
-    let job_shares =
-        |spec: &JobSpec| spec.namespace == *name && spec.isolation != IsolationSpec::MicroVm;
+    let job_shares = |spec: &JobSpec| spec.namespace == *name && !spec.isolation.is_guest();
     let shares = |spec: &InstanceSpec| spec.namespace == *name && !spec.is_guest();
     // A failed rollout returns to the stable revision.
     let workload_shares = |workload: &&WorkloadRecord| {

@@ -126,7 +126,7 @@ pub fn reaches_node(
             "{what} has the permissions of the node's user account"
         ))
     };
-    if isolation == IsolationSpec::None {
+    if !isolation.is_isolated() {
         as_account("a job with `isolation: none`")
     } else if !paths.is_empty() {
         as_account("a job with `volumes`")

@@ -52,7 +52,7 @@ pub(crate) fn pending(
         placement_note: String::new(),
         pause: None,
         pausing: false,
-        guest: None,
+        driver_status: None,
         ports: None,
         slow_start: false,
         address: None,
@@ -72,7 +72,7 @@ pub(crate) fn store(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord) {
         record.state,
         InstanceState::Running | InstanceState::Stopping
     ) {
-        record.guest = None;
+        record.driver_status = None;
     }
     d.push(InstanceChange::Put(record));
 }

@@ -89,7 +89,7 @@ fn apply_status(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &Instan
             );
         }
     } else if super::pause::has_changed(d, old, status) {
-        super::pause::record_change(d, &with_guest(old, status));
+        super::pause::record_change(d, &with_driver_status(old, status));
     } else if old.is_sandbox() {
         apply_to_sandbox(d, old, status);
     } else {
@@ -97,9 +97,9 @@ fn apply_status(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &Instan
     }
 }
 
-fn with_guest(old: &InstanceRecord, status: &InstanceStatus) -> InstanceRecord {
+fn with_driver_status(old: &InstanceRecord, status: &InstanceStatus) -> InstanceRecord {
     InstanceRecord {
-        guest: status.guest.clone(),
+        driver_status: status.driver_status.clone(),
         ..old.clone()
     }
 }
@@ -108,10 +108,10 @@ fn with_guest(old: &InstanceRecord, status: &InstanceStatus) -> InstanceRecord {
 fn apply_to_sandbox(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &InstanceStatus) {
     match &status.phase {
         InstancePhase::Running { since } if old.state == InstanceState::Starting => {
-            begin_run(d, with_guest(old, status), *since);
+            begin_run(d, with_driver_status(old, status), *since);
         }
-        InstancePhase::Running { .. } if old.guest != status.guest => {
-            store(d, with_guest(old, status))
+        InstancePhase::Running { .. } if old.driver_status != status.driver_status => {
+            store(d, with_driver_status(old, status))
         }
         InstancePhase::Running { .. } | InstancePhase::Backoff { .. } => {}
         InstancePhase::Exited(report) => exit(d, old, report, sandbox_exit_message(report)),
@@ -126,7 +126,7 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
         cause: status.cause.or(old.cause),
         ports: status.ports.clone(),
         slow_start: status.slow_start,
-        guest: status.guest.clone(),
+        driver_status: status.driver_status.clone(),
         reason: None,
         message: String::new(),
         ..old.clone()
@@ -189,7 +189,7 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
 
 fn running_message(instance: &InstanceRecord, status: &InstanceStatus) -> String {
     match status
-        .guest
+        .driver_status
         .as_ref()
         .and_then(|guest| guest.waiting_reason())
     {

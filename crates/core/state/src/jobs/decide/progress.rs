@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::{Direction, IsolationSpec, JobSpec};
+use prism_spec::{Direction, JobSpec};
 use prism_types::{JobId, NodeId, Reason, TaskRef};
 
 use super::job_draft::JobDraft;
@@ -82,7 +82,7 @@ fn record_metric(job: &mut JobDraft<'_>, m: &Metric) -> bool {
 
 /// Whether an attempt can persist files for the next attempt.
 fn can_checkpoint(spec: &JobSpec) -> bool {
-    spec.isolation == IsolationSpec::None || spec.writable_volumes().next().is_some()
+    !spec.isolation.is_isolated() || spec.writable_volumes().next().is_some()
 }
 
 /// Adds a beam to the rungs that its latest metric reaches. Returns true if the rule now stops it.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_content::Reference;
-use prism_spec::{DockerSpec, ImageRef, StackService, WorkloadSpec};
+use prism_spec::{ImageRef, StackService, WorkloadSpec};
 use prism_stack::{PullPolicy, Translation};
 use prism_state::{State, has_image};
 use prism_types::{FailureCause, ResolvedImage};
@@ -72,11 +72,11 @@ impl ImageResolver<'_> {
         name: &str,
         policy: PullPolicy,
     ) -> ApiResult<ResolvedImage> {
-        let (control, is_docker) = (
+        let (control, has_own_store) = (
             &self.task.app.control,
-            spec.instance.kind.name() == DockerSpec::KIND,
+            spec.instance.kind.has_own_image_store(),
         );
-        if policy == PullPolicy::Never && is_docker {
+        if policy == PullPolicy::Never && has_own_store {
             let name = format!("{}{name}", Reference::NO_PULL_PREFIX);
             return self.pull(spec, &name).await;
         }
@@ -84,7 +84,7 @@ impl ImageResolver<'_> {
             if let Some(image) = control.read(|s| current_image(s, spec)).await {
                 return Ok(image);
             }
-            if !is_docker && let Some(stored) = control.read(|s| stored_name(s, name)).await {
+            if !has_own_store && let Some(stored) = control.read(|s| stored_name(s, name)).await {
                 return self.pull(spec, &stored).await;
             }
         }

@@ -107,7 +107,7 @@ async fn candidates(app: &App, spec: &WorkloadSpec, name: &str) -> Vec<DataNode>
             s.node(node.id)
                 .is_some_and(|node| has_driver(node.record(), &spec.instance))
         });
-        if spec.instance.kind.name() != DockerSpec::KIND {
+        if !spec.instance.kind.has_own_image_store() {
             restrict_to_loaded(&mut nodes, name, |node| {
                 Some(&s.node(node.id)?.record().facts.images)
             });
@@ -142,7 +142,7 @@ fn rank(state: &State, node: &NodeRecord, spec: &WorkloadSpec, name: &str) -> [b
     let instance = &*spec.instance;
     let is_late = node.state != NodeState::Healthy;
     let is_excluded = unmet_constraint(node, &instance.attached).is_some();
-    if instance.kind.name() != DockerSpec::KIND {
+    if !instance.kind.has_own_image_store() {
         return [
             !has_image(&node.facts.images, name),
             is_late,

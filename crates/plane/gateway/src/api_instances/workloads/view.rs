@@ -29,7 +29,7 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
     let (reason, cause, message) = diagnose_workload(state, record, &summary);
     let address = record.address.filter(|_| spec.is_service_member());
     let member = spec.service.stack.as_ref();
-    let mut guests = summary.instances.iter().flat_map(|i| &i.record.guest);
+    let mut guests = summary.instances.iter().flat_map(|i| i.record.guest());
     let emulated = guests.any(|guest| guest.emulated);
     Some(WorkloadView {
         id,
@@ -189,7 +189,7 @@ pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> Insta
         reason,
         cause,
         message,
-        guest: record.guest.as_deref().map(Into::into),
+        guest: record.guest().map(Into::into),
         last_exit: record.last_exit.as_ref().map(|exit| LastExitView {
             reason: exit.reason,
             message: exit.message.clone(),

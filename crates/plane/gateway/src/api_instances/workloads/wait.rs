@@ -52,7 +52,7 @@ pub(crate) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
         let record = instance.record;
         (record.id, instance.state(), record.generation, record.node).hash(&mut hasher);
         (record.health as u8, record.restarts, &record.message).hash(&mut hasher);
-        record.guest.hash(&mut hasher);
+        record.driver_status.hash(&mut hasher);
         state.silent_ports(record).hash(&mut hasher);
         instance.driver_outage(state).hash(&mut hasher);
     }

@@ -274,7 +274,7 @@ impl Gpus {
         let on_machine = Vec::from_iter(given.iter().map(|gpu| gpu.id.clone())).join(",");
         // In a sandbox the drivers count those whose files are there.
         let counted = Vec::from_iter((0..given.len()).map(|n| n.to_string())).join(",");
-        let seen = if isolation == Isolation::Plain {
+        let seen = if !isolation.is_isolated() {
             &on_machine
         } else {
             &counted

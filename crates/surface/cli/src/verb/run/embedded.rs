@@ -38,8 +38,7 @@ pub async fn start(
         "starting a node in this process; its data is in {}",
         data.display()
     ));
-    let microvm =
-        submission.is_some_and(|sent| sent.spec.isolation == prism_spec::IsolationSpec::MicroVm);
+    let microvm = submission.is_some_and(|sent| sent.spec.isolation.is_guest());
     let local = LocalNode::start(data, port, capacity, microvm).await?;
     let Some(submission) = submission else {
         let runs_unsandboxed = local.embedded.plain == UnsandboxedFallback::All;
@@ -68,7 +67,7 @@ pub async fn start(
             "{why}, so tasks run unsandboxed with your full permissions; run `prismctl doctor` for a fix"
         ));
     }
-    if unsandboxed_reason.is_some() || job.isolation == IsolationSpec::None {
+    if unsandboxed_reason.is_some() || !job.isolation.is_isolated() {
         if let Err(why) = super::unsandboxed::can_see_volumes(job) {
             local.embedded.shutdown().await;
             return Err(Failure::file(why));

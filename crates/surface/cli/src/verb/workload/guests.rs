@@ -38,17 +38,17 @@ pub(crate) fn mark_emulated(text: String, emulated: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use prism_types::GuestStatus;
+    use prism_types::DriverStatus;
 
     use super::*;
 
     #[test]
     fn emulation_and_a_missing_address_are_shown() {
-        let guest = GuestView::from(&GuestStatus {
+        let guest = GuestView::from(&DriverStatus {
             monitor: "qemu".to_owned(),
             emulated: true,
             no_address_reason: "no lease".to_owned(),
-            ..GuestStatus::default()
+            ..DriverStatus::default()
         });
         let texts = Vec::from_iter(rows(&guest).into_iter().map(|(_, text)| text));
         assert_eq!(texts, ["qemu (emulated)", "unknown: no lease"]);

@@ -71,7 +71,10 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
         "prism-federation",
         &["prism-control", "prism-gateway", "prism-pki"],
     ),
-    ("prism-protocol", &["prism-api", "prism-blobs"]),
+    (
+        "prism-protocol",
+        &["prism-api", "prism-blobs", "prism-spawn"],
+    ),
     ("prism-worker", &["prism-agent-host"]),
     ("prism-frontend", &["prism-api"]),
     ("prism-charts", &["prism-api"]),

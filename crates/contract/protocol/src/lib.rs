@@ -16,6 +16,7 @@ mod result_upload;
 pub mod resume;
 pub mod rpc;
 mod snapshot_transfer;
+mod streams;
 mod table_keys;
 pub mod versions;
 
@@ -43,4 +44,8 @@ pub use result_upload::{AttemptFiles, RelayedUpload, UploadPart};
 pub use rpc::call::{EncodedResponse, NodeCall, NodeFuture, invalid_response};
 pub use rpc::{NodeRequest, NodeResponse};
 pub use snapshot_transfer::SnapshotPart;
+pub use streams::{
+    DirectTarget, NodeStream, StreamItem, StreamRequest, StreamTicket, open_stream,
+    stream_from_calls, whole_characters,
+};
 pub use table_keys::TableKeys;

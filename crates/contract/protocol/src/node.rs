@@ -155,6 +155,14 @@ pub type NodeError = Rejection;
 pub trait NodeRpc: Send + Sync + 'static {
     /// Serves any request. Callers use the typed `call` instead.
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse>;
+    /// Opens a stream, or returns `None` to have it read with calls. See [`crate::open_stream`].
+    fn stream(
+        &self,
+        _request: &crate::StreamRequest,
+        _direct: Option<crate::DirectTarget>,
+    ) -> Option<crate::NodeStream> {
+        None
+    }
     /// Whether the worker can stage a job's inputs. Older workers cannot.
     fn supports_staging(&self) -> bool {
         true

@@ -8,3 +8,6 @@ pub const STAGING: u16 = 9;
 
 /// The first version with named fields. A new field needs no new version, but a new variant does.
 pub const NAMED: u16 = 10;
+
+/// The first version in which workers open streams.
+pub const STREAMS: u16 = 11;

@@ -198,10 +198,11 @@ async fn handle_connection(
         TlsPurpose::Directory => Box::pin(handle_directory(&mut stream, &listener)).await,
         TlsPurpose::Root => Box::pin(handle_root_key(&mut stream, &listener)).await,
         TlsPurpose::Bootstrap => Box::pin(handle_bootstrap(&mut stream, &listener)).await,
-        TlsPurpose::Raft | TlsPurpose::Api => {
+        TlsPurpose::Raft | TlsPurpose::Api | TlsPurpose::Streams => {
             drop(slot);
             let (handler, end) = match purpose {
                 TlsPurpose::Raft => ((listener.deps.raft.clone(), Duration::ZERO), &close),
+                TlsPurpose::Streams => ((Some(listener.link_handler()), Duration::ZERO), &stop),
                 _ => ((listener.deps.api.clone(), REMOVED_SERVER_GRACE), &stop),
             };
             Box::pin(serve_peer(stream, &listener, handler, end)).await
@@ -477,9 +478,10 @@ async fn handle_session(
         Err(why) => return Err(session_start_error(&control, member, why).await),
     };
     let name = control.read(|s| s.member(member).map(|m| m.name.clone()));
+    let node = link.node.with_streams(listener.tickets.clone());
     let node = Arc::new(match name.await {
-        Some(name) => link.node.with_name(name.as_str()),
-        None => link.node,
+        Some(name) => node.with_name(name.as_str()),
+        None => node,
     });
     let mut serving = std::pin::pin!(control.serve_member(member, end, node));
     // Stop the transport first. The session then sees a disconnect and goes through its normal cleanup.

@@ -68,6 +68,7 @@ pub struct ClusterListener {
     /// Issues member certificates in place of the built-in CA, if set.
     pub(crate) vault: OnceLock<Arc<prism_vault::Vault>>,
     me: Mutex<Membership>,
+    pub(crate) tickets: prism_transport::StreamTickets,
     pub(crate) tls_configs: Mutex<Arc<ServerTlsConfigs>>,
     pub(crate) server_addresses: ServerAddresses,
     /// Tests whether a server number is in the store's membership configuration.
@@ -114,6 +115,7 @@ impl ClusterListener {
             connections,
             cluster: me.cluster,
             me: Mutex::new(me),
+            tickets: Default::default(),
         }))
     }
 

@@ -9,6 +9,7 @@
 //! | `prism/renew/1` | any member | renew a certificate for the same key |
 //! | `prism/return/1` | worker | renew an expired certificate |
 //! | `prism/session/1` | any member | worker session ([`prism_transport`]) |
+//! | `prism/streams/1` | any member | bulk data from a worker |
 //! | `prism/where/1` | any member | find the leader; report a server's address |
 //! | `prism/raft/1` | server | replicate the store |
 //! | `prism/api/1` | server | forward API requests |
@@ -34,6 +35,7 @@ mod membership;
 mod revocable_connection;
 mod rotation;
 mod server_addresses;
+mod streams;
 mod tls;
 mod vault;
 mod vault_root;
@@ -48,6 +50,7 @@ pub use exchange::{LeaderHint, ServerDirectory, ServerToken, check_messages};
 pub use membership::Membership;
 pub use revocable_connection::RevocableConnection;
 pub use server_addresses::register_admin_token;
+pub use streams::dial_streams;
 pub use vault::VaultMembership;
 
 /// ALPN protocol names.
@@ -64,6 +67,7 @@ pub(crate) mod alpn {
     pub(crate) const RENEW: &[u8] = b"prism/renew/1";
     pub(crate) const RENEW_EXPIRED: &[u8] = b"prism/return/1";
     pub(crate) const SESSION: &[u8] = b"prism/session/1";
+    pub(crate) const STREAMS: &[u8] = b"prism/streams/1";
     pub(crate) const DIRECTORY: &[u8] = b"prism/where/1";
     pub(crate) const RAFT: &[u8] = b"prism/raft/1";
     pub(crate) const API: &[u8] = b"prism/api/1";

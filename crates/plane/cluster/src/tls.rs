@@ -19,6 +19,7 @@ pub(crate) enum TlsPurpose {
     Renew,
     RenewExpired,
     Session,
+    Streams,
     Directory,
     Raft,
     Api,
@@ -27,7 +28,8 @@ pub(crate) enum TlsPurpose {
 }
 
 impl TlsPurpose {
-    const ALL: [(Self, &[u8]); 11] = [
+    const ALL: [(Self, &[u8]); 12] = [
+        (Self::Streams, alpn::STREAMS),
         (Self::RenewExpired, alpn::RENEW_EXPIRED),
         (Self::Directory, alpn::DIRECTORY),
         (Self::Raft, alpn::RAFT),
@@ -52,6 +54,7 @@ pub(crate) struct ServerTlsConfigs {
     join: [Arc<ServerConfig>; 3],
     /// For protocols open to all members.
     members: [Arc<ServerConfig>; 3],
+    streams: Arc<ServerConfig>,
     renew_expired: Arc<ServerConfig>,
     /// For protocols open only to servers.
     servers: [Arc<ServerConfig>; 3],
@@ -102,6 +105,7 @@ pub(crate) fn tls_configs(
             mutual(members, alpn::SESSION)?,
             mutual(members, alpn::DIRECTORY)?,
         ],
+        streams: mutual(members, alpn::STREAMS)?,
         servers: [
             mutual(servers, alpn::RAFT)?,
             mutual(servers, alpn::API)?,
@@ -132,6 +136,7 @@ impl ClusterListener {
             TlsPurpose::RenewExpired => tls_configs.renew_expired.clone(),
             TlsPurpose::Session => tls_configs.members[1].clone(),
             TlsPurpose::Directory => tls_configs.members[2].clone(),
+            TlsPurpose::Streams => tls_configs.streams.clone(),
             TlsPurpose::Raft => tls_configs.servers[0].clone(),
             TlsPurpose::Api => tls_configs.servers[1].clone(),
             TlsPurpose::Root => tls_configs.servers[2].clone(),

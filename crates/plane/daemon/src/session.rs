@@ -22,7 +22,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 type RemoteSession = for<'a> fn(
     &'a LeaderWatch,
-    &'a ClusterListener,
+    &'a Arc<ClusterListener>,
     &'a str,
     &'a mut Worker,
     Arc<dyn NodeRpc>,
@@ -136,7 +136,7 @@ async fn local_session(
 /// Runs a session with the leader on another server.
 async fn remote_session(
     leader_watch: &LeaderWatch,
-    listener: &ClusterListener,
+    listener: &Arc<ClusterListener>,
     leader: &str,
     worker: &mut Worker,
     service: Arc<dyn NodeRpc>,
@@ -157,7 +157,7 @@ async fn remote_session(
         () = stop.cancelled() => return,
     };
     let greeted = match greeted {
-        Ok(greeted) => greeted,
+        Ok(greeted) => greeted.with_streams(leader.to_owned(), listener.clone().stream_dialer()),
         Err(why) => return tracing::debug!(why, "no session with the leader yet"),
     };
     let (transport_end, end) = prism_protocol::pair();

@@ -95,6 +95,18 @@ impl Dialer {
         })
     }
 
+    pub(crate) fn stream_dialer(self: &Arc<Self>) -> prism_transport::StreamDialer {
+        let dialer = self.clone();
+        Arc::new(move |address| {
+            let dialer = dialer.clone();
+            Box::pin(async move {
+                let trust = dialer.trust.clone();
+                let dial = prism_cluster::dial_streams(address, &*dialer.me.lock().await, trust);
+                dial.await
+            })
+        })
+    }
+
     /// The validity period of the node's certificate.
     pub(crate) async fn cert_lifetime(&self) -> Lifetime {
         self.me.lock().await.lifetime

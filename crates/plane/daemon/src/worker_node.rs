@@ -285,6 +285,7 @@ fn jittered(wait: Duration) -> Duration {
 
 /// Serves a session until it closes. Returns the transport error unless this side closed it.
 async fn serve(
+    dialer: &Arc<Dialer>,
     dialled: DialedSession,
     worker: &mut Worker,
     service: Arc<dyn NodeRpc>,
@@ -295,7 +296,7 @@ async fn serve(
         () = stop.cancelled() => return None,
     };
     let greeted = match greeted {
-        Ok(greeted) => greeted,
+        Ok(greeted) => greeted.with_streams(dialled.address.to_string(), dialer.stream_dialer()),
         Err(why) => return Some(why),
     };
     let (transport_end, end) = prism_protocol::pair();
@@ -341,7 +342,7 @@ async fn session_loop(
                 let started = Instant::now();
                 tracing::info!(server = %dialled.peer.subject.id, "connected");
                 global().set(&catalog::WORKER_CONNECTED, [], 1.0);
-                let error = serve(dialled, &mut worker, service.clone(), &stop).await;
+                let error = serve(&dialer, dialled, &mut worker, service.clone(), &stop).await;
                 global().set(&catalog::WORKER_CONNECTED, [], 0.0);
                 if let Some(why) = error {
                     tracing::warn!(%why, "disconnected from the server; running work continues");

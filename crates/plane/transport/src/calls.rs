@@ -149,7 +149,7 @@ pub(crate) fn not_connected() -> Rejection {
     )
 }
 
-fn connection_lost() -> Rejection {
+pub(crate) fn connection_lost() -> Rejection {
     Rejection::unknown(
         Reason::Lost,
         "the connection to the node was lost before it responded; the request may have been applied",

@@ -18,13 +18,16 @@ mod read;
 mod relay;
 mod rpc_client;
 mod rpc_server;
+mod streams;
 mod versions;
 mod write;
 
 pub use error::{WireError, versions};
 pub use message::SessionMessage;
+pub use prism_tunnel::LinkSocket;
 pub use relay::{
     Link, NegotiatedStream, handshake_with_control, relay_control, relay_negotiated, relay_worker,
 };
 pub use rpc_client::RemoteNode;
+pub use streams::{StreamDialer, StreamTickets};
 pub use versions::PROTOCOL_VERSIONS;

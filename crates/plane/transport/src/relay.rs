@@ -18,6 +18,7 @@ use crate::message::SessionMessage;
 use crate::read::{InboundRoutes, LastReceived, RoundTrip, read};
 use crate::rpc_client::RemoteNode;
 use crate::rpc_server::CallDispatcher;
+use crate::streams::{StreamDialer, WorkerStreams};
 use crate::write::{OutgoingMessage, SendQueues, send_queues, write};
 
 /// Interval between keepalive pings.
@@ -37,10 +38,25 @@ pub struct Link {
 }
 
 /// A stream that has completed the version handshake.
-#[derive(Debug)]
 pub struct NegotiatedStream<S> {
     stream: S,
     version: u16,
+    streams: Option<(String, StreamDialer)>,
+}
+
+impl<S> NegotiatedStream<S> {
+    /// Lets the worker open streams. `leader` is the address at which it reached this server.
+    #[must_use]
+    pub fn with_streams(mut self, leader: String, dialer: StreamDialer) -> Self {
+        self.streams = Some((leader, dialer));
+        self
+    }
+}
+
+impl<S> std::fmt::Debug for NegotiatedStream<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NegotiatedStream").finish_non_exhaustive()
+    }
 }
 
 /// Performs the handshake with the control plane.
@@ -52,7 +68,11 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin,
 {
     let version = timed_handshake(&mut stream).await?;
-    Ok(NegotiatedStream { stream, version })
+    Ok(NegotiatedStream {
+        stream,
+        version,
+        streams: None,
+    })
 }
 
 /// Runs the worker's side: the handshake, then [`relay_negotiated`].
@@ -76,7 +96,13 @@ pub async fn relay_negotiated<S>(
 where
     S: AsyncRead + AsyncWrite + Send + Unpin,
 {
-    let NegotiatedStream { stream, version } = negotiated;
+    let NegotiatedStream {
+        stream,
+        version,
+        streams,
+    } = negotiated;
+    let streams = streams
+        .map(|(leader, dialer)| WorkerStreams::new(service.clone(), version, leader, dialer));
     let (queues, receivers) = send_queues();
     let (reader, writer) = tokio::io::split(stream);
     // The worker only responds to pings. That shows both sides that the other is alive, and with
@@ -84,7 +110,12 @@ where
     let routes = InboundRoutes {
         session: end.to_worker,
         calls: None,
-        dispatcher: Some(CallDispatcher::new(service, queues.clone(), version)),
+        dispatcher: Some(CallDispatcher::new(
+            service,
+            queues.clone(),
+            version,
+            streams,
+        )),
         queues: queues.clone(),
         round_trip: RoundTrip::default(),
         started: Instant::now(),
@@ -122,6 +153,7 @@ where
             version,
             last_received: LastReceived::now(),
             name: None,
+            streams: Arc::default(),
         },
     };
     let (round_trip, last_received) = (

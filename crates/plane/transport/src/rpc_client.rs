@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::{
-    NodeCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc, too_old,
+    DirectTarget, NodeCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc, NodeStream,
+    StreamRequest, too_old,
 };
 use prism_types::{Reason, Rejection};
 
@@ -12,6 +13,7 @@ use crate::call_codec::{decode_response, encode};
 use crate::calls::{PendingCalls, not_connected};
 use crate::frame::FrameKind;
 use crate::read::{LastReceived, RoundTrip};
+use crate::streams::SessionStreams;
 use crate::versions::STAGING;
 use crate::write::{OutgoingMessage, SendQueues};
 
@@ -31,6 +33,7 @@ pub struct RemoteNode {
     pub(crate) last_received: LastReceived,
     /// The node's name, for error messages.
     pub(crate) name: Option<Arc<str>>,
+    pub(crate) streams: Arc<SessionStreams>,
 }
 
 impl RemoteNode {
@@ -70,13 +73,18 @@ impl RemoteNode {
         <dyn NodeRpc>::call(self, call)
     }
 
-    async fn exchange(&self, request: NodeRequest) -> Result<NodeResponse, NodeError> {
+    pub(crate) async fn exchange(&self, request: NodeRequest) -> Result<NodeResponse, NodeError> {
         if self.version < request.since() {
             return Err(too_old());
         }
         let body = encode(self.version, &request).map_err(|e| {
             Rejection::new(Reason::Internal, format!("cannot encode the request: {e}"))
         })?;
+        let response = self.send_encoded(body).await?;
+        decode_response(self.version, &request, &response)
+    }
+
+    pub(crate) async fn send_on_session(&self, body: Vec<u8>) -> Result<Vec<u8>, NodeError> {
         if self.last_received.silence() >= UNRESPONSIVE_AFTER {
             return Err(self.not_sent_error());
         }
@@ -94,17 +102,33 @@ impl RemoteNode {
                 .map_err(|_| not_connected())?;
             pending.response().await
         };
-        let response = tokio::select! {
-            response = response => response?,
-            () = self.last_received.silent_for(UNRESPONSIVE_AFTER) => return Err(self.no_response_error()),
-        };
-        decode_response(self.version, &request, &response)
+        self.unless_silent(response).await
+    }
+
+    pub(crate) async fn unless_silent<T>(
+        &self,
+        response: impl Future<Output = Result<T, NodeError>>,
+    ) -> Result<T, NodeError> {
+        tokio::select! {
+            biased;
+            response = response => response,
+            () = self.last_received.silent_for(UNRESPONSIVE_AFTER) => Err(self.no_response_error()),
+        }
     }
 }
 
 impl NodeRpc for RemoteNode {
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
-        Box::pin(self.exchange(request))
+        match request {
+            NodeRequest::Channel { .. } if self.streams.tickets.is_some() => {
+                Box::pin(self.exchange_pipelined(request))
+            }
+            _ => Box::pin(self.exchange(request)),
+        }
+    }
+
+    fn stream(&self, request: &StreamRequest, direct: Option<DirectTarget>) -> Option<NodeStream> {
+        Some(self.clone().read_stream(request.clone(), direct))
     }
 
     fn supports_staging(&self) -> bool {

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use prism_protocol::{NodeRequest, NodeRpc};
+use prism_protocol::{BoxFuture, NodeRequest, NodeRpc};
 use tokio::task::AbortHandle;
 
 use crate::WireError;
 use crate::call_codec::{decode, encode_answer};
 use crate::frame::FrameKind;
+use crate::streams::{OPEN_TAG, WorkerStreams};
 use crate::write::{OutgoingMessage, SendQueues};
 
 /// Maximum number of concurrent calls. It exceeds the client's limit, because the client stops
@@ -24,6 +25,7 @@ pub(crate) struct CallDispatcher {
     queues: SendQueues,
     version: u16,
     running: Arc<RunningCalls>,
+    streams: Option<Arc<WorkerStreams>>,
 }
 
 #[derive(Default)]
@@ -36,12 +38,18 @@ impl RunningCalls {
 }
 
 impl CallDispatcher {
-    pub(crate) fn new(service: Arc<dyn NodeRpc>, queues: SendQueues, version: u16) -> Self {
+    pub(crate) fn new(
+        service: Arc<dyn NodeRpc>,
+        queues: SendQueues,
+        version: u16,
+        streams: Option<Arc<WorkerStreams>>,
+    ) -> Self {
         Self {
             service,
             queues,
             version,
             running: Arc::default(),
+            streams,
         }
     }
 
@@ -50,9 +58,7 @@ impl CallDispatcher {
     /// # Errors
     /// Fails if the call is malformed, its number is in use, or too many are running.
     pub(crate) fn call(&self, number: u64, body: &[u8]) -> Result<(), WireError> {
-        let version = self.version;
-        let request: NodeRequest =
-            decode(version, body).map_err(|_| WireError::Protocol("malformed call"))?;
+        let response = self.prepare(body)?;
         let mut calls = self.running.lock();
         if calls.contains_key(&number) {
             return Err(WireError::Protocol("duplicate call number"));
@@ -61,15 +67,34 @@ impl CallDispatcher {
         if calls.len() >= RUNNING_CALLS_MAX {
             return Err(WireError::Protocol("too many calls at once"));
         }
-        let service = Arc::clone(&self.service);
         let task = prism_spawn::task(async move {
-            let body = dispatch(&*service, request, version).await;
+            let body = response.await;
             running.lock().remove(&number);
             send_response(queues, number, body).await;
         });
         // The lock is still held, so the task cannot have tried to remove its entry yet.
         calls.insert(number, task.abort_handle());
         Ok(())
+    }
+
+    fn prepare(&self, body: &[u8]) -> Result<BoxFuture<'static, Vec<u8>>, WireError> {
+        if let [OPEN_TAG, call @ ..] = body
+            && self.version >= prism_protocol::versions::STREAMS
+        {
+            let (streams, call) = (self.streams.clone(), call.to_vec());
+            return Ok(Box::pin(async move {
+                let is_open = match streams {
+                    Some(streams) => streams.open(&call).await,
+                    None => false,
+                };
+                vec![u8::from(is_open)]
+            }));
+        }
+        let (service, version) = (self.service.clone(), self.version);
+        let request = decode(version, body).map_err(|_| WireError::Protocol("malformed call"))?;
+        Ok(Box::pin(async move {
+            dispatch(&*service, request, version).await
+        }))
     }
 
     /// Cancels a call. Work that it already started in a sandbox continues.
@@ -82,6 +107,9 @@ impl CallDispatcher {
 
 impl Drop for CallDispatcher {
     fn drop(&mut self) {
+        if let Some(streams) = &self.streams {
+            streams.closed.cancel();
+        }
         for (_, task) in self.running.lock().drain() {
             task.abort();
         }
@@ -98,7 +126,11 @@ async fn send_response(queues: SendQueues, number: u64, body: Vec<u8>) {
     let _ = queues.calls.send(response).await;
 }
 
-async fn dispatch(node: &dyn NodeRpc, mut request: NodeRequest, version: u16) -> Vec<u8> {
+pub(crate) async fn dispatch(
+    node: &dyn NodeRpc,
+    mut request: NodeRequest,
+    version: u16,
+) -> Vec<u8> {
     request.limit_read(CHUNK_MAX);
     encode_answer(version, node.handle(request).await)
 }

@@ -6,3 +6,4 @@ mod kit;
 mod legacy_calls;
 mod messages;
 mod silence;
+mod streams;

@@ -8,13 +8,14 @@ fn the_newest_common_version_is_chosen() {
     for (ours, theirs, chosen) in [
         (OURS, (1, 3), Some(3)),
         (OURS, (1, 9), Some(9)),
-        (OURS, OURS, Some(10)),
-        (OURS, (9, 12), Some(10)),
+        (OURS, (3, 10), Some(10)),
+        (OURS, OURS, Some(11)),
+        (OURS, (9, 12), Some(11)),
         ((1, 9), OURS, Some(9)),
         (OURS, (1, 2), None),
         (OURS, (1, 4), None),
         (OURS, (1, 8), None),
-        (OURS, (11, 12), None),
+        (OURS, (12, 13), None),
     ] {
         assert_eq!(
             choose_version(ours, greeting(theirs)).ok(),

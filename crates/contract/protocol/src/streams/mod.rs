@@ -1,0 +1,98 @@
+//! Flow-controlled streams of bytes from a node to a server.
+
+mod output;
+mod producer;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use prism_spec::ContentRange;
+use prism_types::{InstanceId, JobId};
+use serde::{Deserialize, Serialize};
+
+use crate::{LogOf, NodeError, NodeRpc, Stream};
+
+pub use output::whole_characters;
+pub use producer::stream_from_calls;
+
+/// The items of a stream. An incomplete stream ends with an error. Dropping it cancels it.
+pub type NodeStream = BoxStream<'static, Result<StreamItem, NodeError>>;
+
+/// The data to stream.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StreamRequest {
+    /// The output of an open channel.
+    Channel(InstanceId, u64),
+    /// A file from an offset, reopened for each chunk. For nodes without channels.
+    File(InstanceId, String, u64),
+    /// Part of a job's output file.
+    JobFile(JobId, ContentRange),
+    /// One log. Fails if output is dropped before it is read.
+    Log {
+        /// The log's owner.
+        of: LogOf,
+        /// Standard output or standard error.
+        stream: Stream,
+        /// The first byte.
+        offset: u64,
+        /// Whether to wait for more output.
+        follow: bool,
+        /// The maximum size of one item.
+        chunk_bytes: usize,
+    },
+    /// Both outputs of an exec as [`StreamItem::Output`], split between characters.
+    ExecOutput {
+        /// The exec.
+        of: LogOf,
+        /// The first byte of standard output.
+        stdout_offset: u64,
+        /// The first byte of standard error.
+        stderr_offset: u64,
+        /// The maximum size of one read.
+        chunk_bytes: usize,
+    },
+}
+
+/// One item of a [`NodeStream`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StreamItem {
+    /// The next bytes.
+    Data(Bytes),
+    /// Output and its offset. A jump in the offset means that output was dropped.
+    Output(Stream, u64, Bytes),
+    /// The [`DirectTarget`] has read the whole stream, which had this many bytes.
+    Delivered(u64),
+}
+
+/// A random value that admits one stream to the server that created it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StreamTicket(pub [u8; 16]);
+
+impl std::fmt::Debug for StreamTicket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("StreamTicket")
+    }
+}
+
+/// A follower that is ready to receive a stream in place of the leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectTarget {
+    /// The follower's cluster address.
+    pub address: String,
+    /// The ticket that it expects.
+    pub ticket: StreamTicket,
+}
+
+/// Opens a stream. If the node can reach `direct`, the bytes go there and the only item is
+/// [`StreamItem::Delivered`]. Dropping the result cancels that delivery too.
+pub fn open_stream(
+    node: Arc<dyn NodeRpc>,
+    request: StreamRequest,
+    direct: Option<DirectTarget>,
+) -> NodeStream {
+    match node.stream(&request, direct) {
+        Some(stream) => stream,
+        None => stream_from_calls(node, request),
+    }
+}

@@ -1,0 +1,174 @@
+//! The worker's side: opens the streams that the leader asks for, and serves them.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use futures::{StreamExt, stream};
+use prism_protocol::{DirectTarget, NodeError, NodeRpc, NodeStream, StreamItem, open_stream, rpc};
+use prism_tunnel::TunnelStream;
+use prism_types::{InstanceId, named};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::frames::{DATA, SHARED_UNITS, read_frame, send_items, write_frame};
+use super::links::{DIAL_TIMEOUT, LinkPool};
+use super::{OpenStream, StreamDialer, StreamPurpose};
+use crate::limits;
+use crate::rpc_server::dispatch;
+
+const WRITE_BYTES: usize = 256 << 10;
+
+/// The streams of one session.
+pub(crate) struct WorkerStreams {
+    service: Arc<dyn NodeRpc>,
+    version: u16,
+    leader: String,
+    links: LinkPool,
+    budget: Semaphore,
+    /// Cancelled when the session ends, because the leader can then no longer revoke access.
+    pub closed: CancellationToken,
+}
+
+impl WorkerStreams {
+    pub fn new(
+        service: Arc<dyn NodeRpc>,
+        version: u16,
+        leader: String,
+        dialer: StreamDialer,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            service,
+            version,
+            leader,
+            links: LinkPool::new(dialer),
+            budget: Semaphore::new(SHARED_UNITS),
+            closed: CancellationToken::new(),
+        })
+    }
+
+    /// Handles an encoded [`OpenStream`]. Returns `false` if the leader must use calls instead.
+    pub async fn open(self: Arc<Self>, call: &[u8]) -> bool {
+        let Ok(OpenStream { ticket, purpose }) = named::decode(call) else {
+            return false;
+        };
+        let Some((link, stream)) = self.links.open(&self.leader, ticket).await else {
+            return false;
+        };
+        let closed = self.closed.clone();
+        prism_spawn::task(
+            closed.run_until_cancelled_owned(prism_spawn::boxed(async move {
+                // The server sees a failure as a reset.
+                let _ = self.serve(stream, purpose).await;
+                drop(link);
+            })),
+        );
+        true
+    }
+
+    async fn serve(
+        self: Arc<Self>,
+        stream: TunnelStream,
+        purpose: StreamPurpose,
+    ) -> io::Result<()> {
+        match purpose {
+            StreamPurpose::Read(request, direct) => {
+                let mut items = open_stream(self.service.clone(), *request, None);
+                if let Some(target) = direct {
+                    items = stream::once(self.clone().deliver(target, items))
+                        .flatten()
+                        .boxed();
+                }
+                let _ = send_items(stream, items, &self.budget).await;
+                Ok(())
+            }
+            StreamPurpose::WriteChannel(instance, channel) => {
+                let sink = ChannelSink {
+                    service: self.service.clone(),
+                    instance,
+                    channel,
+                    is_intact: false,
+                };
+                Box::pin(sink.copy_from(stream)).await
+            }
+            StreamPurpose::Calls => Box::pin(self.serve_calls(stream)).await,
+        }
+    }
+
+    /// Sends the items to a follower if possible, and returns what is left for the leader.
+    async fn deliver(self: Arc<Self>, target: DirectTarget, items: NodeStream) -> NodeStream {
+        let Some((_link, mut direct)) = self.links.open(&target.address, target.ticket).await
+        else {
+            return items;
+        };
+        let Ok(Ok(_accepted)) = tokio::time::timeout(DIAL_TIMEOUT, direct.read_u8()).await else {
+            return items;
+        };
+        let result = send_items(direct, items, &self.budget).await;
+        stream::iter([result.map(StreamItem::Delivered)]).boxed()
+    }
+
+    async fn serve_calls(&self, mut stream: TunnelStream) -> io::Result<()> {
+        let _accepted = stream.read_u8().await?;
+        loop {
+            let (_, _, body) = read_frame(&mut stream, limits::TO_WORKER.message).await?;
+            let request = named::decode(&body).map_err(io::Error::other)?;
+            drop(body);
+            let response = tokio::select! {
+                response = dispatch(&*self.service, request, self.version) => response,
+                // The server resets the stream to cancel the call.
+                _ = stream.read_u8() => return Ok(()),
+            };
+            write_frame(&mut stream, DATA, 0, &response).await?;
+        }
+    }
+}
+
+/// Closes the channel if its stream breaks, so that later writes cannot follow a gap.
+struct ChannelSink {
+    service: Arc<dyn NodeRpc>,
+    instance: InstanceId,
+    channel: u64,
+    is_intact: bool,
+}
+
+impl ChannelSink {
+    async fn copy_from(mut self, mut stream: TunnelStream) -> io::Result<()> {
+        let _accepted = stream.read_u8().await?;
+        loop {
+            let mut data = BytesMut::with_capacity(WRITE_BYTES);
+            if stream.read_buf(&mut data).await? == 0
+                || self.write_all(data.freeze()).await.is_err()
+            {
+                break;
+            }
+        }
+        // A channel that failed stays open, to report its error to the next call.
+        self.is_intact = true;
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink())
+            .await
+            .map(drop)
+    }
+
+    async fn write_all(&self, mut data: bytes::Bytes) -> Result<(), NodeError> {
+        while !data.is_empty() {
+            let call = rpc::WriteChannel(self.instance, self.channel, data.clone(), false);
+            let taken = self.service.call(call).await?;
+            data = data.slice(data.len().min(taken as usize)..);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for ChannelSink {
+    fn drop(&mut self) {
+        if !self.is_intact && tokio::runtime::Handle::try_current().is_ok() {
+            let (service, instance, channel) = (self.service.clone(), self.instance, self.channel);
+            prism_spawn::task(async move {
+                drop(service.call(rpc::CloseChannel(instance, channel)).await)
+            });
+        }
+    }
+}

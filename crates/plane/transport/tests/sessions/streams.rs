@@ -1,0 +1,260 @@
+//! Tests streams between a worker, its leader and a follower.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use prism_protocol::{
+    ChannelAnswer, ChannelCall, DirectTarget, NodeError, NodeFuture, NodeRequest, NodeResponse,
+    NodeRpc, NodeStream, StreamItem, StreamRequest, not_found, open_stream, pair, rpc,
+};
+use prism_transport::{
+    LinkSocket, StreamDialer, StreamTickets, handshake_with_control, relay_control,
+    relay_negotiated,
+};
+use tokio::io::duplex;
+use tokio::task::AbortHandle;
+
+use super::kit::{sandbox, soon};
+
+const CHUNK: usize = 64 << 10;
+/// More than one window.
+const CHUNKS: usize = 80;
+const FINITE: u64 = 1;
+const ENDLESS: u64 = 2;
+const MISSING: u64 = 3;
+
+#[derive(Default)]
+struct ChannelNode {
+    reads: AtomicUsize,
+    written: Mutex<Vec<u8>>,
+    /// The bytes that had been written at the end of input or the close.
+    ended_at: AtomicUsize,
+}
+
+fn content() -> Vec<u8> {
+    Vec::from_iter((0..CHUNKS).map(|n| vec![n as u8; CHUNK])).concat()
+}
+
+impl ChannelNode {
+    fn respond(&self, call: ChannelCall) -> Result<ChannelAnswer, NodeError> {
+        let end = || {
+            self.ended_at
+                .store(self.written.lock().len(), Ordering::SeqCst)
+        };
+        Ok(match call {
+            ChannelCall::Read(_, 0) => ChannelAnswer::NotYet,
+            ChannelCall::Read(ENDLESS, _) => ChannelAnswer::Data(vec![0; CHUNK].into()),
+            ChannelCall::Read(FINITE, _) => match self.reads.fetch_add(1, Ordering::SeqCst) {
+                CHUNKS.. => ChannelAnswer::End,
+                n => ChannelAnswer::Data(vec![n as u8; CHUNK].into()),
+            },
+            ChannelCall::Write(FINITE, data, eof)
+                if self.written.lock().len() <= CHUNKS * CHUNK =>
+            {
+                self.written.lock().extend_from_slice(&data);
+                eof.then(end);
+                ChannelAnswer::Taken(data.len() as u64)
+            }
+            ChannelCall::Close(_) => {
+                end();
+                ChannelAnswer::End
+            }
+            _ => return Err(not_found("closed")),
+        })
+    }
+}
+
+impl NodeRpc for ChannelNode {
+    fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
+        let NodeRequest::Channel { call, .. } = request else {
+            panic!("unexpected call");
+        };
+        Box::pin(async { self.respond(call).map(NodeResponse::Channel) })
+    }
+}
+
+struct Cluster {
+    node: Arc<dyn NodeRpc>,
+    service: Arc<ChannelNode>,
+    follower: StreamTickets,
+    dialled: Arc<Mutex<Vec<String>>>,
+    session: AbortHandle,
+}
+
+impl Cluster {
+    async fn start(reachable: &'static [&str]) -> Self {
+        let (leader, follower) = (StreamTickets::default(), StreamTickets::default());
+        let dialled = Arc::new(Mutex::new(Vec::new()));
+        let (servers, log) = ([leader.clone(), follower.clone()], dialled.clone());
+        let dialer: StreamDialer = Arc::new(move |address| {
+            log.lock().push(address.clone());
+            let server = servers[usize::from(address == "follower")].clone();
+            Box::pin(async move {
+                if !reachable.contains(&address.as_str()) {
+                    return Err(io::ErrorKind::ConnectionRefused.into());
+                }
+                let (near, far) = duplex(CHUNK);
+                tokio::spawn(server.serve(Box::new(far)));
+                Ok(Box::new(near) as Box<dyn LinkSocket>)
+            })
+        });
+        let (near, far) = duplex(CHUNK);
+        let service = Arc::new(ChannelNode::default());
+        let served = service.clone();
+        let session = tokio::spawn(async move {
+            let (end, _worker) = pair();
+            let greeted = handshake_with_control(near).await.unwrap();
+            relay_negotiated(greeted.with_streams("leader".into(), dialer), end, served).await
+        });
+        let (control, end) = pair();
+        let (link, running) = relay_control(far, end).await.unwrap();
+        tokio::spawn(async move { (running.await, control) });
+        let node = Arc::new(link.node.with_streams(leader));
+        Self {
+            node,
+            service,
+            follower,
+            dialled,
+            session: session.abort_handle(),
+        }
+    }
+
+    fn read(&self, channel: u64, direct: Option<DirectTarget>) -> NodeStream {
+        open_stream(
+            self.node.clone(),
+            StreamRequest::Channel(sandbox(), channel),
+            direct,
+        )
+    }
+
+    fn offer(&self) -> (Option<DirectTarget>, NodeStream) {
+        let (ticket, items) = self.follower.expect_stream().unwrap();
+        (
+            Some(DirectTarget {
+                address: "follower".into(),
+                ticket,
+            }),
+            items,
+        )
+    }
+
+    async fn write(&self, mut data: Bytes) -> Result<(), NodeError> {
+        while !data.is_empty() {
+            let chunk = data.slice(..data.len().min(CHUNK));
+            let taken = self
+                .node
+                .call(rpc::WriteChannel(sandbox(), FINITE, chunk, false));
+            data = data.slice(taken.await? as usize..);
+        }
+        Ok(())
+    }
+}
+
+async fn collect(mut items: NodeStream) -> Result<Vec<u8>, NodeError> {
+    let mut all = Vec::new();
+    while let Some(item) = soon(items.try_next()).await? {
+        let StreamItem::Data(data) = item else {
+            panic!("unexpected item: {item:?}");
+        };
+        all.extend_from_slice(&data);
+        assert!(all.len() < 100 << 20, "the stream did not end");
+    }
+    Ok(all)
+}
+
+#[tokio::test]
+async fn a_stalled_reader_does_not_block_its_link() {
+    let cluster = Cluster::start(&["leader"]).await;
+    let mut stalled = cluster.read(ENDLESS, None);
+    stalled.try_next().await.unwrap();
+    assert!(collect(cluster.read(FINITE, None)).await.unwrap() == content());
+    assert_eq!(*cluster.dialled.lock(), ["leader"]);
+}
+
+#[tokio::test]
+async fn a_follower_gets_the_bytes_and_the_leader_their_count() {
+    let cluster = Cluster::start(&["leader", "follower"]).await;
+    let (target, items) = cluster.offer();
+    let at_leader = tokio::spawn(cluster.read(FINITE, target).collect::<Vec<_>>());
+    assert!(collect(items).await.unwrap() == content());
+    let delivered = StreamItem::Delivered((CHUNKS * CHUNK) as u64);
+    assert_eq!(soon(at_leader).await.unwrap(), [Ok(delivered)]);
+}
+
+#[tokio::test]
+async fn unreachable_servers_fall_back_to_the_leader_and_then_to_calls() {
+    for reachable in [&["leader"][..], &[]] {
+        let cluster = Cluster::start(reachable).await;
+        let (target, _items) = cluster.offer();
+        assert!(collect(cluster.read(FINITE, target)).await.unwrap() == content());
+    }
+}
+
+#[tokio::test]
+async fn a_ticket_admits_one_stream() {
+    let cluster = Cluster::start(&["leader", "follower"]).await;
+    let (target, mut items) = cluster.offer();
+    tokio::spawn(cluster.read(ENDLESS, target.clone()).count());
+    soon(items.try_next()).await.unwrap();
+    assert!(collect(cluster.read(FINITE, target)).await.unwrap() == content());
+}
+
+#[tokio::test]
+async fn the_leader_can_end_a_followers_stream() {
+    let cluster = Cluster::start(&["leader", "follower"]).await;
+    let (target, mut items) = cluster.offer();
+    let at_leader = tokio::spawn(cluster.read(ENDLESS, target).count());
+    soon(items.try_next()).await.unwrap();
+    at_leader.abort();
+    assert!(collect(items).await.is_err());
+}
+
+#[tokio::test]
+async fn streams_fail_when_the_session_ends() {
+    let cluster = Cluster::start(&["leader"]).await;
+    let mut items = cluster.read(ENDLESS, None);
+    items.try_next().await.unwrap();
+    cluster.session.abort();
+    assert!(collect(items).await.is_err());
+}
+
+#[tokio::test]
+async fn a_nodes_error_reaches_the_reader() {
+    let cluster = Cluster::start(&["leader"]).await;
+    assert_eq!(
+        collect(cluster.read(MISSING, None)).await,
+        Err(not_found("closed"))
+    );
+}
+
+#[tokio::test]
+async fn pipelined_writes_arrive_before_the_end_or_the_close() {
+    for end in [
+        ChannelCall::Write(FINITE, Bytes::new(), true),
+        ChannelCall::Close(FINITE),
+    ] {
+        let cluster = Cluster::start(&["leader"]).await;
+        soon(cluster.write(content().into())).await.unwrap();
+        let end = rpc::Channel {
+            sandbox: sandbox(),
+            call: end,
+        };
+        cluster.node.call(end).await.unwrap();
+        assert_eq!(
+            cluster.service.ended_at.load(Ordering::SeqCst),
+            CHUNKS * CHUNK
+        );
+        assert!(*cluster.service.written.lock() == content());
+    }
+}
+
+#[tokio::test]
+async fn a_later_write_reports_a_pipelined_failure() {
+    let cluster = Cluster::start(&["leader"]).await;
+    let result = soon(cluster.write(content().repeat(4).into())).await;
+    assert_eq!(result, Err(not_found("closed")));
+}

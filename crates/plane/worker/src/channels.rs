@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes as Blob;
-use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, not_found};
+use futures::StreamExt;
+use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, NodeStream, StreamItem, not_found};
 use prism_runtime::{OpenedChannel, RuntimeError};
 use prism_types::file_session::SessionKind;
 use prism_types::{Endpoint, InstanceId, Reason, Rejection};
@@ -30,6 +31,8 @@ const WATCH: Endpoint = Endpoint::Files(SessionKind::Watch);
 /// Most channels of one sandbox, and most bytes of one reading.
 const OPEN_MAX: usize = 256;
 const READ_MAX: usize = 256 << 10;
+/// Smaller than `READ_MAX`, because a stalled client holds several chunks on the server.
+const STREAM_CHUNK: u32 = 64 << 10;
 
 struct Channel {
     socket: Arc<AsyncFd<OwnedFd>>,
@@ -70,6 +73,12 @@ impl Channels {
 
     /// Closes those whose client has gone.
     pub(crate) fn sweep(&self) {
+        for channel in self.lock().values_mut().flat_map(BTreeMap::values_mut) {
+            // A stream holds the socket until its reader has finished.
+            if channel.was_read && Arc::strong_count(&channel.socket) > 1 {
+                channel.used = Instant::now();
+            }
+        }
         self.close_if(|channel| {
             channel.used.elapsed() > if channel.is_watch() { WATCH_IDLE } else { IDLE }
         });
@@ -231,7 +240,13 @@ pub(crate) async fn call(
             .map(|_| ChannelAnswer::NotYet),
         ChannelCall::Read(number, most) => {
             let socket = all.socket(sandbox, number, true)?;
-            read(&socket, most).await
+            Ok(
+                match timeout(WAIT, read(&socket, most)).await.ok().transpose()? {
+                    None => ChannelAnswer::NotYet,
+                    Some(data) if data.is_empty() => ChannelAnswer::End,
+                    Some(data) => ChannelAnswer::Data(data),
+                },
+            )
         }
         ChannelCall::Write(number, data, last) => {
             write(&*all.socket(sandbox, number, false)?, &data, last)
@@ -300,7 +315,23 @@ fn open(
     )
 }
 
-async fn read(socket: &AsyncFd<OwnedFd>, most: u32) -> Result<ChannelAnswer, NodeError> {
+/// Streams a channel's output. While idle, it has no buffer and no timer.
+pub(crate) fn stream(shared: Arc<WorkerShared>, sandbox: InstanceId, number: u64) -> NodeStream {
+    let attached = shared.channels.socket(sandbox, number, true);
+    futures::stream::try_unfold((), move |()| {
+        let socket = attached
+            .clone()
+            .and_then(|_| shared.channels.socket(sandbox, number, true));
+        async move {
+            let socket = socket?;
+            let data = read(&socket, STREAM_CHUNK).await?;
+            Ok((!data.is_empty()).then_some((StreamItem::Data(data), ())))
+        }
+    })
+    .boxed()
+}
+
+async fn read(socket: &AsyncFd<OwnedFd>, most: u32) -> Result<Blob, NodeError> {
     let read = socket.async_io(Interest::READABLE, |fd| {
         let mut data = Vec::with_capacity(READ_MAX.min(most as usize));
         net::recv(
@@ -310,13 +341,7 @@ async fn read(socket: &AsyncFd<OwnedFd>, most: u32) -> Result<ChannelAnswer, Nod
         )?;
         Ok(Blob::from(data))
     });
-    Ok(
-        match timeout(WAIT, read).await.ok().transpose().map_err(broken)? {
-            None => ChannelAnswer::NotYet,
-            Some(data) if data.is_empty() => ChannelAnswer::End,
-            Some(data) => ChannelAnswer::Data(data),
-        },
-    )
+    read.await.map_err(broken)
 }
 
 async fn write(socket: &AsyncFd<OwnedFd>, data: &[u8], last: bool) -> io::Result<ChannelAnswer> {

@@ -10,9 +10,9 @@ use bytes::Bytes as Blob;
 use prism_driver::{Entry, EntryKind, ExecCommand, ExecFacet, FilesFacet};
 use prism_lifecycle::SavedInstance;
 use prism_protocol::{
-    Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest, FileEntry, FileKind, InstanceAnswer,
-    InstanceCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc, Snapshot,
-    SnapshotCall, SnapshotInfo, not_found, serve_calls,
+    Chunk, DataAnswer, DataCall, DirectTarget, ExecInfo, ExecRequest, FileEntry, FileKind,
+    InstanceAnswer, InstanceCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc,
+    NodeStream, Snapshot, SnapshotCall, SnapshotInfo, StreamRequest, not_found, serve_calls,
 };
 use prism_runtime::RuntimeError;
 use prism_spec::InstanceSpec;
@@ -303,6 +303,17 @@ pub(crate) fn exec_command(
 }
 
 impl NodeRpc for Service {
+    fn stream(&self, request: &StreamRequest, _: Option<DirectTarget>) -> Option<NodeStream> {
+        let &StreamRequest::Channel(sandbox, number) = request else {
+            return None;
+        };
+        Some(crate::channels::stream(
+            self.shared.clone(),
+            sandbox,
+            number,
+        ))
+    }
+
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
         serve_calls!(request, {
             Exec { sandbox, exec } => self.exec(sandbox, exec),

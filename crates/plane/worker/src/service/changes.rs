@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
@@ -70,8 +70,16 @@ impl Watches {
             let mut buffer = [MaybeUninit::uninit(); 4096];
             let mut events = inotify::Reader::new(fd, &mut buffer);
             loop {
-                let number = events.next()?.wd();
-                if let Some(readers) = self.lock().get(&number) {
+                let event = events.next()?;
+                let (number, flags) = (event.wd(), event.events());
+                if flags.contains(ReadFlags::QUEUE_OVERFLOW) {
+                    self.lock()
+                        .values()
+                        .for_each(|readers| readers.send_replace(()));
+                } else if flags.contains(ReadFlags::IGNORED) {
+                    // The directory was removed.
+                    self.lock().remove(&number);
+                } else if let Some(readers) = self.lock().get(&number) {
                     readers.send_replace(());
                 }
                 if events.is_buffer_empty() {

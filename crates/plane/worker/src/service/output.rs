@@ -10,6 +10,7 @@ use prism_types::{Backoff, Id, InstanceId, Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::changes::Watch;
 use super::followers::LogFollowers;
 use super::{Service, disk_error, not_found};
 use crate::instances::{ExecRecord, InstanceTable, MAIN_LOG};
@@ -183,41 +184,20 @@ impl Service {
                     ..Chunk::default()
                 });
             }
-            if watch.is_none() && ended.is_some() && final_len.is_none() && pause >= WATCH_THRESHOLD
-            {
-                for missing in dir.parent().into_iter().chain([&*dir]) {
-                    // The directory may already exist.
-                    let _ = tokio::fs::create_dir(missing).await;
-                }
-                watch = self.changes.watch(&dir);
+            if watch.is_none() && final_len.is_none() {
+                watch = self.watch_output(&dir, ended.is_some(), pause).await;
             }
-            let retained_bytes = self.shared.config.log_bytes;
-            // A slow reader must not block a service's output.
-            let holds_output = wait.is_some() && matches!(target, LogOf::Task(_) | LogOf::Exec(..));
-            let followers = (holds_output && final_len.is_none()).then(|| self.followers.clone());
-            let shared = self.shared.clone();
-            let owner = secret_owner(&shared.table, target, final_len);
-            let read = move || {
-                let redactor = owner.map(|owner| Redactor::of_owner(&shared.config, owner));
-                let redactor = redactor.unwrap_or_default();
-                let follower = followers.as_deref().map(|all| (all, retained_bytes));
-                read_at(&redactor, &dir, stream, (offset, max), final_len, follower)
-            };
-            let mut chunk = prism_spawn::blocking(read)
-                .await
-                .map_err(|e| {
-                    Rejection::new(Reason::Internal, format!("reading output failed: {e}"))
-                })?
-                .map_err(|e| disk_error("read the output", &e))?;
-            let next = chunk.offset + chunk.data.len() as u64;
-            chunk.end = match final_len {
-                Some(u64::MAX) => chunk.data.len() < max,
-                // Output that could not be written to disk will never arrive.
-                Some(length) => next >= length || chunk.data.is_empty() && max > 0,
-                None => false,
-            };
+            let read = self.read_chunk(target, stream, (dir, final_len), (offset, max), wait);
+            let chunk = read.await?;
             if !chunk.data.is_empty() || chunk.end || deadline.is_none_or(|d| Instant::now() >= d) {
                 return Ok(chunk);
+            }
+            if let (Some(_), Some(deadline)) = (&watch, deadline)
+                && pause >= POLL_BACKOFF.max
+            {
+                let _ =
+                    tokio::time::timeout_at(deadline, self.idle(target, stream, &mut watch)).await;
+                continue;
             }
             let fast_poll = (pause < POLL_BACKOFF.max).then(|| self.readers.register());
             let before = fast_poll.as_ref().map_or(0, |(_, before)| *before);
@@ -235,6 +215,89 @@ impl Service {
                 None => tokio::time::sleep(interval).await,
             }
             pause = POLL_BACKOFF.after(pause);
+        }
+    }
+
+    async fn read_chunk(
+        &self,
+        target: &LogOf,
+        stream: Stream,
+        (dir, final_len): (PathBuf, Option<u64>),
+        (offset, max): (u64, usize),
+        wait: Option<Duration>,
+    ) -> Result<Chunk, NodeError> {
+        let retained_bytes = self.shared.config.log_bytes;
+        // A slow reader must not block a service's output.
+        let holds_output = wait.is_some() && matches!(target, LogOf::Task(_) | LogOf::Exec(..));
+        let followers = (holds_output && final_len.is_none()).then(|| self.followers.clone());
+        let shared = self.shared.clone();
+        let owner = secret_owner(&shared.table, target, final_len);
+        let read = move || {
+            let redactor = owner.map(|owner| Redactor::of_owner(&shared.config, owner));
+            let redactor = redactor.unwrap_or_default();
+            let follower = followers.as_deref().map(|all| (all, retained_bytes));
+            read_at(&redactor, &dir, stream, (offset, max), final_len, follower)
+        };
+        let mut chunk = prism_spawn::blocking(read)
+            .await
+            .map_err(|e| Rejection::new(Reason::Internal, format!("reading output failed: {e}")))?
+            .map_err(|e| disk_error("read the output", &e))?;
+        let next = chunk.offset + chunk.data.len() as u64;
+        chunk.end = match final_len {
+            Some(u64::MAX) => chunk.data.len() < max,
+            // Output that could not be written to disk will never arrive.
+            Some(length) => next >= length || chunk.data.is_empty() && max > 0,
+            None => false,
+        };
+        Ok(chunk)
+    }
+
+    /// Watches a log once its reader has waited long enough for that to be worthwhile.
+    async fn watch_output(&self, dir: &Path, is_exec: bool, pause: Duration) -> Option<Watch> {
+        if is_exec && pause >= WATCH_THRESHOLD {
+            for missing in dir.parent().into_iter().chain([dir]) {
+                // The directory may already exist.
+                let _ = tokio::fs::create_dir(missing).await;
+            }
+        } else if pause < POLL_BACKOFF.max {
+            return None;
+        }
+        self.changes.watch(dir)
+    }
+
+    /// Waits without polling until a log is written, removed or complete.
+    async fn idle(&self, target: &LogOf, stream: Stream, watch: &mut Option<Watch>) {
+        let is_removed = tokio::select! {
+            changed = async { watch.as_mut()?.changed().await } => changed.is_none(),
+            () = self.completion(target, stream) => false,
+        };
+        if is_removed {
+            *watch = None;
+        }
+    }
+
+    async fn completion(&self, target: &LogOf, stream: Stream) {
+        loop {
+            let earliest = Instant::now() + POLL_BACKOFF.max;
+            let task_ended = self.shared.task_ended.notified();
+            let mut instances = self.shared.table.watch_active();
+            let Ok(LogSource {
+                final_len: None,
+                ended,
+                ..
+            }) = self.log_source(target, stream)
+            else {
+                return;
+            };
+            match ended {
+                Some(mut exec) => _ = exec.changed().await,
+                None if matches!(target, LogOf::Task(_)) => task_ended.await,
+                None => _ = instances.changed().await,
+            }
+            // Other tasks and instances also wake this reader, so limit the rate.
+            if !matches!(target, LogOf::Exec(..)) {
+                tokio::time::sleep_until(earliest).await;
+            }
         }
     }
 }

@@ -17,6 +17,7 @@ pub(super) struct ActiveIndex {
     /// Includes finished runs, whose output may not be redacted yet.
     agents: BTreeMap<InstanceId, AgentId>,
     writers: BTreeMap<String, BTreeSet<InstanceId>>,
+    changed: tokio::sync::watch::Sender<()>,
 }
 
 impl ActiveIndex {
@@ -39,6 +40,7 @@ impl ActiveIndex {
     }
 
     pub(super) fn remove(&mut self, id: InstanceId) {
+        self.changed.send_replace(());
         self.sandboxes.remove(&id);
         self.agents.remove(&id);
         for key in self.instances.remove(&id).unwrap_or_default() {
@@ -55,6 +57,11 @@ impl ActiveIndex {
 impl InstanceTable {
     pub(super) fn index(&self) -> MutexGuard<'_, ActiveIndex> {
         self.active.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Signals when the set of active instances may have changed.
+    pub(crate) fn watch_active(&self) -> tokio::sync::watch::Receiver<()> {
+        self.index().changed.subscribe()
     }
 
     pub(crate) fn is_active(&self, id: InstanceId) -> bool {

@@ -7,6 +7,7 @@ mod schema;
 mod agents;
 mod openapi;
 mod previews;
+mod requests;
 mod submissions;
 mod table;
 mod workloads;

@@ -7,7 +7,7 @@ use prism_types::{AgentId, TimeMs};
 use serde_json::json;
 
 use crate::api_instances::agents::attention::SAVE_BLOCKED;
-use crate::api_instances::workloads::explain;
+use crate::api_instances::workloads::explain::candidates;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -41,7 +41,7 @@ pub(super) async fn explain(
         && let Ok(found) = app.control.explain(&instance.to_string()).await
     {
         parts.push(found.sentence.clone());
-        view.candidates = explain::candidates(found);
+        view.candidates = candidates(found);
     }
     view.status = agent.state().to_string();
     view.summary = match parts.is_empty() {

@@ -10,6 +10,7 @@ mod cause;
 mod digest;
 mod disk_snapshot;
 pub mod driver_feature;
+mod driver_status;
 mod egress;
 mod env;
 mod event_kinds;
@@ -17,7 +18,6 @@ mod fair;
 mod fault;
 pub mod file_session;
 mod grace;
-mod guest;
 mod id;
 mod image;
 mod inside;
@@ -54,6 +54,7 @@ pub use backoff::Backoff;
 pub use cause::FailureCause;
 pub use digest::Digest;
 pub use disk_snapshot::DiskSnapshot;
+pub use driver_status::{DriverStatus, GuestDisk};
 pub use egress::{
     Destination, EgressRule, HOST_NAMES, PortProtocol, PublishedPort, is_host_name, is_private,
 };
@@ -62,7 +63,6 @@ pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, SHUTDOWN_GRACE_MAX, grace_of, grace_text};
-pub use guest::{DriverStatus, GuestDisk};
 pub use id::{
     AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef,
     TokenId, WorkloadId, fence_of,

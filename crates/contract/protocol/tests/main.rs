@@ -5,4 +5,5 @@
 mod agent_link;
 mod offers;
 mod resume;
+mod rpc;
 mod table_keys;

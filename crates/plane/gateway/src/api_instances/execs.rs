@@ -49,15 +49,7 @@ async fn where_it_ran(
     request: &ExecRequest,
 ) -> Option<LocatedInstance> {
     let place = place(app, api_request, true).await.ok()?;
-    place
-        .node
-        .call(rpc::ExecInfo {
-            sandbox: place.id,
-            exec: request.id.clone(),
-            wait: None,
-        })
-        .await
-        .ok()?;
+    place.exec_status(request.id.clone()).await.ok()?;
     // As the id is taken this starts nothing, and is refused unless the request is the same.
     place
         .node
@@ -86,25 +78,8 @@ async fn begin(
         place => (place?, is_repeat),
     };
     let info = match key.zip(api_request.legacy_digest) {
-        _ if is_repeat => {
-            place
-                .node
-                .call(rpc::ExecInfo {
-                    sandbox: place.id,
-                    exec: request.id,
-                    wait: None,
-                })
-                .await?
-        }
-        Some((key, of_bytes)) => match place
-            .node
-            .call(rpc::ExecInfo {
-                sandbox: place.id,
-                exec: id_of_key(&key.key, of_bytes),
-                wait: None,
-            })
-            .await
-        {
+        _ if is_repeat => place.exec_status(request.id).await?,
+        Some((key, of_bytes)) => match place.exec_status(id_of_key(&key.key, of_bytes)).await {
             Ok(of_earlier_release) => of_earlier_release,
             Err(_) => {
                 let info = app
@@ -212,12 +187,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
 pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let place = place(app, &api_request, true).await?;
     let info = place
-        .node
-        .call(rpc::ExecInfo {
-            sandbox: place.id,
-            exec: api_request.param("exec")?.to_owned(),
-            wait: None,
-        })
+        .exec_status(api_request.param("exec")?.to_owned())
         .await?;
     Ok(streamed(app, place, info, api_request))
 }
@@ -305,14 +275,7 @@ pub(crate) async fn look(
 ) -> ApiResult<ExecView> {
     let place = place(app, api_request, true).await?;
     let exec = api_request.param("exec")?.to_owned();
-    let mut info = place
-        .node
-        .call(rpc::ExecInfo {
-            sandbox: place.id,
-            exec: exec.clone(),
-            wait: None,
-        })
-        .await?;
+    let mut info = place.exec_status(exec.clone()).await?;
     if wait.is_some() && info.report.is_none() {
         let later = app
             .stop

@@ -136,11 +136,7 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let id = with_files(app, request).await?.id;
     if !is_repeat(app, request).await? {
         // A node that would not keep the files refuses this.
-        place_of(app, id, true)
-            .await?
-            .node
-            .call(rpc::IsStopped { sandbox: id })
-            .await?;
+        is_stopped_on_node(app, id).await?;
     }
     app.propose(
         request,
@@ -188,22 +184,12 @@ async fn await_stopped(
     }
     let mut state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
     // Right after a reboot its node has not told of its end yet.
-    if state == Some(InstanceState::Running)
-        && place_of(app, id, true)
-            .await?
-            .node
-            .call(rpc::IsStopped { sandbox: id })
-            .await?
-    {
+    if state == Some(InstanceState::Running) && is_stopped_on_node(app, id).await? {
         state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Running]).await;
     }
     if node.is_some()
         && state.is_some_and(InstanceState::is_final)
-        && !place_of(app, id, true)
-            .await?
-            .node
-            .call(rpc::IsStopped { sandbox: id })
-            .await?
+        && !is_stopped_on_node(app, id).await?
         && app
             .control
             .read(|s| s.sandbox(id).is_some_and(InstanceRecord::is_kept))
@@ -367,4 +353,10 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
         )
         .retryable()),
     }
+}
+
+/// Fails if the node no longer has the sandbox's files.
+async fn is_stopped_on_node(app: &App, sandbox: InstanceId) -> ApiResult<bool> {
+    let node = place_of(app, sandbox, true).await?.node;
+    Ok(node.call(rpc::IsStopped { sandbox }).await?)
 }

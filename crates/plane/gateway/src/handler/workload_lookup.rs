@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_api::ReplicaState;
-use prism_protocol::NodeRpc;
+use prism_protocol::{ExecInfo, NodeFuture, NodeRpc, rpc};
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_state::{InstanceRecord, State, Subject, Visibility, WorkloadRecord};
 use prism_types::{Health, InstanceId, InstanceRole, InstanceState, Reason, Rejection, WorkloadId};
@@ -124,4 +124,15 @@ pub(crate) struct LocatedInstance {
     pub(crate) node: Arc<dyn NodeRpc>,
     /// The sandbox or workload, for audit events.
     pub(crate) subject: Subject,
+}
+
+impl LocatedInstance {
+    /// Reads the status of an exec without waiting for it to finish.
+    pub(crate) fn exec_status(&self, exec: String) -> NodeFuture<'_, ExecInfo> {
+        self.node.call(rpc::ExecInfo {
+            sandbox: self.id,
+            exec,
+            wait: None,
+        })
+    }
 }

@@ -86,8 +86,12 @@ fn protect_dot_segments(target: &str) -> String {
     let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
     let mut protected = String::with_capacity(target.len());
     for segment in path.split('/').skip(1) {
-        let is_dots = segment.bytes().all(|byte| byte == b'.');
-        protected.extend([if is_dots { "/%2E" } else { "/" }, segment]);
+        protected.push('/');
+        protected.push_str(match segment {
+            "" | "." => "%2E",
+            ".." => "%2E%2E",
+            name => name,
+        });
     }
     protected + query
 }

@@ -24,7 +24,7 @@ fn segments_and_query_values_are_percent_encoded() {
     let request = routes::ExecGet.at("../tokens?x=1").at("..");
     assert_eq!(
         prepare(request.query("namespace", "a b&c=d/ä")).target,
-        "/api/v1/sandboxes/..%2Ftokens%3Fx%3D1/execs/%2E..?namespace=a%20b%26c%3Dd%2F%C3%A4"
+        "/api/v1/sandboxes/..%2Ftokens%3Fx%3D1/execs/%2E%2E?namespace=a%20b%26c%3Dd%2F%C3%A4"
     );
 }
 
@@ -40,4 +40,15 @@ fn input_and_the_last_chunk_of_a_restore_are_not_repeated() {
     assert!(!prepare(routes::ExecInput.at("box").at("e")).idempotent);
     assert!(!prepare(routes::ClusterRestore.query("more", false)).idempotent);
     assert!(prepare(routes::ClusterRestore.query("more", true)).idempotent);
+}
+
+#[test]
+fn a_name_of_dots_keeps_its_length() {
+    for (name, segment) in [(".", "%2E"), ("..", "%2E%2E"), ("...", "...")] {
+        let request = routes::SandboxGet.at(name).query("namespace", "z");
+        assert_eq!(
+            prepare(request).target,
+            format!("/api/v1/sandboxes/{segment}?namespace=z")
+        );
+    }
 }

@@ -145,3 +145,28 @@ def test_a_viewer_cannot_run_code_over_the_owners_idle_connection(sandbox):
     sandbox.run_code("1")
     with pytest.raises(SandboxException, match="viewer"):
         viewer.run_code("1")
+
+
+RESUMING_READER = """
+import json, sys
+from urllib.request import Request, urlopen
+
+def send(path, body=None):
+    headers = {"Host": "localhost", "E2b-Sandbox-Id": sys.argv[1], "Prism-Cell": "a"}
+    return urlopen(Request("http://127.0.0.1:49999" + path, body, headers))
+
+code = "echo one; until [ -e /tmp/resumed ]; do sleep 0.05; done; echo two"
+with send("/execute", json.dumps({"code": code, "language": "bash"}).encode()) as first:
+    start = first.read(5)
+rest = send("/cells/a/5")
+open("/tmp/resumed", "w").close()
+for line in (start + rest.read()).splitlines():
+    print(json.loads(line).get("text", ""), end="")
+"""
+
+
+def test_the_output_of_a_cell_continues_on_another_connection(sandbox):
+    sandbox.list_code_contexts()
+    sandbox.files.write("/tmp/reader.py", RESUMING_READER)
+    result = sandbox.commands.run(f"no_proxy='*' python3 /tmp/reader.py {sandbox.sandbox_id}")
+    assert result.stdout == "one\ntwo\n"

@@ -24,7 +24,6 @@ const HEAD_MAX: usize = 32 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct VaultTransport {
     config: Config,
-    secure: bool,
     host: String,
     port: u16,
 }
@@ -72,7 +71,6 @@ impl VaultTransport {
         }
         let transport = Self {
             config: config.clone(),
-            secure,
             host,
             port,
         };

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_fs::{FileLock, entries, private_dir};
-use prism_objects::{INITIAL_MODE, ObjectDir, UseTime, pin};
+use prism_objects::{INITIAL_MODE, ObjectDir, UseTime};
 use prism_spec::{BATCH_BYTES, ContentRange, is_digest};
 
 use crate::error::invalid;

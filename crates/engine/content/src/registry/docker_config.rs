@@ -40,7 +40,7 @@ fn roots_in(dir: &Path, host: &str) -> Vec<Certificate<'static>> {
     for (_, path) in dirs
         .iter()
         .map(PathBuf::as_path)
-        .flat_map(crate::entries)
+        .flat_map(prism_fs::entries)
         .filter(|(name, _)| name.ends_with(".crt"))
     {
         for item in

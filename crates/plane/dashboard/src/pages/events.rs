@@ -35,7 +35,7 @@ impl EventLog {
         let request = if cx.namespace() == cx.only_namespace() {
             request.query("namespace", "")
         } else {
-            call
+            request
         };
         let request = request
             .query("order", "desc")

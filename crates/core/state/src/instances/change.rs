@@ -10,6 +10,10 @@ use crate::{InstanceRecord, KeyValue, State};
 
 /// A change to the records of instances.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the large variant is the common one"
+)]
 pub enum InstanceChange {
     /// `sandboxes/ID`.
     Put(InstanceRecord),

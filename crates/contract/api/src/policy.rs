@@ -45,6 +45,10 @@ macro_rules! policies {
 policies! {
     /// Is not resent to a new leader, which lacks the key and would repeat the action on the node.
     no_failover,
+    /// Clients do not resend it after a lost response, because the program may have the bytes.
+    no_retry,
+    /// Clients put the namespace in the body, the only place where older servers read it.
+    namespace_in_body,
     /// Writes no audit event, although the method is not `GET`.
     unaudited,
     /// Starts no trace, because keystrokes and upload chunks would bury the useful traces.

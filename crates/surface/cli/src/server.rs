@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use prism_api::{ApiRequest, ApiTransport, Op, Route, routes};
+use prism_api::{ApiRequest, ApiTransport, Route, routes};
 use prism_client::{Client, ClientError};
 pub use prism_local::units::now;
 use prism_types::{FailureCause, Fault, Outcome, Reason};
@@ -225,8 +225,7 @@ impl Server {
         }
         let op = request.op;
         let scoped = Route::of(op).has_param("namespace");
-        // A submission carries the namespace in its body, the only place where older servers read it.
-        let submits = matches!(op, Op::JobSubmit | Op::SweepSubmit | Op::SandboxCreate);
+        let submits = Route::of(op).policy.namespace_in_body;
         let uses_selected = scoped && !submits && !request.has("namespace");
         if uses_selected {
             request = request.maybe("namespace", self.target.namespace.as_ref());

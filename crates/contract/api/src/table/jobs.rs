@@ -23,7 +23,8 @@ declare_routes! {
         .large()
         .takes(Payload::Spec("job"))
         .created()
-        .needs_disk();
+        .needs_disk()
+        .namespace_in_body();
 
     /// List jobs and sweeps, newest first
     JobList() -> CountedPage<JobView> = get("/api/v1/jobs", Noun::Jobs)

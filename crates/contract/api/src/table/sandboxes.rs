@@ -52,7 +52,8 @@ declare_routes! {
         .takes(Payload::Spec("sandbox"))
         .optional()
         .created()
-        .needs_disk();
+        .needs_disk()
+        .namespace_in_body();
 
     /// List sandboxes, newest first
     SandboxList() -> Page<SandboxView> = get("/api/v1/sandboxes", Noun::Sandboxes)
@@ -152,7 +153,8 @@ declare_routes! {
         .replay(Replay::Cached)
         .no_failover()
         .unaudited()
-        .untraced();
+        .untraced()
+        .no_retry();
 
     /// Send a signal to an exec
     ExecSignal(SignalBody) = post("/api/v1/sandboxes/{id}/execs/{exec}/signal", Noun::Sandboxes)
@@ -295,7 +297,8 @@ declare_routes! {
         .no_failover()
         .unaudited()
         .untraced()
-        .unlogged();
+        .unlogged()
+        .no_retry();
 
     /// Close a channel and report any error from the sandbox side
     ChannelClose() = delete("/api/v1/sandboxes/{id}/channels/{channel}", Noun::Sandboxes)

@@ -20,7 +20,8 @@ declare_routes! {
         .large()
         .takes(Payload::Spec("sweep"))
         .created()
-        .needs_disk();
+        .needs_disk()
+        .namespace_in_body();
 
     /// List sweeps, newest first
     SweepList() -> CountedPage<SweepSummary> = get("/api/v1/sweeps", Noun::Sweeps)

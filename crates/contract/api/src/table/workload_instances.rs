@@ -88,7 +88,8 @@ declare_routes! {
         .replay(Replay::Cached)
         .no_failover()
         .unaudited()
-        .untraced();
+        .untraced()
+        .no_retry();
 
     /// Send a signal to an exec
     WorkloadExecSignal(SignalBody) =

@@ -28,7 +28,8 @@ declare_routes! {
         .no_failover()
         .unaudited()
         .untraced()
-        .unlogged();
+        .unlogged()
+        .no_retry();
 
     /// Detach from the console
     WorkloadConsoleClose() = delete("/api/v1/workloads/{name}/console/{channel}", Noun::Workloads)

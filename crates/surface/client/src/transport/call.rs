@@ -57,13 +57,9 @@ impl Call {
                 .any(|(name, value)| *name == flag && value == "true")
         };
         let idempotent = match request.op {
-            // The remote end may have received the bytes.
-            Op::ExecInput | Op::WorkloadExecInput | Op::ChannelWrite | Op::WorkloadConsoleWrite => {
-                false
-            }
             // The last chunk runs the restore.
             Op::ClusterRestore => is_set("more"),
-            _ => true,
+            _ => !request.route().policy.no_retry,
         };
         Self {
             target: protect_dot_segments(&request.target()),

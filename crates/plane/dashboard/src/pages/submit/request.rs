@@ -88,7 +88,7 @@ impl SpecRequest {
             if self.op == Op::SweepSubmit {
                 call = call.query("summary", true);
             }
-            if accepts_data_loss && matches!(self.op, Op::WorkloadApply | Op::StackApply) {
+            if accepts_data_loss && call.route().has_param(crate::pages::impact::ACCEPT) {
                 call = call.query(crate::pages::impact::ACCEPT, true);
             }
             match call.bytes(self.body.to_vec()).returning().call(cx).await {

@@ -6,4 +6,5 @@ mod agent_link;
 mod offers;
 mod resume;
 mod rpc;
+mod streams;
 mod table_keys;

@@ -192,7 +192,7 @@ async fn an_incompatible_peer_is_rejected_with_the_supported_versions() {
         // The server always sends its supported versions before closing.
         let mut received = Vec::new();
         let _ = dialled.stream.read_to_end(&mut received).await;
-        assert_eq!(received[..8], *b"PRSM\x03\0\x0a\0");
+        assert_eq!(received[..8], *b"PRSM\x03\0\x0b\0");
     }
     assert_eq!(c.listener.counts().rejected.get("version"), Some(&2));
     assert!(c.control.node(node(7)).is_none());

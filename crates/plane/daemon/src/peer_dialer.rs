@@ -43,10 +43,12 @@ impl PeerDialer {
         leader_watch: &prism_control::LeaderWatch,
         store: &StoreBackend,
     ) -> GatewayDeps {
+        let listener = self.0.clone();
         GatewayDeps {
             leader_watch: leader_watch.clone(),
             store: store.store(),
             dialer: Some(self.api_dialer()),
+            streams: Some(Arc::new(move || listener.get()?.expect_stream())),
         }
     }
 

@@ -22,6 +22,7 @@ mod services;
 pub use config::{
     DiskGauge, DiskSpace, GatewayConfig, Peer, Peers, StoreGauge, StoreHealth, StoreTrouble,
 };
+pub use handler::direct::StreamAcceptor;
 pub use handler::query::check_query;
 pub use listener::cors::CorsOrigin;
 pub use listener::leader_router::{GatewayDeps, ServerDialer, ServerStream};

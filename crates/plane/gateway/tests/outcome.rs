@@ -20,6 +20,7 @@ async fn follower(of: &Server, seats: LeaderWatch, reach: Option<ServerDialer>) 
         leader_watch: seats,
         store,
         dialer: reach,
+        streams: None,
     };
     let gateway = Gateway::new(address, deps, config(), of.stop.clone());
     tokio::spawn(serve(listener, gateway));

@@ -62,6 +62,7 @@ grep '"outcome":"unknown"' early || lacks early on s1 job ls"#,
 fn a_leader_that_freezes_holds_up_no_download() {
     asking(
         r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s3 .*voter' on s1 peer ls
+for m in s2 s3; do soon on s1 node cordon $m; done
 ask s1 jobs -f -d '{"job": "it", "command": "head -c 100M /dev/zero > out", "outputs": ["out"]}'; on s1 job wait it
 { ends 18 ask s2 'jobs/it/file?path=out' -m 60 && touch broken; } | { head -c 1 > begun; soon test -e go; wc -c; } & reader=$!
 soon test -s begun; kill -STOP ${pid[s1]}; touch go

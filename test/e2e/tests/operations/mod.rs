@@ -7,6 +7,7 @@ mod restarts;
 mod room;
 mod secrets;
 mod servers;
+mod streams;
 mod tasks;
 mod teams;
 mod top;

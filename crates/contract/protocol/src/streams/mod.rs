@@ -26,8 +26,8 @@ pub enum StreamRequest {
     Channel(InstanceId, u64),
     /// A file from an offset, reopened for each chunk. For nodes without channels.
     File(InstanceId, String, u64),
-    /// Part of a job's output file.
-    JobFile(JobId, ContentRange),
+    /// Part of a job's output file, in chunks of the given size.
+    JobFile(JobId, ContentRange, u64),
     /// One log. Fails if output is dropped before it is read.
     Log {
         /// The log's owner.

@@ -50,7 +50,9 @@ impl StreamProducer {
         match request {
             StreamRequest::Channel(instance, channel) => self.channel(instance, channel).await,
             StreamRequest::File(instance, path, offset) => self.file(instance, path, offset).await,
-            StreamRequest::JobFile(job, range) => self.job_file(job, range).await,
+            StreamRequest::JobFile(job, range, chunk_bytes) => {
+                self.job_file(job, range, chunk_bytes).await
+            }
             StreamRequest::Log {
                 of,
                 stream,
@@ -139,10 +141,15 @@ impl StreamProducer {
         }
     }
 
-    async fn job_file(&self, job: JobId, mut range: ContentRange) -> Result<(), NodeError> {
+    async fn job_file(
+        &self,
+        job: JobId,
+        mut range: ContentRange,
+        chunk_bytes: u64,
+    ) -> Result<(), NodeError> {
         let end = range.offset.saturating_add(range.length);
         while range.offset < end {
-            range.length = (end - range.offset).min(CHUNK_BYTES.into());
+            range.length = (end - range.offset).min(chunk_bytes);
             let data = self
                 .node
                 .call(rpc::ReadJobOutput(job, range.clone()))

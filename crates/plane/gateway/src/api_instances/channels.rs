@@ -2,13 +2,12 @@
 //! consoles. They use ordinary HTTP requests so that they work through any proxy.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use prism_api::{ChannelOpen, ChannelTaken, ChannelView, ConsoleView, FileSessionKind, Op, Route};
-use prism_protocol::{NodeError, invalid_response, rpc};
+use prism_protocol::{NodeError, StreamRequest, invalid_response, rpc};
 use prism_state::Subject;
 use prism_types::file_session::SessionKind;
 use prism_types::{Endpoint, Noun, Reason};
@@ -17,15 +16,14 @@ use crate::api_instances::files::absolute;
 use crate::api_instances::sandboxes::place;
 use crate::api_instances::workloads::locate;
 use crate::app::App;
+use crate::handler::accept::BYTES;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::direct::StreamDelivery;
 use crate::handler::response;
-use crate::handler::stream::{self, Sink};
+use crate::handler::stream::Sink;
 use crate::handler::workload_lookup::LocatedInstance;
 use crate::middleware::pipeline;
-
-/// How often the node is told that a slow reader is still there.
-const REMIND: Duration = Duration::from_secs(10);
 
 /// A channel on its node.
 pub(crate) struct Channel {
@@ -70,19 +68,20 @@ impl Channel {
         self.place.node.call(call).await
     }
 
-    /// All that comes out of it as an answer. One that `closes` it at the end breaks off if the far end failed.
-    pub(crate) fn answer(self, app: &App, closes: bool) -> Response<Body> {
-        self.stream(app, closes, false)
-    }
-
-    /// With `once`, the response ends after the first bytes.
-    fn stream(self, app: &App, closes: bool, once: bool) -> Response<Body> {
-        let stop = app.stop.clone();
-        stream::response(app, "application/octet-stream", move |sink| async move {
+    /// Responds with the channel's output. With `closes`, a failure in the sandbox aborts the response.
+    pub(crate) async fn respond(
+        self,
+        app: &App,
+        request: &ApiRequest,
+        closes: bool,
+    ) -> Response<Body> {
+        let (stop, once) = (app.stop.clone(), !closes && request.query.flag("once"));
+        let delivery = StreamDelivery::new(app, request).await;
+        delivery.respond(app, BYTES, move |delivery, sink| async move {
             let mut sent = tokio::select! {
                 () = stop.cancelled() => Err("the server is shutting down".to_owned()),
                 () = sink.closed() => Err("the client disconnected".to_owned()),
-                sent = self.send(&sink, once) => sent.map_err(|e| e.message),
+                sent = self.send(delivery, &sink, once) => sent.map_err(|e| e.message),
             };
             if closes || sent.is_err() {
                 sent = sent.and(self.close().await.map_err(|e| e.message));
@@ -93,22 +92,28 @@ impl Channel {
         })
     }
 
-    async fn send(&self, sink: &Sink, once: bool) -> Result<(), NodeError> {
-        loop {
-            let most = u32::try_from(sink.chunk_size()).unwrap_or(u32::MAX);
-            let data = match self.read(most).await? {
-                Some(data) if data.is_empty() => continue,
-                Some(data) => data,
-                None => return Ok(()),
-            };
-            let mut sent = std::pin::pin!(sink.send(data));
-            while tokio::time::timeout(REMIND, &mut sent).await.is_err() {
-                self.read(0).await?;
-            }
-            if once {
-                return Ok(());
+    /// With `once`, sends only the next bytes. That uses calls, because a stream reads ahead.
+    async fn send(
+        &self,
+        mut delivery: StreamDelivery,
+        sink: &Sink,
+        once: bool,
+    ) -> Result<(), NodeError> {
+        if !once {
+            let request = StreamRequest::Channel(self.place.id, self.number);
+            return delivery
+                .copy(self.place.node.clone(), request, sink)
+                .await
+                .map(drop);
+        }
+        let max = u32::try_from(sink.chunk_size()).unwrap_or(u32::MAX);
+        while let Some(data) = self.read(max).await? {
+            if !data.is_empty() {
+                let _ = sink.send(data).await;
+                break;
             }
         }
+        Ok(())
     }
 }
 
@@ -185,7 +190,7 @@ pub(crate) async fn open_console(
 pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::named(app, request, request.param("channel")?).await?;
     channel.read(0).await?;
-    let mut answer = channel.stream(app, false, request.query.flag("once"));
+    let mut answer = channel.respond(app, request, false).await;
     answer.headers_mut().insert(
         "x-accel-buffering",
         axum::http::HeaderValue::from_static("no"),

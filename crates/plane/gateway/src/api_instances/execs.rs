@@ -28,7 +28,6 @@ pub(crate) mod streaming;
 mod validate;
 
 pub(crate) use self::control::{input, resize, signal, signal_all};
-pub(crate) use self::streaming::{CHUNK_BYTES, line};
 
 /// The request's instance and its node.
 async fn place(
@@ -170,7 +169,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         .unwrap_or_else(|| api_request.preferred_type(&[JSON, LINES]) == LINES);
     let instance = place.id;
     let mut response = if streams {
-        streamed(app, place, info, api_request)
+        streamed(app, place, info, api_request).await
     } else {
         if let Some(report) = &mut info.report {
             add_stop_reason(app, instance, report).await;
@@ -189,7 +188,7 @@ pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
     let info = place
         .exec_status(api_request.param("exec")?.to_owned())
         .await?;
-    Ok(streamed(app, place, info, api_request))
+    Ok(streamed(app, place, info, api_request).await)
 }
 
 /// If a stop of its instance interrupted a command, adds the reason for that stop to its report.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{FileList, Page, Written};
-use prism_protocol::{FileEntry, rpc};
+use prism_protocol::{FileEntry, StreamRequest, rpc};
 use prism_spec::TASK_DIR;
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason};
@@ -15,8 +15,10 @@ use crate::api_instances::channels::Channel;
 use crate::api_instances::sandboxes::place;
 use crate::api_jobs::output;
 use crate::app::App;
+use crate::handler::accept::BYTES;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::direct::StreamDelivery;
 use crate::handler::workload_lookup::LocatedInstance;
 use crate::handler::{list, response, stream};
 
@@ -58,7 +60,8 @@ pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let to = Endpoint::Pack(vec![path_of(request)?]);
     Ok(Channel::open(&place(app, request, false).await?, to)
         .await?
-        .answer(app, true))
+        .respond(app, request, true)
+        .await)
 }
 
 pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -93,6 +96,36 @@ pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
     })
 }
 
+async fn download(
+    app: &App,
+    request: &ApiRequest,
+    sandbox: LocatedInstance,
+    path: String,
+) -> ApiResult<Response<Body>> {
+    let offset = request.query.number("offset").unwrap_or(0);
+    let read = rpc::FileRead {
+        sandbox: sandbox.id,
+        path: path.clone(),
+        offset,
+        max: app.streams.chunk_size(),
+    };
+    let first = sandbox.node.call(read).await?;
+    if first.end {
+        return Ok(stream::response(app, BYTES, |sink| async move {
+            let _ = sink.send(first.data).await;
+        }));
+    }
+    // Hold the file open so that all chunks come from one version, if the node supports that.
+    match Channel::open(&sandbox, Endpoint::File(path.clone(), offset)).await {
+        Err(e) if e.reason == Reason::Unsupported => {
+            let file = StreamRequest::File(sandbox.id, path, offset);
+            let delivery = StreamDelivery::new(app, request).await;
+            Ok(delivery.download(app, sandbox.node, file))
+        }
+        opened => Ok(opened?.respond(app, request, true).await),
+    }
+}
+
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
     let sandbox = place(app, request, false).await?;
@@ -115,48 +148,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             })
             .await?
     } else {
-        let offset = request.query.number("offset").unwrap_or(0);
-        let first = sandbox
-            .node
-            .call(rpc::FileRead {
-                sandbox: sandbox.id,
-                path: path.clone(),
-                offset,
-                max: app.streams.chunk_size(),
-            })
-            .await?;
-        if !first.end {
-            // Hold the file open so that all chunks come from one version. Older nodes reopen it by
-            // name for each chunk.
-            match Channel::open(&sandbox, Endpoint::File(path.clone(), offset)).await {
-                Err(e) if e.reason == Reason::Unsupported => {}
-                opened => return Ok(opened?.answer(app, true)),
-            }
-        }
-        let copy = move |sink: stream::Sink| async move {
-            let mut chunk = first;
-            loop {
-                let next = chunk.offset + chunk.data.len() as u64;
-                let is_last = chunk.end || chunk.data.is_empty();
-                if sink.send(chunk.data).await.is_err() || is_last {
-                    return;
-                }
-                chunk = match sandbox
-                    .node
-                    .call(rpc::FileRead {
-                        sandbox: sandbox.id,
-                        path: path.clone(),
-                        offset: next,
-                        max: sink.chunk_size(),
-                    })
-                    .await
-                {
-                    Ok(chunk) => chunk,
-                    Err(e) => return sink.abort(&e.message).await,
-                };
-            }
-        };
-        return Ok(stream::response(app, "application/octet-stream", copy));
+        return download(app, request, sandbox, path).await;
     };
     let Page { items, next } = requested_page(request, listed)?;
     let entries = items.into_iter().map(output::file).collect();

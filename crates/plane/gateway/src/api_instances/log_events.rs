@@ -17,6 +17,8 @@ use crate::app::App;
 use crate::handler::accept::{BYTES, EVENTS};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::direct::X_STREAM;
+use crate::handler::output_event;
 use crate::handler::response::{self, X_ATTEMPT, X_OFFSET};
 use crate::handler::sse;
 use crate::handler::stream::{self, Sink};
@@ -50,12 +52,15 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
                     .headers
                     .contains_key(crate::middleware::heartbeat::X_HEAD_EARLY) =>
         {
+            request.headers.remove(X_STREAM);
             return head_first(app.clone(), request).await;
         }
         (BYTES, None) => return raw(app, &request).await,
         (BYTES, _) => return Err(sse::foreign_id()),
         _ => {}
     }
+    // Events are encoded here, so the bytes cannot bypass this server.
+    request.headers.remove(X_STREAM);
     let all_attempts = request.query.text("attempt").is_none();
     let mut before = None;
     if let Some(last) = &last {
@@ -375,7 +380,8 @@ impl LogFollower {
                 .map_err(|why| ApiError::new(Reason::Lost, why.to_string()))?;
             held.extend_from_slice(piece.as_deref().unwrap_or_default());
             while let whole @ 1.. = first_event(&held, piece.is_none()) {
-                let line = execs::line(stream, offset, held.drain(..whole).as_slice(), false);
+                let line =
+                    output_event::line(stream, offset, held.drain(..whole).as_slice(), false);
                 offset += whole as u64;
                 send(sink, sse::of_line(&id(offset), "", &line)).await;
             }
@@ -389,7 +395,7 @@ impl LogFollower {
 
 /// How many of these bytes go into one event.
 fn first_event(bytes: &[u8], are_last: bool) -> usize {
-    let part = &bytes[..bytes.len().min(execs::CHUNK_BYTES)];
+    let part = &bytes[..bytes.len().min(output_event::CHUNK_BYTES)];
     match str::from_utf8(part) {
         Err(cut) if cut.error_len().is_none() && (!are_last || part.len() < bytes.len()) => {
             cut.valid_up_to()

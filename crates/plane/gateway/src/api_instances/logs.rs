@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
-use prism_protocol::{Chunk, LogOf, NodeRpc, Stream, rpc};
+use prism_protocol::{Chunk, LogOf, NodeError, NodeRpc, Stream, StreamRequest, rpc};
 use prism_state::State;
 use prism_types::{Backoff, NodeId, Reason, TaskRef, TaskState};
 
@@ -18,12 +18,10 @@ use crate::app::App;
 use crate::handler::accept::{BYTES, EVENTS};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::direct::StreamDelivery;
 use crate::handler::response::{X_ATTEMPT, X_OFFSET};
-use crate::handler::stream::{self, Sink};
+use crate::handler::stream::Sink;
 use crate::handler::workload_lookup::LocatedInstance;
-
-/// Maximum time that a node waits for new output before it returns an empty chunk.
-const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Poll interval for a node that reports the end of the output while the attempt is still active.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -46,14 +44,19 @@ struct Source {
 impl Source {
     /// Streams the output. The first chunk is read before the headers are sent, so that errors get
     /// the right HTTP status.
-    async fn respond(mut self, app: &Arc<App>, offset: u64) -> ApiResult<Response<Body>> {
+    async fn respond(
+        mut self,
+        app: &Arc<App>,
+        request: &ApiRequest,
+        offset: u64,
+    ) -> ApiResult<Response<Body>> {
         let offset = match self.tail_bytes {
             Some(bytes) => self.log_source.tail_offset(offset, bytes).await?,
             None => offset,
         };
         let first = self
             .log_source
-            .read(offset, app.streams.chunk_size(), None)
+            .read(offset, app.streams.chunk_size())
             .await?;
         if first.end && first.data.is_empty() && offset == 0 && self.had_output(app).await {
             return Err(ApiError::not_found(
@@ -67,16 +70,17 @@ impl Source {
             LogOf::Exec(..) | LogOf::Instance(_) | LogOf::Agent(_) => None,
         };
         let hold = job.map(|job| app.control.hold(job));
-        let mut response =
-            stream::response(app, "application/octet-stream", move |sink| async move {
-                self.copy(&stream_app, first, &sink).await;
-                // If the job was deleted, the output only appears to be complete.
-                let deletion_error = |s: &State| crate::api_jobs::jobs::by_id_in(s, job?).err();
-                if let Some(why) = stream_app.control.read(deletion_error).await {
-                    sink.abort(&why.rejection.message).await;
-                }
-                drop(hold);
-            });
+        let mut delivery = StreamDelivery::new(app, request).await;
+        delivery.splice.prefix = first.data.len();
+        let mut response = delivery.respond(app, BYTES, move |delivery, sink| async move {
+            self.copy(&stream_app, first, delivery, &sink).await;
+            // If the job was deleted, the output only appears to be complete.
+            let deletion_error = |s: &State| crate::api_jobs::jobs::by_id_in(s, job?).err();
+            if let Some(why) = stream_app.control.read(deletion_error).await {
+                sink.abort(&why.rejection.message).await;
+            }
+            drop(hold);
+        });
         response
             .headers_mut()
             .insert(X_OFFSET, HeaderValue::from(started_at));
@@ -138,14 +142,53 @@ impl Source {
         Ok(!is_pending)
     }
 
-    async fn copy(&mut self, app: &App, mut chunk: Chunk, sink: &Sink) {
+    /// Streams the log from `offset`, and returns its final, unsent chunk.
+    async fn resume(
+        &self,
+        offset: u64,
+        had_ended: bool,
+        delivery: &mut StreamDelivery,
+        sink: &Sink,
+    ) -> Result<Chunk, NodeError> {
+        let (log, chunk_bytes) = (&self.log_source, sink.chunk_size());
+        // Only the first stream can go directly to a follower, so open none for an inactive log.
+        if had_ended {
+            let chunk = log.read(offset, chunk_bytes).await?;
+            if chunk.end && chunk.offset <= offset {
+                if !chunk.data.is_empty() {
+                    delivery.disable_direct();
+                }
+                return Ok(chunk);
+            }
+        }
+        let request = StreamRequest::Log {
+            of: log.of.clone(),
+            stream: log.stream,
+            offset,
+            follow: self.follow,
+            chunk_bytes,
+        };
+        Ok(Chunk {
+            offset: offset + delivery.copy(log.node.clone(), request, sink).await?,
+            end: true,
+            ..Chunk::default()
+        })
+    }
+
+    async fn copy(
+        &mut self,
+        app: &App,
+        mut chunk: Chunk,
+        mut delivery: StreamDelivery,
+        sink: &Sink,
+    ) {
         let (mut is_recorded, mut pause) = (false, POLL_BACKOFF.first);
         loop {
             let end = chunk.end;
             let empty = chunk.data.is_empty();
             let next = chunk.offset + chunk.data.len() as u64;
-            if !empty && self.log_source.send(sink, chunk.data, next).await.is_err() {
-                return self.log_source.leave(next).await;
+            if !empty && sink.send(chunk.data).await.is_err() {
+                return;
             }
             match self.log_source.of {
                 LogOf::Task(task) if end && self.follow && !is_recorded => {
@@ -182,17 +225,12 @@ impl Source {
                 _ if end || empty && !self.follow => return,
                 _ => {}
             }
-            let wait = self.follow.then_some(LONG_POLL_TIMEOUT);
             let read = tokio::select! {
-                () = sink.closed() => return self.log_source.leave(next).await,
+                () = sink.closed() => return,
                 () = app.stop.cancelled() => return sink.abort("the server is shutting down").await,
-                read = self.log_source.read(next, sink.chunk_size(), wait) => read,
+                read = self.resume(next, end, &mut delivery, sink) => read,
             };
             chunk = match read {
-                // A client that resumes from this offset learns how much is missing.
-                Ok(chunk) if chunk.offset > next => {
-                    return sink.abort("output was dropped before it was read").await;
-                }
                 Ok(chunk) => chunk,
                 Err(e) => return sink.abort(&e.message).await,
             };
@@ -251,7 +289,7 @@ pub(crate) async fn from_node(
         tail_bytes: request.query.number("tail_bytes"),
     };
     source
-        .respond(app, request.query.number("offset").unwrap_or(0))
+        .respond(app, request, request.query.number("offset").unwrap_or(0))
         .await
 }
 
@@ -300,7 +338,7 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             follow,
             tail_bytes: request.query.number("tail_bytes"),
         };
-        match source.respond(app, offset).await {
+        match source.respond(app, request, offset).await {
             Ok(mut response) => {
                 let attempt = HeaderValue::from(task.attempt);
                 response.headers_mut().insert(X_ATTEMPT, attempt);

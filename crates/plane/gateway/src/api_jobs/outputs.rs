@@ -6,7 +6,7 @@ use axum::http::Response;
 use axum::http::{HeaderValue, StatusCode, header};
 use prism_api::{OutputFile, Page, TaskFiles};
 use prism_control::DataNode;
-use prism_protocol::rpc;
+use prism_protocol::{StreamRequest, rpc};
 use prism_spec::{ContentRange, Manifest};
 use prism_state::State;
 use prism_types::{JobId, Reason, TaskRef, TaskState};
@@ -16,7 +16,8 @@ use crate::api_jobs::tasks::{self, TaskRow};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::{list, response, stream};
+use crate::handler::direct::StreamDelivery;
+use crate::handler::{list, response};
 
 /// Nodes that are asked for one task's files.
 const ASKED_MAX: usize = 4;
@@ -237,27 +238,17 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         return Err(ApiError::invalid(why).with_status(416).detail("size", size));
     }
     let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
-    let mut piece = ContentRange::rest(&sha256, size, start);
-    let mut response = stream::response(app, "application/octet-stream", |sink| async move {
-        while piece.offset < end {
-            piece.length = (end - piece.offset).min(4 * sink.chunk_size() as u64);
-            let data = node
-                .service
-                .call(rpc::ReadJobOutput(id, piece.clone()))
-                .await
-                .unwrap_or_default();
-            piece.offset += piece.length;
-            if data.len() as u64 != piece.length || sink.send(data).await.is_err() {
-                return sink
-                    .abort("the node did not send the rest of the file")
-                    .await;
-            }
-        }
-    });
+    let range = ContentRange {
+        length: end - start,
+        ..ContentRange::rest(&sha256, size, start)
+    };
+    let file = StreamRequest::JobFile(id, range, 4 * app.streams.chunk_size() as u64);
+    let mut delivery = StreamDelivery::new(app, request).await;
+    delivery.splice.length = Some(end - start);
+    let mut response = delivery.download(app, node.service, file);
     let mut headers = vec![
         (header::ETAG, tag),
         (header::ACCEPT_RANGES, "bytes".to_owned()),
-        (header::CONTENT_LENGTH, (end - start).to_string()),
     ];
     if asked.is_some() {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;

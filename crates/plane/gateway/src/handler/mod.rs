@@ -3,10 +3,12 @@
 pub(crate) mod accept;
 pub(crate) mod api_error;
 pub(crate) mod api_request;
+pub(crate) mod direct;
 pub(crate) mod effect;
 pub(crate) mod list;
 pub(crate) mod locks;
 pub(crate) mod memory_budget;
+pub(crate) mod output_event;
 pub(crate) mod query;
 pub(crate) mod registry;
 pub(crate) mod removed_views;

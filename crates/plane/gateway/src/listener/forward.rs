@@ -18,6 +18,7 @@ use prism_types::{Id, Reason, Rejection};
 use silence::{REPLACED, given_up, watched};
 
 use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::direct::{self, StreamAcceptor};
 use crate::listener::leader_router::ServerDialer;
 
 /// Time limit for connecting to the leader.
@@ -156,13 +157,15 @@ impl ReplayableRequest {
 /// Sends requests to the leader over pooled connections.
 pub(crate) struct Forwarder {
     dialer: Option<ServerDialer>,
+    streams: Option<StreamAcceptor>,
     pool: Mutex<Vec<(String, SendRequest<Body>)>>,
 }
 
 impl Forwarder {
-    pub(crate) fn new(dialer: Option<ServerDialer>) -> Self {
+    pub(crate) fn new(dialer: Option<ServerDialer>, streams: Option<StreamAcceptor>) -> Self {
         Self {
             dialer,
+            streams,
             pool: Mutex::default(),
         }
     }
@@ -171,7 +174,7 @@ impl Forwarder {
     pub(crate) async fn send(
         &self,
         (leader, leader_watch): (&str, &LeaderWatch),
-        request: Request<Body>,
+        mut request: Request<Body>,
         replay: Option<Box<ReplayableRequest>>,
     ) -> Result<Response<Body>, ForwardError> {
         let connection = tokio::select! {
@@ -182,6 +185,7 @@ impl Forwarder {
             Ok(connection) => connection,
             Err(why) => return Err(ForwardError::Unsent(why, replay)),
         };
+        let offered = direct::offer(self.streams.as_ref(), &mut request);
         let is_head = request.method() == axum::http::Method::HEAD;
         let sent = tokio::select! {
             sent = connection.try_send_request(for_next_hop(request, leader)) => sent,
@@ -208,7 +212,7 @@ impl Forwarder {
             *response.body_mut() = Body::from_stream(Body::empty().into_data_stream());
         }
         strip_hop_by_hop(response.headers_mut());
-        Ok(response)
+        Ok(direct::splice(response, offered))
     }
 
     async fn connection(&self, leader: &str) -> Result<SendRequest<Body>, String> {

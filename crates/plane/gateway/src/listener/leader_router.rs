@@ -40,6 +40,8 @@ pub struct GatewayDeps {
     pub store: Arc<dyn Store>,
     /// Connects to a remote leader, if there can be one.
     pub dialer: Option<ServerDialer>,
+    /// Receives streams from workers while this server is a follower.
+    pub streams: Option<crate::StreamAcceptor>,
 }
 
 impl std::fmt::Debug for GatewayDeps {
@@ -57,6 +59,7 @@ impl GatewayDeps {
             store: control.store().clone(),
             leader_watch: LeaderWatch::fixed(control),
             dialer: None,
+            streams: None,
         }
     }
 }
@@ -87,7 +90,7 @@ impl LeaderRouter {
     pub(crate) fn new(common: GatewayShared, deps: GatewayDeps, stop: CancellationToken) -> Self {
         Self {
             common: Arc::new(common),
-            forwarder: Forwarder::new(deps.dialer.clone()),
+            forwarder: Forwarder::new(deps.dialer.clone(), deps.streams.clone()),
             deps,
             stop,
             current: Mutex::default(),

@@ -61,6 +61,10 @@ pub(crate) async fn run(
     if is_forwarded {
         LoginSecret::read_header(&mut request);
         sandbox_credential::read_header(&mut request);
+    } else {
+        request
+            .headers_mut()
+            .remove(crate::handler::direct::X_STREAM);
     }
     // Only the server that the client connected to sends heartbeats.
     let heartbeat = Heartbeat::of(

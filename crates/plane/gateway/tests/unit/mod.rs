@@ -3,7 +3,6 @@
 mod accept;
 mod areas;
 mod client;
-mod execs_streaming;
 mod gossip_keys;
 mod images;
 mod job_progress;

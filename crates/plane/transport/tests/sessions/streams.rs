@@ -18,7 +18,7 @@ use prism_transport::{
 use tokio::io::duplex;
 use tokio::task::AbortHandle;
 
-use super::kit::{sandbox, soon};
+use super::kit::{sandbox, with_timeout};
 
 const CHUNK: usize = 64 << 10;
 /// More than one window.
@@ -156,7 +156,7 @@ impl Cluster {
 
 async fn collect(mut items: NodeStream) -> Result<Vec<u8>, NodeError> {
     let mut all = Vec::new();
-    while let Some(item) = soon(items.try_next()).await? {
+    while let Some(item) = with_timeout(items.try_next()).await? {
         let StreamItem::Data(data) = item else {
             panic!("unexpected item: {item:?}");
         };
@@ -182,7 +182,7 @@ async fn a_follower_gets_the_bytes_and_the_leader_their_count() {
     let at_leader = tokio::spawn(cluster.read(FINITE, target).collect::<Vec<_>>());
     assert!(collect(items).await.unwrap() == content());
     let delivered = StreamItem::Delivered((CHUNKS * CHUNK) as u64);
-    assert_eq!(soon(at_leader).await.unwrap(), [Ok(delivered)]);
+    assert_eq!(with_timeout(at_leader).await.unwrap(), [Ok(delivered)]);
 }
 
 #[tokio::test]
@@ -199,7 +199,7 @@ async fn a_ticket_admits_one_stream() {
     let cluster = Cluster::start(&["leader", "follower"]).await;
     let (target, mut items) = cluster.offer();
     tokio::spawn(cluster.read(ENDLESS, target.clone()).count());
-    soon(items.try_next()).await.unwrap();
+    with_timeout(items.try_next()).await.unwrap();
     assert!(collect(cluster.read(FINITE, target)).await.unwrap() == content());
 }
 
@@ -208,7 +208,7 @@ async fn the_leader_can_end_a_followers_stream() {
     let cluster = Cluster::start(&["leader", "follower"]).await;
     let (target, mut items) = cluster.offer();
     let at_leader = tokio::spawn(cluster.read(ENDLESS, target).count());
-    soon(items.try_next()).await.unwrap();
+    with_timeout(items.try_next()).await.unwrap();
     at_leader.abort();
     assert!(collect(items).await.is_err());
 }
@@ -238,7 +238,7 @@ async fn pipelined_writes_arrive_before_the_end_or_the_close() {
         ChannelCall::Close(FINITE),
     ] {
         let cluster = Cluster::start(&["leader"]).await;
-        soon(cluster.write(content().into())).await.unwrap();
+        with_timeout(cluster.write(content().into())).await.unwrap();
         let end = rpc::Channel {
             sandbox: sandbox(),
             call: end,
@@ -255,6 +255,6 @@ async fn pipelined_writes_arrive_before_the_end_or_the_close() {
 #[tokio::test]
 async fn a_later_write_reports_a_pipelined_failure() {
     let cluster = Cluster::start(&["leader"]).await;
-    let result = soon(cluster.write(content().repeat(4).into())).await;
+    let result = with_timeout(cluster.write(content().repeat(4).into())).await;
     assert_eq!(result, Err(not_found("closed")));
 }

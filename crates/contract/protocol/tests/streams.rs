@@ -1,6 +1,6 @@
-//! Tests of `execs::streaming`.
+//! Tests of how streams split output.
 
-use prism_gateway::internals::whole_characters;
+use prism_protocol::whole_characters;
 
 #[test]
 fn a_utf8_character_is_not_split() {

@@ -1,0 +1,23 @@
+//! Tests streams between a worker and a follower.
+
+use super::clients::asking;
+
+#[test]
+fn a_follower_streams_from_the_worker_until_the_token_is_revoked() {
+    asking(
+        r#"first; servers s1 s2; worker s1 w1; for m in s1 s2; do soon on s1 node cordon $m; done
+token=$(on s1 token create app --role submitter); ask s2 sandboxes -f -d '{"name": "box"}'
+seq 1000000 > data; on s2 sandbox cp data box:data
+on s2 sandbox exec box -- cat data | cmp - data
+ask s2 sandboxes/box/logs -f | cmp - data
+ask s2 'sandboxes/box/files?path=data' -f | cmp - data
+on s2 sandbox exec box -- truncate -s 1G big
+{ ends 18 ask s2 'sandboxes/box/files?path=big' -m 100 --limit-rate 20M -o part; } & reader=$!
+soon test -s part
+# The leader writes far less than the client receives.
+written() { sed -n 's/^wchar: //p' /proc/${pid[s1]}/io; }; before=$(written)
+goal=$(($(wc -c < part) + 30000000)); advanced() { [ $(wc -c < part) -gt $goal ]; }
+soon advanced; test $(($(written) - before)) -lt 5000000
+on s1 token revoke "$(cut -d_ -f2 <<< "$token")"; wait $reader"#,
+    );
+}

@@ -63,7 +63,7 @@ impl ApiConnection {
     }
 
     /// Handles a request as if the client had sent it to the HTTP API.
-    pub(crate) fn send(&self, mut request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
+    pub fn send(&self, mut request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
         if let Some(credential) = &self.sandbox {
             request.extensions_mut().insert(credential.clone());
         }

@@ -84,7 +84,7 @@ async fn jobs_are_submitted_listed_and_read() {
 }
 
 #[tokio::test]
-async fn typed_calls_cover_sweeps_nodes_and_tokens() {
+async fn typed_calls_cover_sweeps() {
     let server = server().await;
     let client = client(&server, Role::Admin).await;
     let body = r#"{"sweep": "s", "command": ["x"], "space": {"a": [1, 2]}, "objective": {"minimize": "accuracy"}}"#;
@@ -100,6 +100,14 @@ async fn typed_calls_cover_sweeps_nodes_and_tokens() {
     let csv = csv.send(&client).await.unwrap();
     assert!(csv.text().starts_with("index,a,status"));
     assert_eq!(client.call(routes::SweepList).await.unwrap().items.len(), 1);
+    let explained = client.call(routes::Explain.at("s")).await.unwrap();
+    assert_eq!(explained.kind, "job");
+}
+
+#[tokio::test]
+async fn typed_calls_cover_nodes() {
+    let server = server().await;
+    let client = client(&server, Role::Admin).await;
     assert_eq!(client.list(routes::NodeList).await.unwrap()[0].name, "n1");
     assert!(
         client
@@ -142,6 +150,12 @@ async fn typed_calls_cover_sweeps_nodes_and_tokens() {
             .len(),
         1
     );
+}
+
+#[tokio::test]
+async fn typed_calls_cover_tokens_and_health() {
+    let server = server().await;
+    let client = client(&server, Role::Admin).await;
     let request = TokenCreate {
         allow_plain: None,
         name: "x".to_owned(),
@@ -170,10 +184,6 @@ async fn typed_calls_cover_sweeps_nodes_and_tokens() {
     assert_eq!(
         client.request(routes::OpenApi).await.unwrap()["openapi"],
         "3.1.0"
-    );
-    assert_eq!(
-        client.call(routes::Explain.at("s")).await.unwrap().kind,
-        "job"
     );
     assert_eq!(
         client.call(routes::ImageList).await.unwrap().items[0].name,

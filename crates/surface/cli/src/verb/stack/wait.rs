@@ -139,11 +139,8 @@ pub(super) async fn until_ready(
             out,
         )
         .await;
-        if let Ok(current) = server
-            .client()
-            .call(routes::StackGet.at(&applied.stack.name))
-            .await
-        {
+        let request = routes::StackGet.at(&applied.stack.name);
+        if let Ok(current) = server.client().call(request).await {
             applied.stack = current;
         }
         return result;

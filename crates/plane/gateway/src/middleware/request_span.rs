@@ -32,7 +32,7 @@ pub(crate) fn begin(route: Option<&Route>, request: &mut Request<Body>, request_
 
 /// Reads start no trace, because polls would bury the useful traces.
 fn starts_trace(route: &Route) -> bool {
-    route.changes() && !route.policy.untraced
+    route.is_mutating() && !route.policy.untraced
 }
 
 /// Runs the handler inside the span, which ends when the response headers are ready.

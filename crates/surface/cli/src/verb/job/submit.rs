@@ -1,8 +1,8 @@
 //! `job submit`: submit a job file, script or command.
 
 use clap::Args;
-use prism_api::{CandidateView, ExplainView, JobView, routes};
-use prism_client::{ApiRequest, with_candidate_causes};
+use prism_api::{ApiRequest, CandidateView, ExplainView, JobView, routes};
+use prism_client::with_candidate_causes;
 use prism_spec::Submission;
 use prism_types::{FailureCause, Name};
 use serde_json::Value;

@@ -53,12 +53,19 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
                     .contains_key(crate::middleware::heartbeat::X_HEAD_EARLY) =>
         {
             request.headers.remove(X_STREAM);
-            return head_first(app.clone(), request).await;
+            head_first(app.clone(), request).await
         }
-        (BYTES, None) => return raw(app, &request).await,
-        (BYTES, _) => return Err(sse::foreign_id()),
-        _ => {}
+        (BYTES, None) => raw(app, &request).await,
+        (BYTES, _) => Err(sse::foreign_id()),
+        _ => serve_events(app, request, last).await,
     }
+}
+
+async fn serve_events(
+    app: &Arc<App>,
+    mut request: ApiRequest,
+    last: Option<String>,
+) -> ApiResult<Response<Body>> {
     // Events are encoded here, so the bytes cannot bypass this server.
     request.headers.remove(X_STREAM);
     let all_attempts = request.query.text("attempt").is_none();

@@ -245,6 +245,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
         TaskState::Failed => String::new(),
         _ => earlier_attempts(app, job, &row).await?,
     };
+    let attempt = row.task.attempt;
     let text = match row.task.state {
         TaskState::Queued => {
             let found = app.control.explain(&job.to_string()).await?;
@@ -257,12 +258,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
         ),
         TaskState::Retrying => format!("waiting to be retried{why}{earlier}"),
         TaskState::Assigned => format!("assigned to {node_name} and waiting to start{earlier}"),
-        TaskState::Running => {
-            format!(
-                "attempt {} is running on {node_name}{earlier}",
-                row.task.attempt
-            )
-        }
+        TaskState::Running => format!("attempt {attempt} is running on {node_name}{earlier}"),
         TaskState::Cancelled if row.node.is_none() => {
             format!("CANCELLED while waiting to run{why}{earlier}")
         }

@@ -69,11 +69,8 @@ async fn serve_events(
     // Events are encoded here, so the bytes cannot bypass this server.
     request.headers.remove(X_STREAM);
     let all_attempts = request.query.text("attempt").is_none();
-    let mut before = None;
-    if let Some(last) = &last {
-        let whose = resume(&mut request, last)?;
-        before = Some(whose);
-    }
+    let before = last.as_ref().map(|last| resume(&mut request, last));
+    let before = before.transpose()?;
     let (whose, job) = pin(app, &mut request, before).await?;
     let whose = format!("{whose}.{}", which_output(&request));
     let mut follower = LogFollower {

@@ -246,11 +246,8 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         progress: Default::default(),
     };
 
-    app.propose(
-        request,
-        Command::Access(AccessCommand::SetWebhook(Box::new(record))),
-    )
-    .await?;
+    let command = Command::Access(AccessCommand::SetWebhook(Box::new(record)));
+    app.propose(request, command).await?;
     response::json(&WebhookView {
         secret: Some(message::secret_of(&key)),
         ..view(&find(app, request).await?)

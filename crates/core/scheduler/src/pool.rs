@@ -304,7 +304,10 @@ pub(crate) struct Pool<'a> {
     pub slots: Vec<CandidateNode<'a>>,
     pub urgency: crate::urgency::PriorityOffsets<'a>,
     pub views: &'a BTreeMap<NodeId, NodeView>,
-    by_no: BTreeMap<NodeNo, usize>,
+    /// Indices into `slots` of the nodes that were loaded on demand.
+    on_demand: BTreeMap<NodeId, usize>,
+    /// The IDs of the first `slots`, which [`Self::load_all`] added in ID order.
+    preloaded: Vec<NodeId>,
     /// Indices into `slots`, in ascending order of free CPU at the start of the round.
     by_cpu: Vec<(u32, usize)>,
     /// Indices of the nodes that were borrowed by pools.
@@ -369,7 +372,8 @@ impl<'a> Pool<'a> {
             slots: Vec::new(),
             urgency: crate::urgency::PriorityOffsets::default(),
             views,
-            by_no: BTreeMap::new(),
+            on_demand: BTreeMap::new(),
+            preloaded: Vec::new(),
             by_cpu: Vec::new(),
             borrowed: Vec::new(),
             sample: config.sample.max(1),
@@ -378,51 +382,70 @@ impl<'a> Pool<'a> {
         }
     }
 
-    /// Loads and indexes every open node, which scheduling tasks requires.
+    /// Fills an empty pool with every open node, in one pass. The fair shares of jobs depend on all of them.
     pub fn load_all(&mut self) {
-        let views = self.views;
+        debug_assert!(self.slots.is_empty());
+        let (state, views) = (self.state, self.views);
         self.slots.reserve(views.len());
-        for (id, view) in views {
-            self.load_with(*id, view);
+        let mut by_cpu: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+        // Nodes and views are both in ID order.
+        let mut views = views.iter().peekable();
+        for node in state.nodes() {
+            let id = node.record().id;
+            while views.next_if(|(other, _)| **other < id).is_some() {}
+            if let Some((_, view)) = views.next_if(|(other, _)| **other == id)
+                && let Some(slot) = self.push(node, view)
+            {
+                self.preloaded.push(id);
+                by_cpu
+                    .entry(self.slots[slot].free.cpu.0)
+                    .or_default()
+                    .push(slot);
+            }
         }
-        let cpu = |(i, s): (usize, &CandidateNode<'_>)| (s.free.cpu.0, i);
-        self.by_cpu = self.slots.iter().enumerate().map(cpu).collect();
-        self.by_cpu.sort_unstable();
+        for (cpu, slots) in by_cpu {
+            self.by_cpu
+                .extend(slots.into_iter().map(|slot| (cpu, slot)));
+        }
     }
 
     /// Loads a node and returns its index in `slots`, or `None` if it accepts no work.
     pub fn load(&mut self, id: NodeId) -> Option<usize> {
-        let views = self.views;
-        self.load_with(id, views.get(&id)?)
+        if let Some(slot) = self.loaded(id) {
+            return Some(slot);
+        }
+        let (state, views) = (self.state, self.views);
+        let slot = self.push(state.node(id)?, views.get(&id)?)?;
+        self.on_demand.insert(id, slot);
+        Some(slot)
     }
 
-    fn load_with(&mut self, id: NodeId, view: &NodeView) -> Option<usize> {
-        let node = self.state.node(id)?;
+    fn loaded(&self, id: NodeId) -> Option<usize> {
+        let preloaded = self.preloaded.binary_search(&id).ok();
+        preloaded.or_else(|| self.on_demand.get(&id).copied())
+    }
+
+    fn push(&mut self, node: &'a Node, view: &NodeView) -> Option<usize> {
         if unschedulable_reason(node, Some(view)).is_some() {
             return None;
         }
-        let slot = *self
-            .by_no
-            .entry(node.record().no)
-            .or_insert(self.slots.len());
-        if slot == self.slots.len() {
-            if node.record().pool.is_some() {
-                self.borrowed.push(slot);
-            }
-            self.slots.push(CandidateNode {
-                node,
-                view: *view,
-                free: node.free(),
-                tasks: node.tasks(),
-                lanes: node.lanes().values().sum(),
-                claimed: None,
-                is_preempting: false,
-                ports: Vec::new(),
-                disks: PoolDemand::default(),
-                awaited_by: None,
-                spare: Resources::default(),
-            });
+        let slot = self.slots.len();
+        if node.record().pool.is_some() {
+            self.borrowed.push(slot);
         }
+        self.slots.push(CandidateNode {
+            node,
+            view: *view,
+            free: node.free(),
+            tasks: node.tasks(),
+            lanes: node.lanes().values().sum(),
+            claimed: None,
+            is_preempting: false,
+            ports: Vec::new(),
+            disks: PoolDemand::default(),
+            awaited_by: None,
+            spare: Resources::default(),
+        });
         Some(slot)
     }
 
@@ -432,7 +455,7 @@ impl<'a> Pool<'a> {
     }
 
     pub fn slot_of(&self, no: NodeNo) -> Option<usize> {
-        self.by_no.get(&no).copied()
+        self.loaded(self.state.node_by_no(no)?.record().id)
     }
 
     /// Returns the indices of the nodes that can run at least one task now, best first: a sample of

@@ -6,8 +6,10 @@ use crate::{Counter, Descriptor, Gauge, Histogram};
 pub const WORKER_GROUPS: &[&[Descriptor]] = &[PROCESS, WORKER, GC];
 /// The metrics of a server, which is also a worker.
 pub const SERVER_GROUPS: &[&[Descriptor]] = &[
-    PROCESS, WORKER, GC, STATE, USAGE, LEADER, HISTORY, API, GOSSIP,
+    PROCESS, WORKER, GC, STATE, STORE, USAGE, LEADER, HISTORY, API, GOSSIP,
 ];
+/// The gauges that are computed from the cluster state.
+pub const STATE_GAUGES: &[Descriptor] = STATE;
 
 macro_rules! group {
     ($group:ident; $($id:ident: $kind:ty = $new:ident($name:literal, [$($label:literal),*], $help:literal);)+) => {
@@ -98,6 +100,10 @@ group! {
         "GPUs of the nodes that are not offline: capacity and reserved.");
     CLUSTER_MEMORY_BYTES: Gauge<1> = new("prism_cluster_memory_bytes", ["kind"],
         "Memory of the nodes that are not offline: capacity and reserved.");
+}
+
+group! {
+    STORE;
     STORE_REVISION: Gauge<0> = new("prism_store_revision", [],
         "Store revision; increases by one with each commit.");
     STORE_KEYS: Gauge<0> = new("prism_store_keys", [],
@@ -217,6 +223,19 @@ group! {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_imports_only_the_state_gauges() {
+        let (leader, follower) = (crate::Registry::default(), crate::Registry::default());
+        leader.set(&JOBS, ["RUNNING"], 3.0);
+        leader.set(&WORKLOAD_INSTANCES_UNHEALTHY, [], 2.0);
+        leader.set(&STORE_LEADER, [], 1.0);
+        follower.set(&JOBS, ["FAILED"], 0.0);
+        follower.set(&STORE_LEADER, [], 0.0);
+        follower.import(STATE_GAUGES, &leader.render(SERVER_GROUPS));
+        assert_eq!(follower.render(&[STATE]), leader.render(&[STATE]));
+        assert!(follower.render(&[STORE]).contains("prism_store_leader 0"));
+    }
 
     #[test]
     fn the_reference_page_lists_every_metric() {

@@ -105,6 +105,24 @@ impl Registry {
         text
     }
 
+    /// Replaces `gauges` with their series in `text`, which another registry rendered.
+    pub fn import(&self, gauges: &[Descriptor], text: &str) {
+        let mut families = self.lock();
+        for gauge in gauges {
+            families.remove(gauge.name);
+        }
+        for (series, value) in text.lines().filter_map(|line| line.rsplit_once(' ')) {
+            let labelled = series.strip_suffix('}').and_then(|s| s.split_once('{'));
+            let (name, labels) = labelled.unwrap_or((series, ""));
+            if let Some(gauge) = gauges.iter().find(|gauge| gauge.name == name)
+                && let Ok(value) = value.parse()
+            {
+                let family = families.entry(gauge.name).or_default();
+                family.entry(labels.into()).or_default().value = value;
+            }
+        }
+    }
+
     fn update(&self, metric: &Descriptor, labels: &[&str], change: &dyn Fn(&mut Series)) {
         let labels = metric.format_labels(labels);
         let mut families = self.lock();

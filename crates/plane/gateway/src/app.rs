@@ -82,6 +82,8 @@ pub(crate) struct App {
     pub(crate) stop: CancellationToken,
     pub(crate) sweep_caches: sweeps::SweepCaches,
     leader_since: std::time::Instant,
+    /// On a follower that has not loaded the state, the leader's response to `/metrics`.
+    pub(crate) leader_metrics: std::sync::OnceLock<String>,
 }
 
 impl std::ops::Deref for App {
@@ -110,6 +112,7 @@ impl App {
             stop,
             sweep_caches: sweeps::SweepCaches::default(),
             leader_since: std::time::Instant::now(),
+            leader_metrics: std::sync::OnceLock::new(),
         })
     }
 

@@ -102,6 +102,12 @@ pub fn open_read_only(store: Arc<dyn Store>) -> BoxFuture<'static, Result<Contro
     })
 }
 
+/// A read-only handle with an empty state, for requests that concern only this server.
+pub fn open_without_state(store: Arc<dyn Store>) -> Control {
+    let fence = store.status().fence;
+    new_control(store, State::default(), fence).0
+}
+
 /// Loads only the members and revocations from this server's copy of the state.
 ///
 /// # Errors

@@ -20,6 +20,9 @@ pub(crate) async fn get(app: &App) -> ApiResult<Response<Body>> {
         .await;
     cluster::collect(app, &scrape).await;
     gossip::collect(app, &scrape).await;
+    if let Some(text) = app.leader_metrics.get() {
+        scrape.import(catalog::STATE_GAUGES, text);
+    }
     let text = scrape.render(catalog::SERVER_GROUPS);
     Ok(response::with_type(METRICS_CONTENT_TYPE, text))
 }

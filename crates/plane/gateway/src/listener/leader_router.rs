@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::app::{App, GatewayShared};
 use crate::config::StoreTrouble;
 use crate::handler::api_error::{ApiError, ApiResult};
+use crate::listener::follower_metrics::FollowerMetrics;
 use crate::listener::forward::Forwarder;
 
 /// How long a request waits for a leader to be elected.
@@ -76,6 +77,7 @@ pub(crate) struct LeaderRouter {
     pub(crate) deps: GatewayDeps,
     pub(crate) forwarder: Forwarder,
     pub(crate) stop: CancellationToken,
+    pub(crate) follower_metrics: FollowerMetrics,
     current: Mutex<Option<(Control, Arc<App>)>>,
     stale: tokio::sync::Mutex<Option<(Instant, Arc<App>)>>,
 }
@@ -93,6 +95,7 @@ impl LeaderRouter {
             forwarder: Forwarder::new(deps.dialer.clone(), deps.streams.clone()),
             deps,
             stop,
+            follower_metrics: FollowerMetrics::default(),
             current: Mutex::default(),
             stale: tokio::sync::Mutex::default(),
         }
@@ -200,11 +203,26 @@ impl LeaderRouter {
         {
             return Ok(app.clone());
         }
-        let control = prism_control::open_read_only(self.deps.store.clone()).await;
-        let control = control.map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
-        let app = App::new(control, self.common.clone(), self.stop.child_token());
+        let app = self.load_app().await?;
         *stale = Some((Instant::now(), app.clone()));
         Ok(app)
+    }
+
+    /// Decodes this server's whole copy of the cluster state.
+    pub(crate) async fn load_app(&self) -> ApiResult<Arc<App>> {
+        let control = prism_control::open_read_only(self.deps.store.clone()).await;
+        let control = control.map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
+        Ok(App::new(
+            control,
+            self.common.clone(),
+            self.stop.child_token(),
+        ))
+    }
+
+    /// Returns handler state for open routes, with an empty cluster state.
+    pub(crate) fn stateless_app(&self) -> Arc<App> {
+        let control = prism_control::open_without_state(self.deps.store.clone());
+        App::new(control, self.common.clone(), self.stop.child_token())
     }
 
     /// Marks a response as stale, with its age and revision.

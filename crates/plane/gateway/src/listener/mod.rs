@@ -5,6 +5,7 @@ pub(crate) mod connections;
 pub(crate) mod cors;
 pub(crate) mod counters;
 pub(crate) mod failover;
+pub(crate) mod follower_metrics;
 pub(crate) mod forward;
 pub(crate) mod health;
 pub(crate) mod leader_router;

@@ -211,7 +211,12 @@ async fn serve_or_forward(
             return health::follower_health(router, route, &request);
         }
         if is_local_route {
-            return serve(&router.stale_app().await?, route, params, request, origin).await;
+            let app = match route.map(|route| route.op) {
+                Some(Op::Metrics) if entry.is_forwarded => return Err(router.no_leader()),
+                Some(Op::Metrics) => router.follower_metrics.app(router).await?,
+                _ => router.stateless_app(),
+            };
+            return serve(&app, route, params, request, origin).await;
         }
         if leader_router::accepts_stale(&request) {
             let request = leader_router::without_stale(request);

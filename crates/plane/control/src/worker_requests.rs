@@ -38,30 +38,47 @@ impl Control {
     /// The nodes that may hold the cluster's data: this server's own, then the other servers', then
     /// workers. Borrowed nodes are left out.
     pub async fn data_nodes(&self) -> Vec<DataNode> {
-        let mut all: Vec<_> = self
-            .sessions()
-            .iter()
-            .filter(|(_, s)| s.link.service.supports_staging() && !s.live.facts.borrowed)
-            .map(|(id, s)| {
-                (
-                    s.is_remote,
-                    DataNode {
-                        id: *id,
-                        is_server: !s.is_remote,
-                        service: s.link.service.clone(),
-                    },
-                )
-            })
-            .collect();
-        self.read(|s| {
-            all.retain(|(_, node)| s.pool_of(node.id).is_none());
-            all.iter_mut().for_each(|(_, node)| {
-                node.is_server |= s.server(node.id).is_some_and(|server| !server.gone)
-            })
+        self.first_data_nodes(usize::MAX, None).await
+    }
+
+    /// The first `limit` of [`Self::data_nodes`], without visiting the rest. With an `image` digest,
+    /// only nodes that report that image count.
+    pub async fn first_data_nodes(&self, limit: usize, image: Option<&str>) -> Vec<DataNode> {
+        self.read(|state| {
+            let sessions = self.sessions();
+            let is_server = |id: NodeId| state.server(id).is_some_and(|server| !server.gone);
+            let servers = || {
+                state
+                    .servers()
+                    .filter_map(|s| sessions.get_key_value(&s.id))
+            };
+            let mut own = Vec::from_iter(servers().filter(|(_, s)| !s.is_remote));
+            if own.is_empty() {
+                // A standalone node has no server record.
+                own.extend(sessions.iter().filter(|(_, s)| !s.is_remote));
+            }
+            let workers = sessions
+                .iter()
+                .filter(|(id, _)| !is_server(**id) && own.iter().all(|(own, _)| own != id));
+            let ordered = own
+                .iter()
+                .copied()
+                .chain(servers().filter(|(_, s)| s.is_remote))
+                .chain(workers);
+            let usable = ordered.filter(|(id, s)| {
+                let facts = &s.live.facts;
+                s.link.service.supports_staging()
+                    && !facts.borrowed
+                    && state.pool_of(**id).is_none()
+                    && image.is_none_or(|digest| facts.images.iter().any(|i| i.ends_with(digest)))
+            });
+            Vec::from_iter(usable.take(limit).map(|(id, s)| DataNode {
+                id: *id,
+                is_server: !s.is_remote || is_server(*id),
+                service: s.link.service.clone(),
+            }))
         })
-        .await;
-        all.sort_by_key(|(is_remote, node)| (*is_remote, !node.is_server));
-        all.into_iter().map(|(_, node)| node).collect()
+        .await
     }
 
     /// Makes the calls whose nodes are connected, and returns the responses that arrive within `limit`.
@@ -246,28 +263,19 @@ impl Control {
         image: Option<String>,
         query: ContentQuery,
     ) -> Result<DataAnswer, String> {
-        let mut others = self.data_nodes().await;
-        others.retain(|node| node.id != to);
-        if let Some(digest) = image {
-            let sessions = self.sessions();
-            // One that has just got it may not have said so yet.
-            others.sort_by_cached_key(|node| {
-                !sessions.get(&node.id).is_some_and(|s| {
-                    s.live
-                        .facts
-                        .images
-                        .iter()
-                        .any(|name| name.ends_with(&digest))
-                })
-            });
-        }
-        for node in others.iter().take(ASKED_MAX) {
-            if let Ok(answer) = node
-                .service
-                .call(DataCall::Content(scope.clone(), query.clone()))
-                .await
-            {
-                return Ok(answer);
+        let mut tried = vec![to];
+        // The first holder usually answers. A node that has just pulled the image may not have reported it yet.
+        let (image, all) = (image.as_deref(), ASKED_MAX + 1);
+        for (limit, image) in [(1, image), (all, image), (all, None)] {
+            for node in self.first_data_nodes(limit, image).await {
+                if tried.len() == all || tried.contains(&node.id) {
+                    continue;
+                }
+                tried.push(node.id);
+                let call = DataCall::Content(scope.clone(), query.clone());
+                if let Ok(answer) = node.service.call(call).await {
+                    return Ok(answer);
+                }
             }
         }
         Err("no connected node has all of the files; resubmit the job, apply the workload again or upgrade the agent (with the HTTP API, upload them to /contents first)".to_owned())

@@ -113,6 +113,19 @@ async fn it_is_not_chosen_to_hold_data() {
 }
 
 #[tokio::test]
+async fn it_does_not_count_toward_a_limit_on_data_nodes() {
+    let (control, _own) = cluster().await;
+    let _borrowed = borrow(&control).await;
+    let _third = FakeWorker::connect(&control, hello(3)).await;
+    let _fourth = FakeWorker::connect(&control, hello(4)).await;
+    let first = control.first_data_nodes(2, None).await;
+    assert_eq!(
+        Vec::from_iter(first.iter().map(|node| node.id)),
+        [hello(1).node, hello(3).node]
+    );
+}
+
+#[tokio::test]
 async fn it_can_fetch_only_the_inputs_of_its_jobs() {
     let (control, _own) = cluster().await;
     let (mut borrowed, _) = borrow(&control).await;

@@ -99,7 +99,7 @@ impl Federation {
     }
 
     async fn call_own_node<C: NodeCall>(&self, call: C) -> Result<C::Response, LinkError> {
-        let first = self.control.data_nodes().await.into_iter().next();
+        let first = self.control.first_data_nodes(1, None).await.pop();
         let node = first.filter(|node| node.is_server);
         let node = node.ok_or_else(|| LinkError::Local("no server's node is connected".into()))?;
         Ok(node.service.call(call).await?)

@@ -18,7 +18,7 @@ use crate::handler::response;
 pub(crate) const COPY_WAIT: std::time::Duration = std::time::Duration::from_secs(10);
 
 pub(crate) async fn own_node(app: &App) -> Result<prism_control::DataNode, NodeError> {
-    let first = app.control.data_nodes().await.into_iter().next();
+    let first = app.control.first_data_nodes(1, None).await.pop();
     first.filter(|node| node.is_server).ok_or_else(|| {
         Rejection::retryable(
             Reason::NotLeader,

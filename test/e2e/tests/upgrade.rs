@@ -1,16 +1,26 @@
-//! Tests a rolling upgrade from the released version.
+//! Tests rolling upgrades from released versions.
 
 use prism_e2e::TestEnv;
 
+/// Runs a scenario with the released binaries that `variable` names.
+fn run(variable: &str, scenario: &str) {
+    let released = std::env::var_os(variable)
+        .and_then(|directory| std::fs::canonicalize(directory).ok())
+        .unwrap_or_else(|| panic!("{variable} must name a directory; `cargo xtask test` sets it"));
+    let env = TestEnv::new();
+    std::os::unix::fs::symlink(released, env.work().join("released")).expect("a new link");
+    env.bash(&[include_str!("operations/machines.sh"), scenario].concat());
+}
+
 #[test]
 fn three_servers_upgrade_one_at_a_time_and_lose_nothing() {
-    let released = std::env::var_os("PRISM_RELEASED_BIN_DIR")
-        .expect("PRISM_RELEASED_BIN_DIR names the released binaries; `cargo xtask test` sets it");
-    let released = std::fs::canonicalize(released).expect("PRISM_RELEASED_BIN_DIR exists");
-    let place = TestEnv::new();
-    std::os::unix::fs::symlink(released, place.work().join("released")).expect("a new link");
-    place.bash(concat!(
-        include_str!("operations/machines.sh"),
-        include_str!("upgrade.sh")
-    ));
+    run("PRISM_RELEASED_BIN_DIR", include_str!("upgrade.sh"));
+}
+
+#[test]
+fn services_sandboxes_and_agents_work_while_versions_are_mixed() {
+    run(
+        "PRISM_AGENTS_RELEASED_BIN_DIR",
+        include_str!("upgrade_services.sh"),
+    );
 }

@@ -13,9 +13,8 @@ pub struct Release {
     /// Names a directory with the release's `prismd` and `prismctl`.
     pub variable: &'static str,
     commit: &'static str,
-    /// The group of those tests, and the start of their labels.
-    group: &'static str,
-    tests: &'static str,
+    /// The group of each such test, and the start of its label.
+    tests: &'static [(&'static str, &'static str)],
 }
 
 /// The releases that tests start.
@@ -23,25 +22,28 @@ pub const RELEASES: [Release; 2] = [
     Release {
         variable: "PRISM_RELEASED_BIN_DIR",
         commit: "2cf3f6e3e0d0991aa9bfdbf69a891bae064962eb",
-        group: "cluster",
-        tests: "prism-e2e upgrade::",
+        tests: &[("cluster", "prism-e2e upgrade::three_servers_")],
     },
     Release {
         variable: "PRISM_AGENTS_RELEASED_BIN_DIR",
         commit: "97f93f767db78b53eef9bc0031677425ddef0cb9",
-        group: "agents",
-        tests: "prism-e2e agents::replay::released_",
+        tests: &[
+            ("agents", "prism-e2e agents::replay::released_"),
+            ("cluster", "prism-e2e upgrade::services_"),
+        ],
     },
 ];
 
 impl Release {
     /// Whether a selected test starts this release.
     pub fn is_needed(&self, session: &Session<'_>) -> bool {
-        session.options.has_group(self.group)
-            && session
-                .runs
-                .iter()
-                .any(|run| run.label().starts_with(self.tests))
+        self.tests.iter().any(|&(group, label)| {
+            session.options.has_group(group)
+                && session
+                    .runs
+                    .iter()
+                    .any(|run| run.label().starts_with(label))
+        })
     }
 }
 

@@ -151,11 +151,8 @@ pub(super) async fn until_ready(
         .iter()
         .filter(|plan| plan.action == ServiceAction::Remove)
     {
-        match server
-            .client()
-            .call(routes::WorkloadGet.at(&removed.workload))
-            .await
-        {
+        let request = routes::WorkloadGet.at(&removed.workload);
+        match server.client().call(request).await {
             Ok(view) if view.status == WorkloadState::Deleting => {
                 if let Some(why) = &view.waiting {
                     out.note(why);

@@ -24,7 +24,7 @@ END
 start_work() {
     on s1 node uncordon "$1"
     published[$1]=$(address)
-    echo "{workload: web-$1, kind: container, image: host, command: [python3, web.py, upgrade-$$], files: [web.py],
+    echo "{workload: web-$1, kind: process, command: [python3, web.py, upgrade-$$], files: [web.py],
         publish: ['${published[$1]}:8000'], resources: {cpu: 50m, memory: 64Mi}}" > web.yaml
     on s1 workload apply web.yaml
     echo "{agent: counter-$1, command: [python3, counter.py, upgrade-$$], files: [counter.py], idle_after: 1h,

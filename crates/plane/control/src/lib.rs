@@ -56,7 +56,10 @@ pub use certificates::{
 pub use clock::Clock;
 pub use error::ControlError;
 pub use handle::{Control, LiveNode, LoopStats};
-pub use leader::{Leader, load_admission, load_servers, open, open_read_only, open_without_state};
+pub use leader::{
+    Leader, load_admission, load_servers, open, open_credentials, open_read_only,
+    open_without_state,
+};
 pub use leader_state::{LeaderState, LeaderWatch};
 pub use restore::{RestoreOutcome, Source};
 pub use results::{results_page, sweep_rows};

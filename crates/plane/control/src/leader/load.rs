@@ -108,6 +108,16 @@ pub fn open_without_state(store: Arc<dyn Store>) -> Control {
     new_control(store, State::default(), fence).0
 }
 
+/// A read-only handle with just enough state to check tokens and client certificates.
+///
+/// # Errors
+/// See [`open_read_only`].
+pub async fn open_credentials(store: Arc<dyn Store>) -> Result<Control, ControlError> {
+    let state = load(&*store, &["meta", "tokens/", "denied/"]).await?;
+    let fence = store.status().fence;
+    Ok(new_control(store, state, fence).0)
+}
+
 /// Loads only the members and revocations from this server's copy of the state.
 ///
 /// # Errors

@@ -23,7 +23,9 @@ use crate::{
     volume_removal,
 };
 
-pub use load::{load_admission, load_servers, open, open_read_only, open_without_state};
+pub use load::{
+    load_admission, load_servers, open, open_credentials, open_read_only, open_without_state,
+};
 
 /// The leader loop. Start it with [`Leader::run`].
 pub struct Leader {

@@ -219,7 +219,8 @@ async fn serve_or_forward(
             return serve(&app, route, params, request, origin).await;
         }
         if leader_router::accepts_stale(&request) {
-            let request = leader_router::without_stale(request);
+            let request =
+                authorize_stale(router, route, leader_router::without_stale(request)).await?;
             let response =
                 serve(&router.stale_app().await?, route, params, request, origin).await?;
             return Ok(router.mark_stale(response).await);
@@ -272,6 +273,35 @@ async fn serve_or_forward(
         };
     }
     response
+}
+
+/// Checks the caller of a stale read before the whole state is decoded for it.
+async fn authorize_stale(
+    router: &leader_router::LeaderRouter,
+    route: Option<&Route>,
+    request: Request<Body>,
+) -> ApiResult<Request<Body>> {
+    let client = Client::from_request(&request);
+    let (parts, body) = request.into_parts();
+    // Checking a sandbox's credential needs the sandbox's record.
+    if let Some(route) = route
+        && parts.extensions.get::<SandboxCredential>().is_none()
+    {
+        reject_token_in_url(route, &parts)?;
+        let control = prism_control::open_credentials(router.deps.store.clone()).await;
+        let control = control.map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
+        let app = App::new(control, router.common.clone(), router.stop.child_token());
+        let url_token = Query::token(route, parts.uri.query());
+        caller(
+            &app,
+            route,
+            (&parts, url_token),
+            client.as_ref(),
+            &mut Ok(Vec::new()),
+        )
+        .await?;
+    }
+    Ok(Request::from_parts(parts, body))
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {

@@ -1,5 +1,5 @@
 //! `failover`: repeatedly kills the leader of three servers under load. Measures the time until writes succeed again, and checks
-//! for lost or duplicated acknowledged writes.
+//! for lost or duplicated acknowledged writes. Then repeats this with a large state, whose size `PRISM_BENCH_RECORDS` overrides.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,13 +29,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 type Acknowledged = Arc<Mutex<BTreeMap<String, String>>>;
 
 pub fn run(scale: Scale) -> Result<Value> {
-    let runs = scale.pick(100, 2);
-    let dir = tempfile::tempdir()?;
-    block_on(measure(dir.path(), runs, scale))
+    let records = match std::env::var("PRISM_BENCH_RECORDS") {
+        Ok(count) => count
+            .parse()
+            .context("PRISM_BENCH_RECORDS must be a number")?,
+        Err(_) => scale.pick(100_000, 200),
+    };
+    let mut metrics = block_on(measure(scale.pick(100, 2), 0, scale))?;
+    metrics["large_state"] = block_on(measure(scale.pick(10, 2), records, scale))?;
+    Ok(metrics)
 }
 
-async fn measure(dir: &Path, runs: u32, scale: Scale) -> Result<Value> {
-    let mut servers = start_cluster(dir).await?;
+/// Kills `runs` leaders of a new cluster that holds `records` jobs and as many agents.
+async fn measure(runs: u32, records: u64, scale: Scale) -> Result<Value> {
+    let dir = tempfile::tempdir()?;
+    let mut servers = start_cluster(dir.path()).await?;
+    let client = servers[0].client_with_timeout(RECOVERY_TIMEOUT)?;
+    crate::large_state::fill(&client, records).await?;
+    wait_until_healthy(&servers).await?;
+    let leader_kib = crate::procs::rss_kib(servers[leader(&servers).await?].pid);
     let load = Load::start(&servers);
     let mut times = Vec::new();
     for run in 1..=runs {
@@ -57,6 +69,9 @@ async fn measure(dir: &Path, runs: u32, scale: Scale) -> Result<Value> {
     }
     Ok(json!({
         "runs": runs,
+        "jobs": records,
+        "agents": records,
+        "leader_rss_mib": leader_kib / 1024,
         "median_ms": round(median(times.clone()).as_secs_f64() * 1000.0),
         "p90_ms": percentile_ms(&mut times.clone(), 0.9),
         "max_ms": percentile_ms(&mut times, 1.0),
@@ -144,7 +159,7 @@ async fn measure_failover(servers: &mut [Server], run: u32) -> Result<Duration> 
 }
 
 /// Submits a single-task job with an idempotency key, and returns its ID.
-async fn submit(client: &Client, key: &str) -> Result<String> {
+pub async fn submit(client: &Client, key: &str) -> Result<String> {
     let body = json!({
         "job": "failover", "command": ["/bin/true"], "isolation": "none", "retries": 10,
         "resources": {"cpu": "10m", "memory": "4Mi"},

@@ -16,6 +16,7 @@ mod fleet;
 mod host;
 mod idle_footprint;
 mod image_start;
+mod large_state;
 mod leaks;
 mod microvm_start;
 mod node;
@@ -33,6 +34,7 @@ mod simulated_workers;
 mod slow_members;
 mod stats;
 mod store_commit;
+mod streams;
 mod task_overhead;
 mod task_throughput;
 mod worker_scale;
@@ -110,7 +112,7 @@ const BENCHES: &[Bench] = &[
     },
     Bench {
         name: "failover",
-        about: "write downtime and data loss when the leader is killed under load",
+        about: "write downtime and data loss when the leader is killed under load, also with 100,000 jobs and 100,000 agents",
         run: failover::run,
     },
     Bench {
@@ -162,6 +164,11 @@ const BENCHES: &[Bench] = &[
         name: "store-commit",
         about: "durable commits per second: 1, 64, 1,024 callers; 3 servers; etcd",
         run: store_commit::run,
+    },
+    Bench {
+        name: "streams",
+        about: "file copies and a forwarded port at 0 and 20 ms, compared with OpenSSH; cost of idle and stalled streams",
+        run: streams::run,
     },
     Bench {
         name: "task-overhead",

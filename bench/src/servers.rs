@@ -132,6 +132,15 @@ impl Server {
         })
     }
 
+    /// Returns a client that retries for up to `timeout`.
+    pub fn client_with_timeout(&self, timeout: Duration) -> Result<Client> {
+        Ok(Client::new(
+            &self.api,
+            token_of(&self.dir).as_deref(),
+            timeout,
+        )?)
+    }
+
     /// Creates a join token that is valid for `uses` joins.
     pub async fn join_token(&self, uses: u32, role: MemberRole) -> Result<String> {
         let body = JoinTokenCreate {

@@ -102,6 +102,16 @@ impl Shell {
         Ok((api, token))
     }
 
+    /// Stops the daemons in reverse order.
+    pub fn stop_daemons(&mut self) {
+        use rustix::process::{Pid, Signal, kill_process};
+        while let Some(mut daemon) = self.daemons.pop() {
+            // It may have exited already.
+            let _ = kill_process(Pid::from_child(&daemon), Signal::TERM);
+            let _ = daemon.wait();
+        }
+    }
+
     /// The PID of the daemon that was started last.
     pub fn last_pid(&self) -> Result<u32> {
         Ok(self.daemons.last().context("no daemon was started")?.id())
@@ -132,12 +142,6 @@ pub fn timed(command: &mut Command) -> Result<Duration> {
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        use rustix::process::{Pid, Signal, kill_process};
-        for daemon in self.daemons.iter_mut().rev() {
-            let _over_already = (
-                kill_process(Pid::from_child(daemon), Signal::TERM),
-                daemon.wait(),
-            );
-        }
+        self.stop_daemons();
     }
 }

@@ -171,6 +171,25 @@ fn proxy_measures_each_comparison_or_reports_why_not() {
 }
 
 #[test]
+fn streams_are_compared_with_openssh_or_report_why_not() {
+    let metrics = &check("streams", &[], &[])["metrics"];
+    for transfer in ["upload", "download", "port"] {
+        let ratio = &metrics["rtt_20_ms"]["ratio_to_openssh"][transfer];
+        assert_ne!(
+            ratio.is_number(),
+            metrics["skipped"].is_string(),
+            "{metrics}"
+        );
+    }
+}
+
+#[test]
+fn failover_with_stored_jobs_and_agents_loses_nothing() {
+    let metrics = &check("failover", &["median_ms"], &[])["metrics"];
+    assert_eq!(metrics["large_state"]["lost"], 0, "{metrics}");
+}
+
+#[test]
 fn store_commit() {
     check(
         "store-commit",

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
-use prism_api::routes;
 use serde_json::{Value, json};
 
 use super::prism::AgentNode;
@@ -85,23 +84,11 @@ async fn add_sleepers(node: &AgentNode, kind: SleeperKind, numbers: Range<u64>) 
 }
 
 async fn add_sleeper(node: &AgentNode, kind: SleeperKind, name: String) -> Result<()> {
-    let mut sleep = json!({"name": "month", "sleep": {"for": "30d"}});
+    let sleep = json!({"name": "month", "sleep": {"for": "30d"}});
     match kind {
         SleeperKind::External => {
             node.create(&name, json!({"external": true})).await?;
-            let start = routes::AgentStart.at(&name).any_json(&json!({}));
-            let run = node.client.request(start).await?;
-            sleep["wait"] = json!(false);
-            let request = routes::AgentStep
-                .at(&name)
-                .query("fence", &run["fence"])
-                .any_json(&sleep);
-            let step = node.client.request(request).await?;
-            ensure!(
-                step["state"] == "WAITING",
-                "agent {name} is not sleeping: {step}"
-            );
-            Ok(())
+            crate::large_state::put_to_sleep(&node.client, &name).await
         }
         SleeperKind::Sandboxed => {
             let script = format!(

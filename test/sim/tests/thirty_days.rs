@@ -27,7 +27,7 @@ fn a_million_tasks_a_day_end_with_the_memory_and_the_stored_bytes_of_one_day() {
     w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(rule)));
     let mut taken = Vec::new();
     for hour in 1..=30 * 24 {
-        w.pass(3_600_000);
+        w.advance(3_600_000);
         w.expire();
         let tasks = 1_000_000_u32.div_ceil(24);
         let job = w.submit(hour, array(tasks));

@@ -45,11 +45,11 @@ impl Team {
 
     /// Both teams use the same few names.
     fn work(&mut self, w: &mut World, rng: &mut Rng) {
-        w.pass(1_000);
+        w.advance(1_000);
         let name = name(&format!("job-{}", rng.below(5)));
         let spec = JobSpec {
             name,
-            ..within(self.name.as_str(), array(1))
+            ..in_namespace(self.name.as_str(), array(1))
         };
         let job = w.submit(w.now.0, spec);
         w.place(job, 0, [0]);
@@ -81,7 +81,7 @@ impl Team {
         for text in ids.map(|id| id.to_string()).chain(names) {
             let found = [
                 state
-                    .job_called(&text, &visibility)
+                    .lookup_job(&text, &visibility)
                     .ok()
                     .flatten()
                     .map(|job| job.id().0),
@@ -125,7 +125,7 @@ impl Team {
         for event in w
             .events()
             .iter()
-            .filter(|event| state.shows_event(&visibility, event))
+            .filter(|event| state.is_event_visible(&visibility, event))
         {
             let id = match event.subject {
                 Subject::Job(id) | Subject::Task(id, _) => id.0,
@@ -177,7 +177,7 @@ fn year(seed: u64) {
             w.state = w.reloaded();
             w.ok(Command::Cluster(ClusterCommand::TakeOver));
         }
-        w.pass(DAY);
+        w.advance(DAY);
         w.expire();
         teams.iter_mut().for_each(|team| team.check_lists(&w));
         let jobs: usize = teams.iter().map(|team| team.jobs.len()).sum();
@@ -197,7 +197,7 @@ fn year(seed: u64) {
 /// All goes, and at last also what is remembered of that.
 fn leave_alone(mut w: World) {
     for _ in 0..2 {
-        w.pass(401 * DAY);
+        w.advance(401 * DAY);
         w.expire();
     }
     let left: Vec<_> = w

@@ -67,7 +67,7 @@ async fn start(net: &Arc<Net>, dir: &std::path::Path, number: u64) -> Server {
     config.bootstrap = number == 1;
     config.dial = Some(net.dial(number));
     let store = open(config).await.unwrap();
-    net.begins(number, &store);
+    net.register(number, &store);
     let (leader_tx, leads) = watch::channel(None);
     tokio::spawn(lead(store.clone(), leader_tx));
     Server {
@@ -209,13 +209,13 @@ async fn labels_converge_within_5_s_after_a_thousand_changes_under_partitions() 
     let (mut partitions, mut slowest) = (0, Duration::ZERO);
     for flip in 1..=FLIPS {
         node.report(labels(flip)).await;
-        let healed = net.cut.lock().unwrap().is_empty();
+        let healed = net.isolated.lock().unwrap().is_empty();
         match (flip % FLIPS_PER_CYCLE, healed) {
             (50, true) => {
                 until("somebody to lead", || leader(&servers).is_some()).await;
                 // Half of the following updates go to a leader that does not yet know it is partitioned.
                 let isolated = leader(&servers).unwrap();
-                net.cut_off(isolated);
+                net.isolate(isolated);
                 partitions += 1;
                 for more in 0..20 {
                     node.report(labels(FLIPS + flip + more)).await;

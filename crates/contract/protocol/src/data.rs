@@ -206,6 +206,8 @@ pub enum DataAnswer {
     Paths(Vec<crate::PathStatus>),
     /// The changes that a sync would skip. Since data format 4.
     Skipped(Vec<crate::SkippedPaths>),
+    /// A node that has the objects, and the route to their stream. Since protocol version 11.
+    Source(NodeId, crate::StreamRoute),
 }
 
 impl DataAnswer {
@@ -239,6 +241,9 @@ pub enum DataRequest {
     Snapshot(InstanceId, Option<NodeId>, SnapshotPart),
     /// Saves a borrowed worker's logs and outputs on the servers. Since protocol version 10.
     SaveResults(Box<crate::UploadPart>),
+    /// Requests a [`DataAnswer::Source`]. After [`DataAnswer::Done`], the worker must read in
+    /// chunks instead. Since protocol version 11.
+    Fetch(Box<crate::ObjectSet>, crate::FetchHistory),
 }
 
 impl DataCall {

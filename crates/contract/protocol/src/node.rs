@@ -163,6 +163,12 @@ pub trait NodeRpc: Send + Sync + 'static {
     ) -> Option<crate::NodeStream> {
         None
     }
+    /// Holds a stream on the leader for this node to collect. Returns `None` if it cannot.
+    fn route_stream(&self, items: crate::NodeStream) -> Option<crate::StreamRoute> {
+        Some(crate::StreamRoute::Local(crate::ObjectReader::spawn(items)))
+    }
+    /// Gives a worker the links of its new session.
+    fn attach_links(&self, _links: std::sync::Weak<dyn crate::PeerLinks>) {}
     /// Whether the worker can stage a job's inputs. Older workers cannot.
     fn supports_staging(&self) -> bool {
         true

@@ -1,4 +1,4 @@
-//! Copies a snapshot between nodes, through the leader. Since protocol version 10.
+//! The parts in which a snapshot is read. Since protocol version 10.
 
 use serde::{Deserialize, Serialize};
 

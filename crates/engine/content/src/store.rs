@@ -26,11 +26,16 @@ pub trait Peers: Sync {
     /// When none has it.
     fn size(&self, sha256: &str) -> io::Result<u64>;
 
-    /// The bytes of a batch.
+    /// Stores the missing objects, given by digest and size, and reports each batch's length.
     ///
     /// # Errors
-    /// When none has all of it.
-    fn read(&self, batch: &[ContentRange]) -> io::Result<Vec<u8>>;
+    /// If no node has an intact copy of an object.
+    fn fetch(
+        &self,
+        into: &Scope,
+        wanted: &[(&str, u64)],
+        progress: &dyn Fn(usize),
+    ) -> io::Result<()>;
 }
 
 /// All scopes.
@@ -171,19 +176,30 @@ impl Scope {
         Ok(data)
     }
 
-    /// Gets what it lacks of these contents, each with its size.
-    pub(crate) fn fetch<'a>(
-        &self,
-        wanted: impl IntoIterator<Item = (&'a str, u64)>,
-        mut read: impl FnMut(&[ContentRange]) -> io::Result<Vec<u8>>,
-    ) -> io::Result<()> {
+    /// Returns the missing ranges of objects, given by digest and size.
+    ///
+    /// # Errors
+    /// If a digest is invalid.
+    pub fn missing(&self, wanted: &[(&str, u64)]) -> io::Result<Vec<ContentRange>> {
         let mut missing = Vec::new();
-        for (sha256, size) in BTreeMap::from_iter(wanted) {
+        for (sha256, size) in BTreeMap::from_iter(wanted.iter().copied()) {
             missing.extend(
                 self.missing_from(sha256)?
                     .map(|from| ContentRange::rest(sha256, size, from)),
             );
         }
+        Ok(missing)
+    }
+
+    /// Reads the ranges in batches and stores them.
+    ///
+    /// # Errors
+    /// If `read` or [`Self::write`] fails.
+    pub fn fetch(
+        &self,
+        missing: Vec<ContentRange>,
+        mut read: impl FnMut(&[ContentRange]) -> io::Result<Vec<u8>>,
+    ) -> io::Result<()> {
         ContentRange::batches(missing).try_for_each(|batch| self.write(&batch, &read(&batch)?))
     }
 
@@ -203,7 +219,7 @@ impl Scope {
                 "{sha256} is {size} bytes; the limit is {most}"
             )));
         }
-        self.fetch([(sha256, size)], |batch| peers.read(batch))?;
+        peers.fetch(self, &[(sha256, size)], &|_| ())?;
         fs::read(path)
     }
 }

@@ -48,10 +48,8 @@ impl Scope {
     fn gather(&self, sha256: &str, dir: &Path, peers: &dyn Peers) -> io::Result<()> {
         let manifest = Manifest::parse(&self.document(sha256, limits::MANIFEST_MAX, peers)?)
             .map_err(invalid)?;
-        self.fetch(
-            manifest.files().map(|(sha256, file)| (sha256, file.size)),
-            |batch| peers.read(batch),
-        )?;
+        let files = manifest.files().map(|(sha256, file)| (sha256, file.size));
+        peers.fetch(self, &Vec::from_iter(files), &|_| ())?;
         let objects = dir.join("objects");
         private_dir(&objects)?;
         for sha256 in manifest.files().map(|(sha256, _)| sha256).chain([sha256]) {

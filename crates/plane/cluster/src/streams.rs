@@ -35,6 +35,11 @@ impl ClusterListener {
         Arc::new(move |address| dial_streams(address, &self.me(), self.trust.clone()))
     }
 
+    /// The tickets that admit streams to this server.
+    pub fn stream_tickets(&self) -> prism_transport::StreamTickets {
+        self.tickets.clone()
+    }
+
     /// Prepares to receive one stream directly from a worker.
     pub fn expect_stream(&self) -> Option<(DirectTarget, NodeStream)> {
         let (ticket, items) = self.tickets.expect_stream()?;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use prism_protocol::{
-    DataAnswer, DataCall, DataRequest, Hello, RelayedUpload, ToWorker, UploadPart,
+    DataAnswer, DataCall, DataRequest, Hello, ObjectSet, RelayedUpload, ToWorker, UploadPart,
 };
 use prism_spec::JobSpec;
 use prism_state::{Command, PoolCommand, State};
@@ -57,18 +57,23 @@ impl Control {
                 .filter_map(|id| state.job(*id))
                 .any(|job| test(job.spec()))
         };
+        let may_read = |scope: &str, image: Option<&str>| match image {
+            None => any_job(&|spec| spec.namespace.as_str() == scope),
+            // Images have a scope of their own, whose name no namespace can have.
+            Some(digest) => {
+                scope.parse::<prism_types::Name>().is_err()
+                    && any_job(&|spec| spec.image.digest().is_some_and(|hex| digest.ends_with(hex)))
+            }
+        };
         match request {
             // Their handlers check the placement.
             DataRequest::Secret(..) | DataRequest::SaveResults(_) => true,
             DataRequest::Image(owner) => jobs.contains(&JobId(*owner)),
-            DataRequest::Content(scope, None, _) => {
-                any_job(&|spec| spec.namespace.as_str() == scope)
-            }
-            // Images have a scope of their own, whose name no namespace can have.
-            DataRequest::Content(scope, Some(digest), _) => {
-                scope.parse::<prism_types::Name>().is_err()
-                    && any_job(&|spec| spec.image.digest().is_some_and(|hex| digest.ends_with(hex)))
-            }
+            DataRequest::Content(scope, image, _) => may_read(scope, image.as_deref()),
+            DataRequest::Fetch(objects, _) => match &**objects {
+                ObjectSet::Content(scope, image, _) => may_read(scope, image.as_deref()),
+                ObjectSet::Snapshot(..) => false,
+            },
             DataRequest::Blobs(..) | DataRequest::Snapshot(..) => false,
         }
     }

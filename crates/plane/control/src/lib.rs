@@ -25,6 +25,7 @@ mod handle;
 pub mod internals;
 mod leader;
 mod leader_state;
+mod object_sources;
 mod program_backup;
 mod replication;
 mod restore;

@@ -1,5 +1,4 @@
-//! Serves workers' requests for secrets, images and files. Workers only make outbound connections,
-//! so the leader relays content between nodes.
+//! Serves workers' requests for secrets, images and files.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -219,7 +218,11 @@ impl Control {
                     control.relay_snapshot(node, instance, holder, part).await
                 }
                 DataRequest::Content(scope, image, query) => {
-                    control.relay(node, scope, image, query).await
+                    let found = control.query_holders(node, &[], &scope, image, query).await;
+                    found.map(|(_, answer)| answer)
+                }
+                DataRequest::Fetch(objects, history) => {
+                    control.find_source(node, *objects, history).await
                 }
             };
             drop(turn);
@@ -256,25 +259,27 @@ impl Control {
         None
     }
 
-    async fn relay(
+    /// Returns the first node that can answer a query, and its response.
+    pub(crate) async fn query_holders(
         &self,
         to: NodeId,
-        scope: String,
+        excluded: &[NodeId],
+        scope: &str,
         image: Option<String>,
         query: ContentQuery,
-    ) -> Result<DataAnswer, String> {
-        let mut tried = vec![to];
+    ) -> Result<(NodeId, DataAnswer), String> {
+        let mut tried = [&[to], excluded].concat();
         // The first holder usually answers. A node that has just pulled the image may not have reported it yet.
         let (image, all) = (image.as_deref(), ASKED_MAX + 1);
         for (limit, image) in [(1, image), (all, image), (all, None)] {
             for node in self.first_data_nodes(limit, image).await {
-                if tried.len() == all || tried.contains(&node.id) {
+                if tried.len() >= all || tried.contains(&node.id) {
                     continue;
                 }
                 tried.push(node.id);
-                let call = DataCall::Content(scope.clone(), query.clone());
+                let call = DataCall::Content(scope.to_owned(), query.clone());
                 if let Ok(answer) = node.service.call(call).await {
-                    return Ok(answer);
+                    return Ok((node.id, answer));
                 }
             }
         }

@@ -157,7 +157,9 @@ async fn remote_session(
         () = stop.cancelled() => return,
     };
     let greeted = match greeted {
-        Ok(greeted) => greeted.with_streams(leader.to_owned(), listener.clone().stream_dialer()),
+        Ok(greeted) => greeted
+            .with_streams(leader.to_owned(), listener.clone().stream_dialer())
+            .with_listener(listener.stream_tickets()),
         Err(why) => return tracing::debug!(why, "no session with the leader yet"),
     };
     let (transport_end, end) = prism_protocol::pair();

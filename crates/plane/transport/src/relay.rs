@@ -4,7 +4,9 @@ use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use prism_protocol::{ControlEnd, NodeRpc, WorkerEnd};
+use prism_protocol::{
+    ControlEnd, DataAnswer, DataRequest, NodeRpc, ToControl, ToWorker, WorkerEnd, versions,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep_until};
@@ -18,7 +20,7 @@ use crate::message::SessionMessage;
 use crate::read::{InboundRoutes, LastReceived, RoundTrip, read};
 use crate::rpc_client::RemoteNode;
 use crate::rpc_server::CallDispatcher;
-use crate::streams::{StreamDialer, WorkerStreams};
+use crate::streams::{StreamDialer, StreamTickets, WorkerStreams};
 use crate::write::{OutgoingMessage, SendQueues, send_queues, write};
 
 /// Interval between keepalive pings.
@@ -42,6 +44,7 @@ pub struct NegotiatedStream<S> {
     stream: S,
     version: u16,
     streams: Option<(String, StreamDialer)>,
+    listener: Option<StreamTickets>,
 }
 
 impl<S> NegotiatedStream<S> {
@@ -49,6 +52,13 @@ impl<S> NegotiatedStream<S> {
     #[must_use]
     pub fn with_streams(mut self, leader: String, dialer: StreamDialer) -> Self {
         self.streams = Some((leader, dialer));
+        self
+    }
+
+    /// Lets other nodes fetch objects from this node's listener.
+    #[must_use]
+    pub fn with_listener(mut self, tickets: StreamTickets) -> Self {
+        self.listener = Some(tickets);
         self
     }
 }
@@ -72,6 +82,7 @@ where
         stream,
         version,
         streams: None,
+        listener: None,
     })
 }
 
@@ -100,9 +111,25 @@ where
         stream,
         version,
         streams,
+        listener,
     } = negotiated;
-    let streams = streams
-        .map(|(leader, dialer)| WorkerStreams::new(service.clone(), version, leader, dialer));
+    let streams = streams.map(|(leader, dialer)| {
+        WorkerStreams::new(service.clone(), version, leader, dialer, listener)
+    });
+    let (can_fetch, to_worker) = (
+        streams.is_some() && version >= versions::STREAMS,
+        end.to_worker.clone(),
+    );
+    // An older leader cannot decode a fetch, so it is declined here.
+    let should_send = move |message: &ToControl| match message {
+        ToControl::Want(number, DataRequest::Fetch(..)) if !can_fetch => {
+            let declined = ToWorker::Given(*number, Ok(DataAnswer::Done));
+            let to_worker = to_worker.clone();
+            prism_spawn::task(async move { drop(to_worker.send(declined).await) });
+            false
+        }
+        _ => true,
+    };
     let (queues, receivers) = send_queues();
     let (reader, writer) = tokio::io::split(stream);
     // The worker only responds to pings. That shows both sides that the other is alive, and with
@@ -126,7 +153,7 @@ where
     tokio::select! {
         why = read(reader, routes, limits::TO_WORKER) => why,
         written = write(writer, receivers, None, &finish) => close_reason(written),
-        why = queue_messages(end.from_worker, version, queues, &finish) => why,
+        why = queue_messages(end.from_worker, should_send, version, queues, &finish) => why,
     }
 }
 
@@ -177,7 +204,7 @@ where
         let why = tokio::select! {
             why = read(reader, routes, limits::to_control(version)) => why,
             written = write(writer, receivers, Some(&*calls), &finish) => close_reason(written),
-            why = queue_messages(end.from_control, version, queues.clone(), &finish) => why,
+            why = queue_messages(end.from_control, |_| true, version, queues.clone(), &finish) => why,
             why = send_pings(queues, round_trip, started) => why,
         };
         calls.close();
@@ -202,11 +229,15 @@ fn close_reason(written: std::io::Result<()>) -> WireError {
 /// source closes, asks the writer to flush and finish. Returns only if the queue closes.
 async fn queue_messages<M: SessionMessage>(
     mut messages: mpsc::Receiver<M>,
+    should_send: impl Fn(&M) -> bool,
     version: u16,
     queues: SendQueues,
     finish: &Notify,
 ) -> WireError {
     while let Some(message) = messages.recv().await {
+        if !should_send(&message) {
+            continue;
+        }
         for body in message.encode_all(version) {
             let message = OutgoingMessage {
                 kind: FrameKind::Message,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prism_protocol::{
     DirectTarget, NodeCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc, NodeStream,
-    StreamRequest, too_old,
+    StreamRequest, StreamRoute, too_old,
 };
 use prism_types::{Reason, Rejection};
 
@@ -129,6 +129,14 @@ impl NodeRpc for RemoteNode {
 
     fn stream(&self, request: &StreamRequest, direct: Option<DirectTarget>) -> Option<NodeStream> {
         Some(self.clone().read_stream(request.clone(), direct))
+    }
+
+    fn route_stream(&self, items: NodeStream) -> Option<StreamRoute> {
+        self.streams
+            .tickets
+            .as_ref()?
+            .offer(items)
+            .map(StreamRoute::Leader)
     }
 
     fn supports_staging(&self) -> bool {

@@ -7,7 +7,6 @@ use prism_types::InstanceId;
 use crate::Config;
 use crate::disk::{Disk, DiskCapacity};
 use crate::session::WorkerShared;
-use crate::staging::wants::DataRequester;
 
 /// Agent data leaves this much free, or a tenth of a small disk. Both reserves exceed the level at
 /// which the server refuses new work, so that agents cannot block the rest of the cluster.
@@ -42,7 +41,7 @@ pub fn check_reserve(disk: Disk) -> Result<(), BlobError> {
 
 /// A client for the namespace of an agent's run. Its calls must not run on an async thread.
 pub(crate) fn client(shared: &WorkerShared, run: InstanceId) -> BlobClient {
-    let leader = DataRequester(shared.wants.0.clone());
+    let leader = shared.wants.clone();
     BlobClient::new(
         move |request| match leader.ask(DataRequest::Blobs(run, request)) {
             Ok(DataAnswer::Blobs(result)) => result,

@@ -314,6 +314,10 @@ impl NodeRpc for Service {
         ))
     }
 
+    fn attach_links(&self, links: std::sync::Weak<dyn prism_protocol::PeerLinks>) {
+        self.shared.wants.attach_links(links);
+    }
+
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
         serve_calls!(request, {
             Exec { sandbox, exec } => self.exec(sandbox, exec),
@@ -327,6 +331,8 @@ impl NodeRpc for Service {
                 self.read_output(of, stream, offset, max, wait),
             FileRead { sandbox, path, offset, max } => self.file_read(sandbox, path, offset, max),
             FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
+            OfferStream { stream } =>
+                std::future::ready(Ok(self.shared.wants.links().and_then(|it| it.offer(*stream)))),
             FileList { sandbox, path } => self.file_list(sandbox, path),
             FileStat { sandbox, path } => self.file_stat(sandbox, path),
             FileMkdir { sandbox, path } => self.file_mkdir(sandbox, path),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prism_types::InstanceId;
 
 use super::declare::node_calls;
-use crate::versions::{NAMED, OLDEST, STAGING};
+use crate::versions::{NAMED, OLDEST, STAGING, STREAMS};
 use crate::{
     ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecRequest, FileEntry,
     InstanceAnswer, InstanceCall, LogOf, SnapshotInfo, Stream,
@@ -66,6 +66,8 @@ node_calls! {
     Data { call: DataCall } -> DataAnswer, since call.since();
     /// The group of calls that only some drivers support.
     Instance { id: InstanceId, call: InstanceCall } -> InstanceAnswer, since NAMED;
+    /// Lets another node collect a stream from this one. Returns `None` without a listener.
+    OfferStream { stream: Box<crate::StreamRequest> } -> Option<crate::StreamTicket>, since STREAMS;
 }
 
 impl NodeRequest {

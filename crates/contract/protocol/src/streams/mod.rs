@@ -1,5 +1,6 @@
-//! Flow-controlled streams of bytes from a node to a server.
+//! Flow-controlled streams of bytes between nodes.
 
+mod objects;
 mod output;
 mod producer;
 
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{LogOf, NodeError, NodeRpc, Stream};
 
+pub use objects::{FetchHistory, ObjectReader, ObjectSet, PeerLinks, StreamRoute};
 pub use output::whole_characters;
 pub use producer::stream_from_calls;
 
@@ -28,6 +30,10 @@ pub enum StreamRequest {
     File(InstanceId, String, u64),
     /// Part of a job's output file, in chunks of the given size.
     JobFile(JobId, ContentRange, u64),
+    /// Ranges in a content scope, concatenated.
+    Content(String, Vec<ContentRange>),
+    /// A snapshot's archive from an offset.
+    Snapshot(String, u64),
     /// One log. Fails if output is dropped before it is read.
     Log {
         /// The log's owner.
@@ -75,7 +81,7 @@ impl std::fmt::Debug for StreamTicket {
     }
 }
 
-/// A follower that is ready to receive a stream in place of the leader.
+/// A follower that is ready to send or receive a stream in place of the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectTarget {
     /// The follower's cluster address.

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::output::OutputReader;
 use super::{NodeStream, StreamItem, StreamRequest};
-use crate::{NodeError, NodeRpc, Stream, rpc};
+use crate::{NodeError, NodeRpc, SnapshotPart, Stream, rpc};
 
 const CHUNK_BYTES: u32 = 256 << 10;
 /// How often to tell the node that a slow reader is still connected.
@@ -53,6 +53,8 @@ impl StreamProducer {
             StreamRequest::JobFile(job, range, chunk_bytes) => {
                 self.job_file(job, range, chunk_bytes).await
             }
+            StreamRequest::Content(scope, ranges) => self.content(scope, ranges).await,
+            StreamRequest::Snapshot(id, offset) => self.snapshot(id, offset).await,
             StreamRequest::Log {
                 of,
                 stream,
@@ -138,6 +140,40 @@ impl StreamProducer {
             if is_last {
                 return Ok(());
             }
+        }
+    }
+
+    async fn send_chunks(&self, data: bytes::Bytes) -> Result<(), NodeError> {
+        for chunk in data.chunks(CHUNK_BYTES as usize) {
+            self.send(StreamItem::Data(data.slice_ref(chunk))).await?;
+        }
+        Ok(())
+    }
+
+    async fn content(&self, scope: String, ranges: Vec<ContentRange>) -> Result<(), NodeError> {
+        for batch in ContentRange::batches(ranges) {
+            let length = ContentRange::checked_length(&batch);
+            let data = self
+                .node
+                .call(rpc::ReadContent(scope.clone(), batch))
+                .await?;
+            if length != Some(data.len() as u64) {
+                return Err(Rejection::new(Reason::Internal, "an object is truncated"));
+            }
+            self.send_chunks(data).await?;
+        }
+        Ok(())
+    }
+
+    async fn snapshot(&self, id: String, mut offset: u64) -> Result<(), NodeError> {
+        loop {
+            let read = rpc::ReadSnapshot(id.clone(), SnapshotPart::Archive(offset));
+            let data = self.node.call(read).await?;
+            if data.is_empty() {
+                return Ok(());
+            }
+            offset += data.len() as u64;
+            self.send_chunks(data).await?;
         }
     }
 

@@ -232,12 +232,12 @@ impl Download<'_> {
     }
 
     fn blob(&self, sha256: &str, size: u64) -> io::Result<()> {
-        let count = |data: &Vec<u8>| {
-            self.progress.done.fetch_add(data.len() as u64, Relaxed);
+        let count = |bytes: usize| {
+            self.progress.done.fetch_add(bytes as u64, Relaxed);
         };
         let from_registry = |repository: &Repository| {
             let mut open = None;
-            self.scope.fetch([(sha256, size)], |batch| {
+            self.scope.fetch(self.scope.missing(&[(sha256, size)])?, |batch| {
                 let mut data = Vec::new();
                 for piece in batch.iter().filter(|piece| piece.length > 0) {
                     let mut body = open.take().map_or_else(|| repository.blob(sha256, piece.offset), Ok)?;
@@ -247,13 +247,11 @@ impl Download<'_> {
                     }
                     open = Some(body);
                 }
-                count(&data);
+                count(data.len());
                 Ok(data)
             })
         };
-        let from_peers = self.scope.fetch([(sha256, size)], |batch| {
-            self.peers.read(batch).inspect(count)
-        });
+        let from_peers = self.peers.fetch(self.scope, &[(sha256, size)], &count);
         from_peers.or_else(|_| first_of(&self.repositories, Retry::Transient, from_registry))
     }
 }

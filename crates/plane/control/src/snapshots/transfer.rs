@@ -7,7 +7,24 @@ use prism_types::{InstanceId, NodeId};
 use crate::Control;
 
 impl Control {
-    /// Reads from `holder`, or finds one. A node gets only the snapshots of its own instances.
+    /// A node gets only the snapshots of its own instances.
+    pub(crate) async fn needed_snapshot(
+        &self,
+        to: NodeId,
+        instance: InstanceId,
+    ) -> Result<String, &'static str> {
+        let needed = |state: &State| {
+            let record = state
+                .instance(instance)
+                .filter(|it| it.node == Some(to) && !it.state.is_final())?;
+            record.spec.snapshot().map(str::to_owned)
+        };
+        self.read(needed)
+            .await
+            .ok_or("the sandbox is not active on this node")
+    }
+
+    /// Reads from `holder`, or finds one.
     pub(crate) async fn relay_snapshot(
         &self,
         to: NodeId,
@@ -15,16 +32,7 @@ impl Control {
         holder: Option<NodeId>,
         part: SnapshotPart,
     ) -> Result<DataAnswer, String> {
-        let needed = |state: &State| {
-            let record = state
-                .instance(instance)
-                .filter(|it| it.node == Some(to) && !it.state.is_final())?;
-            record.spec.snapshot().map(str::to_owned)
-        };
-        let id = self
-            .read(needed)
-            .await
-            .ok_or("the sandbox is not active on this node")?;
+        let id = self.needed_snapshot(to, instance).await?;
         let holder = match holder {
             Some(holder) => holder,
             None => {

@@ -66,7 +66,10 @@ impl ToControl {
             Current::LogsHeld(ids) => Self::LogsHeld(ids),
             Current::Want(
                 _,
-                DataRequest::Blobs(..) | DataRequest::Snapshot(..) | DataRequest::SaveResults(_),
+                DataRequest::Blobs(..)
+                | DataRequest::Snapshot(..)
+                | DataRequest::SaveResults(_)
+                | DataRequest::Fetch(..),
             ) => return None,
             Current::Want(number, want) => Self::Want(number, want),
             Current::Agent(_)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prism_protocol::{BoxFuture, StreamTicket};
 use prism_tunnel::{BulkLink, LinkSocket, TunnelStream};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,6 +49,17 @@ impl LinkPool {
         let link = self.link(address).await?;
         let mut stream = link.open().await.ok()?;
         stream.write_all(&ticket.0).await.ok()?;
+        Some((link, stream))
+    }
+
+    /// Like [`Self::open`], but waits until the server accepts the ticket.
+    pub async fn redeem(
+        &self,
+        address: &str,
+        ticket: StreamTicket,
+    ) -> Option<(Arc<BulkLink>, TunnelStream)> {
+        let (link, mut stream) = self.open(address, ticket).await?;
+        timeout(DIAL_TIMEOUT, stream.read_u8()).await.ok()?.ok()?;
         Some((link, stream))
     }
 

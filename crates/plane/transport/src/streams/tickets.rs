@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use prism_protocol::{NodeError, NodeStream, StreamTicket};
 use prism_tunnel::{BulkLink, LinkSocket, TunnelStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
-use super::frames::{ACCEPTED, receive_items};
+use super::frames::{ACCEPTED, SHARED_UNITS, receive_items, send_items};
 use crate::calls::connection_lost;
 
 /// How long a ticket may take to arrive once its stream is open.
@@ -63,6 +63,20 @@ impl StreamTickets {
             .map_ok(receive_items)
             .try_flatten_stream();
         Some((ticket, items.boxed()))
+    }
+
+    /// Sends the items to the node that presents the returned ticket before it expires.
+    pub(crate) fn offer(&self, items: NodeStream) -> Option<StreamTicket> {
+        static BUDGET: Semaphore = Semaphore::const_new(SHARED_UNITS);
+        let expected = self.issue()?;
+        let ticket = expected.ticket;
+        prism_spawn::task(async move {
+            if let Ok(Ok(stream)) = tokio::time::timeout(TICKET_TIMEOUT, expected.arrival()).await {
+                // The reader reports failures.
+                let _ = send_items(stream, items, &BUDGET).await;
+            }
+        });
+        Some(ticket)
     }
 
     /// Accepts streams on an authenticated connection until it closes.

@@ -4,17 +4,21 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use futures::{StreamExt, stream};
-use prism_protocol::{DirectTarget, NodeError, NodeRpc, NodeStream, StreamItem, open_stream, rpc};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use prism_protocol::{
+    DirectTarget, NodeError, NodeRpc, NodeStream, ObjectReader, PeerLinks, StreamItem,
+    StreamRequest, StreamTicket, open_stream, rpc,
+};
 use prism_tunnel::TunnelStream;
-use prism_types::{InstanceId, named};
+use prism_types::{InstanceId, Reason, Rejection, named};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::frames::{DATA, SHARED_UNITS, read_frame, send_items, write_frame};
-use super::links::{DIAL_TIMEOUT, LinkPool};
-use super::{OpenStream, StreamDialer, StreamPurpose};
+use super::frames::{DATA, SHARED_UNITS, read_frame, receive_items, send_items, write_frame};
+use super::links::LinkPool;
+use super::{OpenStream, StreamDialer, StreamPurpose, StreamTickets};
+use crate::calls::connection_lost;
 use crate::limits;
 use crate::rpc_server::dispatch;
 
@@ -26,6 +30,9 @@ pub(crate) struct WorkerStreams {
     version: u16,
     leader: String,
     links: LinkPool,
+    /// The tickets of this node's own listener, if it has one.
+    listener: Option<StreamTickets>,
+    runtime: tokio::runtime::Handle,
     budget: Semaphore,
     /// Cancelled when the session ends, because the leader can then no longer revoke access.
     pub closed: CancellationToken,
@@ -37,15 +44,22 @@ impl WorkerStreams {
         version: u16,
         leader: String,
         dialer: StreamDialer,
+        listener: Option<StreamTickets>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let streams = Arc::new(Self {
+            listener,
+            runtime: tokio::runtime::Handle::current(),
             service,
             version,
             leader,
             links: LinkPool::new(dialer),
             budget: Semaphore::new(SHARED_UNITS),
             closed: CancellationToken::new(),
-        })
+        });
+        streams
+            .service
+            .attach_links(Arc::<Self>::downgrade(&streams));
+        streams
     }
 
     /// Handles an encoded [`OpenStream`]. Returns `false` if the leader must use calls instead.
@@ -98,11 +112,7 @@ impl WorkerStreams {
 
     /// Sends the items to a follower if possible, and returns what is left for the leader.
     async fn deliver(self: Arc<Self>, target: DirectTarget, items: NodeStream) -> NodeStream {
-        let Some((_link, mut direct)) = self.links.open(&target.address, target.ticket).await
-        else {
-            return items;
-        };
-        let Ok(Ok(_accepted)) = tokio::time::timeout(DIAL_TIMEOUT, direct.read_u8()).await else {
+        let Some((_link, direct)) = self.links.redeem(&target.address, target.ticket).await else {
             return items;
         };
         let result = send_items(direct, items, &self.budget).await;
@@ -122,6 +132,35 @@ impl WorkerStreams {
             };
             write_frame(&mut stream, DATA, 0, &response).await?;
         }
+    }
+}
+
+impl PeerLinks for WorkerStreams {
+    fn collect(self: Arc<Self>, address: Option<String>, ticket: StreamTicket) -> ObjectReader {
+        let runtime = self.runtime.clone();
+        let _context = runtime.enter();
+        let open = async move {
+            let address = address.as_ref().unwrap_or(&self.leader);
+            let Some((link, opened)) = self.links.redeem(address, ticket).await else {
+                return Err(Rejection::new(Reason::Unsupported, "cannot open a stream"));
+            };
+            let state = (receive_items(opened), self.closed.clone(), link);
+            Ok(stream::try_unfold(
+                state,
+                |(mut items, closed, link)| async move {
+                    let next = closed.run_until_cancelled(items.try_next()).await;
+                    let item = next.ok_or_else(connection_lost)??;
+                    Ok::<_, NodeError>(item.map(|item| (item, (items, closed, link))))
+                },
+            ))
+        };
+        ObjectReader::spawn(open.try_flatten_stream().boxed())
+    }
+
+    fn offer(&self, request: StreamRequest) -> Option<StreamTicket> {
+        let service = self.service.clone();
+        let items = stream::once(async move { open_stream(service, request, None) });
+        self.listener.as_ref()?.offer(items.flatten().boxed())
     }
 }
 

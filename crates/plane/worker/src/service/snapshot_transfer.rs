@@ -1,10 +1,10 @@
 //! Serves snapshots to other nodes, and fetches those that this node lacks. Blocking.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use prism_protocol::{DataAnswer, DataRequest, SnapshotPart};
+use prism_protocol::{DataAnswer, DataRequest, ObjectReader, ObjectSet, SnapshotPart};
 use prism_spec::BATCH_BYTES;
 use prism_types::{Id, InstanceId};
 
@@ -77,15 +77,27 @@ fn download(
         _ => Err(io::Error::from(ErrorKind::InvalidData)),
     };
     let (holder, record) = ask(None, SnapshotPart::Record)?;
-    let (mut file, mut offset) = (File::create(archive)?, 0);
-    while offset <= bytes_max {
-        let (_, bytes) = ask(Some(holder), SnapshotPart::Archive(offset))?;
-        if bytes.is_empty() {
-            file.sync_all()?;
-            return prism_fs::replace(&record_path(archive), &record);
-        }
-        file.write_all(&bytes)?;
-        offset += bytes.len() as u64;
+    let file = File::create(archive)?;
+    let written = || match file.metadata()?.len() {
+        length if length > bytes_max => Err(io::Error::from(ErrorKind::StorageFull)),
+        length => Ok(length),
+    };
+    let missing =
+        || written().map(|offset| Some((ObjectSet::Snapshot(instance, holder, offset), offset)));
+    let store = |offset: u64, reader: ObjectReader| {
+        let limited = reader.take((bytes_max - offset).saturating_add(1));
+        io::copy(
+            &mut BufReader::with_capacity(256 << 10, limited),
+            &mut &file,
+        )?;
+        written().map(drop)
+    };
+    let mut is_complete = shared.wants.stream_objects(missing, store)?;
+    while !is_complete {
+        let (_, bytes) = ask(Some(holder), SnapshotPart::Archive(written()?))?;
+        (&file).write_all(&bytes)?;
+        is_complete = bytes.is_empty();
     }
-    Err(ErrorKind::StorageFull.into())
+    file.sync_all()?;
+    prism_fs::replace(&record_path(archive), &record)
 }

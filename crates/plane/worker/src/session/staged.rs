@@ -64,7 +64,7 @@ impl Staging {
             overfull: BTreeMap::new(),
             ended: BTreeMap::new(),
         };
-        (staging, DataRequester(ask))
+        (staging, DataRequester::new(ask))
     }
 
     pub(super) async fn next(&mut self) -> Option<StagingEvent> {

@@ -9,6 +9,7 @@ pub(crate) mod images;
 pub(crate) mod mount_points;
 pub(crate) mod mounts;
 pub(crate) mod ownership;
+mod peers;
 pub(crate) mod resolver;
 pub(crate) mod retained;
 pub(crate) mod secrets;

@@ -27,7 +27,7 @@ pub(crate) fn update(config: &Config, retained: &RetainedInputs) -> io::Result<(
         let holder = top.join(namespace.as_str());
         if !obsolete.remove(&holder.join(sha256))
             && scope.object(sha256)?.exists()
-            && let Ok(tree) = scope.tree(sha256, &super::wants::no_peers())
+            && let Ok(tree) = scope.tree(sha256, &super::peers::NoPeers)
         {
             tree.hold(&holder)?;
         }

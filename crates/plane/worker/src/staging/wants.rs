@@ -2,10 +2,10 @@
 
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use prism_protocol::{ContentQuery, DataAnswer, DataRequest};
-use prism_spec::ContentRange;
+use prism_protocol::{DataAnswer, DataRequest, PeerLinks};
 use tokio::sync::mpsc;
 
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -13,52 +13,41 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// A question, and where its answer goes.
 pub(crate) type PendingRequest = (DataRequest, SyncSender<Result<DataAnswer, String>>);
 
-/// The way to the session's loop.
-pub(crate) struct DataRequester(pub mpsc::Sender<PendingRequest>);
+/// Sends requests through the session's loop.
+#[derive(Clone, Debug)]
+pub struct DataRequester {
+    requests: mpsc::Sender<PendingRequest>,
+    links: Arc<Mutex<Option<Weak<dyn PeerLinks>>>>,
+}
 
 impl DataRequester {
+    /// Creates a requester without links.
+    pub fn new(requests: mpsc::Sender<PendingRequest>) -> Self {
+        Self {
+            requests,
+            links: Arc::default(),
+        }
+    }
+
     pub(crate) fn ask(&self, want: DataRequest) -> io::Result<DataAnswer> {
         let (answer, answered) = sync_channel(1);
-        let _then_nobody_answers = self.0.blocking_send((want, answer)).is_ok();
+        // If the loop has ended, receiving fails.
+        let _ = self.requests.blocking_send((want, answer));
         answered
             .recv_timeout(PATIENCE)
             .map_err(|_| io::Error::other("no server responded"))?
             .map_err(io::Error::other)
     }
 
-    pub(crate) fn peers<'a>(
-        &'a self,
-        scope: &'a str,
-        image: Option<&'a str>,
-    ) -> impl prism_content::Peers {
-        Peers(move |query| {
-            self.ask(DataRequest::Content(
-                scope.to_owned(),
-                image.map(str::to_owned),
-                query,
-            ))
-        })
+    /// The links of the current session, if it has any.
+    pub(crate) fn links(&self) -> Option<Arc<dyn PeerLinks>> {
+        self.links.lock().ok()?.as_ref()?.upgrade()
     }
-}
 
-/// Restricts a lookup to the content that is already on this node.
-pub(super) fn no_peers() -> impl prism_content::Peers {
-    Peers(|_: ContentQuery| -> io::Result<DataAnswer> { Err(io::ErrorKind::NotFound.into()) })
-}
-
-struct Peers<F>(F);
-
-impl<F: Fn(ContentQuery) -> io::Result<DataAnswer> + Sync> prism_content::Peers for Peers<F> {
-    fn size(&self, sha256: &str) -> io::Result<u64> {
-        match self.0(ContentQuery::Size(sha256.to_owned()))? {
-            DataAnswer::Size(size) => Ok(size),
-            _ => Err(io::ErrorKind::InvalidData.into()),
+    /// Replaces the links at the start of a session.
+    pub fn attach_links(&self, links: Weak<dyn PeerLinks>) {
+        if let Ok(mut current) = self.links.lock() {
+            *current = Some(links);
         }
-    }
-
-    fn read(&self, batch: &[ContentRange]) -> io::Result<Vec<u8>> {
-        Ok(self.0(ContentQuery::Read(batch.to_vec()))?
-            .into_bytes()
-            .into())
     }
 }

@@ -1,0 +1,125 @@
+//! Fetches objects from another node. Since protocol version 11.
+
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures::TryStreamExt;
+use prism_spec::ContentRange;
+use prism_types::{InstanceId, NodeId, Reason};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+
+use super::{DirectTarget, NodeStream, StreamItem, StreamRequest, StreamTicket};
+
+/// How long a source may send nothing.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The bytes that a node needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ObjectSet {
+    /// Ranges in a content scope. An image digest selects a node that has that image.
+    Content(String, Option<String>, Vec<ContentRange>),
+    /// The archive of an instance's snapshot, from the given node and offset.
+    Snapshot(InstanceId, NodeId, u64),
+}
+
+/// The failures of a fetch so far, which the leader avoids when it chooses a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchHistory {
+    /// Nodes that sent corrupt or incomplete data.
+    pub failed: Vec<NodeId>,
+    /// Whether a direct connection failed.
+    pub needs_relay: bool,
+}
+
+/// Where a node collects a stream.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StreamRoute {
+    /// From the follower that has the objects.
+    Direct(DirectTarget),
+    /// From the leader, which has the objects or relays them.
+    Leader(StreamTicket),
+    /// From the leader in the same process.
+    #[serde(skip)]
+    Local(ObjectReader),
+}
+
+/// A node's stream connections during one session.
+pub trait PeerLinks: Send + Sync {
+    /// Redeems a ticket at a server, by default the leader. If that is not possible, reading fails
+    /// with [`ErrorKind::Unsupported`].
+    fn collect(self: Arc<Self>, address: Option<String>, ticket: StreamTicket) -> ObjectReader;
+
+    /// Lets another node collect a stream from this one. Returns `None` without a listener.
+    fn offer(&self, request: StreamRequest) -> Option<StreamTicket>;
+}
+
+/// Reads a stream on a blocking thread. Clones share one position.
+#[derive(Clone)]
+pub struct ObjectReader(Arc<Mutex<ReadState>>);
+
+struct ReadState {
+    /// `None` marks the end, so that a cancelled task cannot look like a complete stream.
+    chunks: mpsc::Receiver<io::Result<Option<Bytes>>>,
+    current: Option<Bytes>,
+}
+
+impl ObjectReader {
+    /// Starts receiving on the current runtime.
+    pub fn spawn(mut items: NodeStream) -> Self {
+        let (sender, chunks) = mpsc::channel(2);
+        prism_spawn::task(async move {
+            loop {
+                let chunk = next_chunk(&mut items).await;
+                let is_last = !matches!(chunk, Ok(Some(_)));
+                if sender.send(chunk).await.is_err() || is_last {
+                    return;
+                }
+            }
+        });
+        let current = Some(Bytes::new());
+        Self(Arc::new(Mutex::new(ReadState { chunks, current })))
+    }
+}
+
+async fn next_chunk(items: &mut NodeStream) -> io::Result<Option<Bytes>> {
+    match tokio::time::timeout(STALL_TIMEOUT, items.try_next()).await? {
+        Ok(Some(StreamItem::Data(data))) => Ok(Some(data)),
+        Ok(Some(_)) => Err(ErrorKind::InvalidData.into()),
+        Ok(None) => Ok(None),
+        Err(why) if why.reason == Reason::Unsupported => Err(ErrorKind::Unsupported.into()),
+        Err(why) => Err(io::Error::new(ErrorKind::UnexpectedEof, why.message)),
+    }
+}
+
+impl io::Read for ObjectReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut state = self.0.lock().map_err(|_| ErrorKind::Other)?;
+        while state.current.as_ref().is_some_and(Bytes::is_empty) {
+            state.current = state
+                .chunks
+                .blocking_recv()
+                .ok_or(ErrorKind::UnexpectedEof)??;
+        }
+        state
+            .current
+            .as_mut()
+            .map_or(Ok(0), |data| data.reader().read(buffer))
+    }
+}
+
+impl PartialEq for ObjectReader {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for ObjectReader {}
+
+impl std::fmt::Debug for ObjectReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ObjectReader")
+    }
+}

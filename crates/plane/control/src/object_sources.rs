@@ -1,0 +1,86 @@
+//! Chooses the node and the route from which a worker fetches objects.
+
+use futures::{StreamExt, stream};
+use prism_protocol::{
+    ContentQuery, DataAnswer, DirectTarget, FetchHistory, ObjectSet, StreamRequest, StreamRoute,
+    open_stream, rpc,
+};
+use prism_spec::ContentRange;
+use prism_types::NodeId;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::Control;
+
+/// Streams leave this many of a node's request permits for its other requests.
+const RESERVED_REQUESTS: usize = 32;
+
+impl Control {
+    /// Serves a fetch that [`Self::may_request`] has allowed.
+    pub(crate) async fn find_source(
+        &self,
+        to: NodeId,
+        objects: ObjectSet,
+        history: FetchHistory,
+    ) -> Result<DataAnswer, String> {
+        let (holder, request) = match objects {
+            ObjectSet::Content(scope, image, ranges) => {
+                let is_valid = ranges
+                    .chunks(1)
+                    .all(|range| ContentRange::checked_length(range).is_some());
+                let first = ranges
+                    .first()
+                    .filter(|_| is_valid)
+                    .ok_or("the ranges are invalid")?;
+                let probe = ContentQuery::Size(first.sha256.clone());
+                let (holder, _) = self
+                    .query_holders(to, &history.failed, &scope, image, probe)
+                    .await?;
+                (holder, StreamRequest::Content(scope, ranges))
+            }
+            ObjectSet::Snapshot(instance, holder, offset) => {
+                let id = self.needed_snapshot(to, instance).await?;
+                (holder, StreamRequest::Snapshot(id, offset))
+            }
+        };
+        let route = self.route_objects(holder, to, request, &history).await;
+        Ok(route.map_or(DataAnswer::Done, |route| DataAnswer::Source(holder, route)))
+    }
+
+    async fn route_objects(
+        &self,
+        holder: NodeId,
+        to: NodeId,
+        request: StreamRequest,
+        history: &FetchHistory,
+    ) -> Option<StreamRoute> {
+        let source = self
+            .node(holder)
+            .filter(|_| !history.failed.contains(&holder))?;
+        let is_remote = |id: NodeId| self.sessions().get(&id).is_some_and(|s| s.is_remote);
+        if !history.needs_relay
+            && is_remote(holder)
+            && is_remote(to)
+            && let Some(address) = self.read(|s| Some(s.server(holder)?.address.clone())).await
+        {
+            let stream = Box::new(request.clone());
+            if let Ok(Some(ticket)) = source.call(rpc::OfferStream { stream }).await {
+                return Some(StreamRoute::Direct(DirectTarget { address, ticket }));
+            }
+        }
+        let permit = self.stream_permit(to)?;
+        // Nothing is read until the node collects the stream.
+        let items = stream::once(async move { open_stream(source, request, None) })
+            .flatten()
+            .map(move |item| {
+                let _held = &permit;
+                item
+            });
+        self.node(to)?.route_stream(items.boxed())
+    }
+
+    fn stream_permit(&self, node: NodeId) -> Option<OwnedSemaphorePermit> {
+        let permits = self.sessions().get(&node)?.link.wants.clone();
+        let has_spare = permits.available_permits() > RESERVED_REQUESTS;
+        permits.try_acquire_owned().ok().filter(|_| has_spare)
+    }
+}

@@ -24,7 +24,7 @@ pub fn run(scale: Scale) -> Result<Value> {
         return Ok(json!({"skipped": "needs root and sshd; scripts/setup-test-host installs it"}));
     }
     crate::procs::raise_open_file_limit()?;
-    let (file_mib, idle) = scale.pick((256, 1_000), (2, 20));
+    let (file_mib, idle) = scale.pick((128, 1_000), (2, 20));
     let mut metrics = json!({"file_mib": file_mib, "idle_streams": idle, "stalled_readers": STALLED_READERS, "quick": scale.quick});
     for round_trip_ms in [0, 20] {
         eprintln!("round trip of {round_trip_ms} ms");

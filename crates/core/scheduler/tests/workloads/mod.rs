@@ -49,7 +49,7 @@ pub fn service(n: u32, replicas: u32, edit: impl FnOnce(&mut InstanceSpec)) -> W
 pub fn tasks_of(namespace: &str, priority: i32, count: u32) -> JobSpec {
     JobSpec {
         priority,
-        ..within(namespace, array(count))
+        ..in_namespace(namespace, array(count))
     }
 }
 

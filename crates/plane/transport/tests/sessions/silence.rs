@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use prism_protocol::{pair, rpc};
+use prism_protocol::{NodeRpc, pair, rpc};
 use prism_transport::{WireError, relay_control};
 use prism_types::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use prism_api::{Access, Denied, Op, ROUTES, Reach, Role, Route};
 use prism_types::{Name, Noun, Scope, Verb};
+use proptest::prelude::*;
 
 #[test]
 fn each_path_and_method_has_one_route() {

@@ -472,13 +472,8 @@ async fn poll_once(
     let with_files: Vec<NodeId> = control
         .read(|s| ids.filter(|id| s.has_parked(*id)).collect())
         .await;
-    let view = autopilot_view(
-        store,
-        &servers,
-        (&members, &with_files),
-        since.elapsed(),
-        limit,
-    );
+    let elapsed = since.elapsed();
+    let view = autopilot_view(store, &servers, (&members, &with_files), elapsed, limit);
     let plan = autopilot::plan_removal(&view);
     *gossip_service.retained() = plan.retained;
     if let Some(id) = plan.retire {

@@ -8,9 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use prism_protocol::{
     BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, Hello, LogOf, NodeError,
-    NodeFacts, NodeFuture, NodeRequest, NodeResponse, NodeRpc, Readings, Snapshot, SnapshotCall,
-    SnapshotInfo, Stream, TaskOutcome, ToControl, ToWorker, WorkerEnd, not_found, serve_calls,
-    too_old,
+    NodeFacts, NodeFuture, NodeRequest, NodeResponse, NodeRpc, Readings, SnapshotInfo, Stream,
+    TaskOutcome, ToControl, ToWorker, WorkerEnd, not_found, serve_calls, too_old,
 };
 use prism_spec::InstanceOrder;
 use prism_types::{

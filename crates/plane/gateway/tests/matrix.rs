@@ -428,6 +428,11 @@ async fn lists_and_events_leave_other_namespaces_out() {
             "{name} shows nothing to anybody: {seen:?}"
         );
     }
+}
+
+#[tokio::test]
+async fn job_totals_leave_other_namespaces_out() {
+    let w = fixture().await;
     let count = |valid_in: ValidIn| {
         let w = &w;
         async move {

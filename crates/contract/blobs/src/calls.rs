@@ -14,6 +14,9 @@ pub enum BlobRequest {
     Get(Vec<ObjectId>),
     /// Postpones the collection of objects, and returns those that are not stored durably.
     Touch(Vec<ObjectId>),
+    /// Announces the next reads, with their lengths, so that the worker can stream them. It is not
+    /// sent to other nodes.
+    ReadAhead(Vec<(ObjectId, usize)>),
 }
 
 /// A call from the leader to one server's store.

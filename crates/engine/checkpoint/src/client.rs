@@ -60,6 +60,11 @@ impl BlobClient {
         self.0(BlobRequest::Put(objects)).map(drop)
     }
 
+    pub(crate) fn read_ahead(&self, objects: Vec<(ObjectId, usize)>) {
+        // The reads themselves report failures.
+        let _ = self.0(BlobRequest::ReadAhead(objects));
+    }
+
     /// Returns one object for each ID, in order.
     pub(crate) fn get_batch(&self, ids: &[ObjectId]) -> Result<Vec<Object>, BlobError> {
         let BlobAnswer::Objects(objects) = self.0(BlobRequest::Get(ids.to_vec()))? else {

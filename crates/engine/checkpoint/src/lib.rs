@@ -21,6 +21,6 @@ pub use client::BlobClient;
 pub use directory::{AgentDirectory, DirectoryOptions};
 pub use error::CheckpointError;
 pub use helper::maybe_directory_helper;
-pub use prism_blobs::{BlobAnswer, BlobCall, BlobError, BlobRef, BlobRequest};
+pub use prism_blobs::{BlobAnswer, BlobCall, BlobError, BlobRef, BlobRequest, Object, ObjectId};
 pub use store::ObjectStore;
 pub use workdir::RootLayout;

@@ -43,7 +43,13 @@ pub(crate) fn write_files(
             }
         }
     }
-    for batch in batches(&chunks, |(.., length)| *length) {
+    let batches = batches(&chunks, |(.., length)| *length);
+    if batches.len() > 1 {
+        blobs.read_ahead(Vec::from_iter(
+            chunks.iter().map(|(_, id, _, length)| (*id, *length)),
+        ));
+    }
+    for batch in batches {
         let ids = Vec::from_iter(batch.iter().map(|(_, id, ..)| *id));
         let objects = blobs.get_batch(&ids);
         if let Err(BlobError::Lost(_)) = objects {

@@ -54,6 +54,7 @@ impl NamespaceStore {
                 ))),
                 None => self.put(&objects).map_err(disk_error),
             },
+            BlobRequest::ReadAhead(_) => Ok(BlobAnswer::Done),
             BlobRequest::Get(ids) => self.get(&ids),
             BlobRequest::Touch(ids) => self.touch(&ids).map_err(disk_error),
         }

@@ -156,13 +156,12 @@ impl Control {
         .await
     }
 
-    /// Serves a request in the namespace of an agent's run, if that run is on the requesting node.
-    pub(crate) async fn serve_blobs(
+    /// Fails unless the instance is an agent's run on this node.
+    pub(crate) async fn run_namespace(
         &self,
         node: NodeId,
         run: InstanceId,
-        request: BlobRequest,
-    ) -> Result<BlobAnswer, BlobError> {
+    ) -> Result<prism_types::Name, BlobError> {
         let namespace = |s: &State| {
             let run = s.instance(run)?;
             (run.node == Some(node) && run.spec.agent.is_some()).then(|| run.spec.namespace.clone())
@@ -172,6 +171,17 @@ impl Control {
                 "instance {run} is not an agent's run on this node"
             )));
         };
+        Ok(namespace)
+    }
+
+    /// Serves a request in the namespace of an agent's run, if that run is on the requesting node.
+    pub(crate) async fn serve_blobs(
+        &self,
+        node: NodeId,
+        run: InstanceId,
+        request: BlobRequest,
+    ) -> Result<BlobAnswer, BlobError> {
+        let namespace = self.run_namespace(node, run).await?;
         self.blobs().serve(&namespace, request).await
     }
 }

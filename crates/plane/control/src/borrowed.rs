@@ -72,7 +72,7 @@ impl Control {
             DataRequest::Content(scope, image, _) => may_read(scope, image.as_deref()),
             DataRequest::Fetch(objects, _) => match &**objects {
                 ObjectSet::Content(scope, image, _) => may_read(scope, image.as_deref()),
-                ObjectSet::Snapshot(..) => false,
+                ObjectSet::Snapshot(..) | ObjectSet::Blobs(..) => false,
             },
             DataRequest::Blobs(..) | DataRequest::Snapshot(..) => false,
         }

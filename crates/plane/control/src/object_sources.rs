@@ -37,6 +37,18 @@ impl Control {
                     .await?;
                 (holder, StreamRequest::Content(scope, ranges))
             }
+            ObjectSet::Blobs(run, objects) => {
+                let namespace = self
+                    .run_namespace(to, run)
+                    .await
+                    .map_err(|e| e.to_string())?;
+                let server = self
+                    .first_data_nodes(1, None)
+                    .await
+                    .pop()
+                    .ok_or("no server is connected")?;
+                (server.id, StreamRequest::Blobs(namespace, objects))
+            }
             ObjectSet::Snapshot(instance, holder, offset) => {
                 let id = self.needed_snapshot(to, instance).await?;
                 (holder, StreamRequest::Snapshot(id, offset))

@@ -1,12 +1,19 @@
 //! Agent data on a node: the client for its runs and, on a server, the store.
 
-use prism_checkpoint::{BlobAnswer, BlobCall, BlobClient, BlobError, BlobRequest, ObjectStore};
-use prism_protocol::{DataAnswer, DataRequest};
+use std::collections::VecDeque;
+use std::io::Read;
+use std::sync::{Mutex, PoisonError};
+
+use prism_checkpoint::{
+    BlobAnswer, BlobCall, BlobClient, BlobError, BlobRequest, Object, ObjectId, ObjectStore,
+};
+use prism_protocol::{DataAnswer, DataRequest, FetchHistory, ObjectReader, ObjectSet};
 use prism_types::InstanceId;
 
 use crate::Config;
 use crate::disk::{Disk, DiskCapacity};
 use crate::session::WorkerShared;
+use crate::staging::wants::DataRequester;
 
 /// Agent data leaves this much free, or a tenth of a small disk. Both reserves exceed the level at
 /// which the server refuses new work, so that agents cannot block the rest of the cluster.
@@ -41,12 +48,76 @@ pub fn check_reserve(disk: Disk) -> Result<(), BlobError> {
 
 /// A client for the namespace of an agent's run. Its calls must not run on an async thread.
 pub(crate) fn client(shared: &WorkerShared, run: InstanceId) -> BlobClient {
-    let leader = shared.wants.clone();
-    BlobClient::new(
-        move |request| match leader.ask(DataRequest::Blobs(run, request)) {
+    BlobClient::new(blob_transport(shared.wants.clone(), run))
+}
+
+#[doc(hidden)]
+pub fn blob_transport(
+    leader: DataRequester,
+    run: InstanceId,
+) -> impl Fn(BlobRequest) -> Result<BlobAnswer, BlobError> + Send + Sync {
+    let ahead = Mutex::new(None::<BlobStream>);
+    move |request| {
+        let stream = || ahead.lock().unwrap_or_else(PoisonError::into_inner);
+        if let BlobRequest::ReadAhead(objects) = request {
+            *stream() = BlobStream::open(&leader, run, objects);
+            return Ok(BlobAnswer::Done);
+        }
+        if let BlobRequest::Get(ids) = &request {
+            let matching = stream().take_if(|open| open.starts_with(ids));
+            // A stream that fails is dropped, and the leader then searches every server.
+            if let Some(mut open) = matching
+                && let Some(objects) = open.read(ids.len())
+            {
+                *stream() = (!open.pending.is_empty()).then_some(open);
+                return Ok(BlobAnswer::Objects(objects));
+            }
+        }
+        match leader.ask(DataRequest::Blobs(run, request)) {
             Ok(DataAnswer::Blobs(result)) => result,
             Ok(_) => Err(BlobError::unexpected_answer()),
             Err(error) => Err(BlobError::Unavailable(error.to_string())),
-        },
-    )
+        }
+    }
+}
+
+/// The objects that a restore has announced and not read yet.
+struct BlobStream {
+    pending: VecDeque<(ObjectId, usize)>,
+    reader: ObjectReader,
+}
+
+impl BlobStream {
+    fn open(
+        leader: &DataRequester,
+        run: InstanceId,
+        objects: Vec<(ObjectId, usize)>,
+    ) -> Option<Self> {
+        let wanted = Box::new(ObjectSet::Blobs(run, objects.clone()));
+        let request = DataRequest::Fetch(wanted, FetchHistory::default());
+        let DataAnswer::Source(_, route) = leader.ask(request).ok()? else {
+            return None;
+        };
+        Some(Self {
+            pending: objects.into(),
+            reader: leader.open(route)?,
+        })
+    }
+
+    fn starts_with(&self, ids: &[ObjectId]) -> bool {
+        self.pending
+            .iter()
+            .map(|(id, _)| id)
+            .take(ids.len())
+            .eq(ids)
+    }
+
+    fn read(&mut self, count: usize) -> Option<Vec<Object>> {
+        let read = |(id, length): (ObjectId, usize)| {
+            let mut data = vec![0; length];
+            self.reader.read_exact(&mut data).ok()?;
+            Some(Object::new(data.into())).filter(|object| object.id == id)
+        };
+        self.pending.drain(..count).map(read).collect()
+    }
 }

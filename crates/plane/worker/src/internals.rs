@@ -1,6 +1,6 @@
 //! Private items that this crate's tests use. Other crates must not use them.
 
-pub use crate::blobs::check_reserve;
+pub use crate::blobs::{blob_transport, check_reserve};
 pub use crate::borrowed::receive::store_results;
 pub use crate::borrowed::saver::{UnsavedOutcome, mark_unsaved};
 pub use crate::borrowed::upload::Upload;
@@ -34,6 +34,7 @@ pub use crate::staging::subpath_guard::{SubpathGuard, VolumeKeys, writer_name};
 pub use crate::staging::volume_files::{LockedVolume, mount_source};
 pub use crate::staging::volume_setup::VolumeSetup;
 pub use crate::staging::volumes::remove_data;
+pub use crate::staging::wants::DataRequester;
 pub use crate::storage::owner::claim_disks;
 pub use crate::storage::space::measure;
 pub use crate::storage::{open, remove};

@@ -34,6 +34,8 @@ pub enum StreamRequest {
     Content(String, Vec<ContentRange>),
     /// A snapshot's archive from an offset.
     Snapshot(String, u64),
+    /// Agent data with each object's length, concatenated.
+    Blobs(prism_types::Name, Vec<(prism_blobs::ObjectId, usize)>),
     /// One log. Fails if output is dropped before it is read.
     Log {
         /// The log's owner.

@@ -23,6 +23,8 @@ pub enum ObjectSet {
     Content(String, Option<String>, Vec<ContentRange>),
     /// The archive of an instance's snapshot, from the given node and offset.
     Snapshot(InstanceId, NodeId, u64),
+    /// Agent data in the namespace of a run, with each object's length.
+    Blobs(InstanceId, Vec<(prism_blobs::ObjectId, usize)>),
 }
 
 /// The failures of a fetch so far, which the leader avoids when it chooses a source.

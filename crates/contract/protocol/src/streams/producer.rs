@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use prism_blobs::{BlobAnswer, BlobCall, BlobRequest, ObjectId, batches};
 use prism_spec::ContentRange;
-use prism_types::{InstanceId, JobId, Reason, Rejection};
+use prism_types::{InstanceId, JobId, Name, Reason, Rejection};
 use tokio::sync::mpsc;
 
 use super::output::OutputReader;
@@ -55,6 +56,7 @@ impl StreamProducer {
             }
             StreamRequest::Content(scope, ranges) => self.content(scope, ranges).await,
             StreamRequest::Snapshot(id, offset) => self.snapshot(id, offset).await,
+            StreamRequest::Blobs(namespace, objects) => self.blobs(namespace, objects).await,
             StreamRequest::Log {
                 of,
                 stream,
@@ -161,6 +163,27 @@ impl StreamProducer {
                 return Err(Rejection::new(Reason::Internal, "an object is truncated"));
             }
             self.send_chunks(data).await?;
+        }
+        Ok(())
+    }
+
+    async fn blobs(
+        &self,
+        namespace: Name,
+        wanted: Vec<(ObjectId, usize)>,
+    ) -> Result<(), NodeError> {
+        for batch in batches(&wanted, |(_, length)| {
+            prism_blobs::OBJECT_BYTES.min(*length)
+        }) {
+            let get = BlobRequest::Get(batch.iter().map(|(id, _)| *id).collect());
+            let call = rpc::Blobs(BlobCall::Request(namespace.clone(), get));
+            let objects = match self.node.call(call).await? {
+                Ok(BlobAnswer::Objects(objects)) if objects.len() == batch.len() => objects,
+                _ => return Err(crate::not_found("the server lacks some of the agent data")),
+            };
+            for object in objects {
+                self.send_chunks(object.data).await?;
+            }
         }
         Ok(())
     }

@@ -86,6 +86,7 @@ impl FakeData {
                 stored.extend(objects.into_iter().map(|object| (object.id, object)));
                 BlobAnswer::Done
             }
+            BlobRequest::ReadAhead(_) => BlobAnswer::Done,
             BlobRequest::Get(ids) => BlobAnswer::Objects(
                 ids.iter()
                     .filter_map(|id| stored.get(id).cloned())

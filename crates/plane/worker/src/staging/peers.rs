@@ -65,7 +65,7 @@ impl DataRequester {
         Ok(false)
     }
 
-    fn open(&self, route: StreamRoute) -> Option<ObjectReader> {
+    pub(crate) fn open(&self, route: StreamRoute) -> Option<ObjectReader> {
         Some(match route {
             StreamRoute::Direct(at) => self.links()?.collect(Some(at.address), at.ticket),
             StreamRoute::Leader(ticket) => self.links()?.collect(None, ticket),

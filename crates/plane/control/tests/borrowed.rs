@@ -18,7 +18,7 @@ use crate::fake_worker::{FakeWorker, bounded, hello};
 use crate::workloads::{WEB, apply, cluster, spec, until};
 
 /// Joins node 2 as a pool's machine. Returns it with a task that is too large for node 1.
-async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
+pub async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
     let propose = async |command| control.propose(command, None).await.unwrap();
     let pool = "pool: burst\nprovider: command\ncommand: {run: [x]}\nmachine: {cpu: 100, memory: 8Gi}\nmax: 1";
     let pool = parse_pool_file("pool.yaml", pool.as_bytes()).unwrap();

@@ -6,6 +6,7 @@ mod borrowed;
 mod fake_worker;
 mod instances;
 mod lead;
+mod object_sources;
 mod restore;
 mod services;
 mod unit;

@@ -5,5 +5,6 @@ mod hostile;
 mod kit;
 mod legacy_calls;
 mod messages;
+mod objects;
 mod silence;
 mod streams;

@@ -23,6 +23,7 @@ mod service_output;
 mod staging_gpus_driver_files;
 mod staging_mount_points;
 mod staging_ownership;
+mod staging_peers;
 mod staging_subpath_guard;
 mod staging_sync;
 mod staging_volume_setup;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes as Blob;
 use prism_protocol::*;
-use prism_transport::PROTOCOL_VERSIONS;
+use prism_transport::{PROTOCOL_VERSIONS, RemoteNode};
 use prism_types::*;
 use tokio::io::AsyncWriteExt;
 
@@ -16,13 +16,14 @@ use super::kit::{
 #[tokio::test]
 async fn every_call_round_trips() {
     for version in PROTOCOL_VERSIONS {
-        check_every_call(version).await;
+        let session = session_pair_at(version, 256).await;
+        check_exec_calls(&session.link.node, sandbox()).await;
+        check_file_calls(&session.link.node, sandbox()).await;
+        check_storage_calls(&session.link.node, sandbox()).await;
     }
 }
 
-async fn check_every_call(version: u16) {
-    let session = session_pair_at(version, 256).await;
-    let (node, s) = (&session.link.node, sandbox());
+async fn check_exec_calls(node: &RemoteNode, sandbox: InstanceId) {
     let request = ExecRequest {
         id: "x".into(),
         argv: vec!["a".into(), "b".into()],
@@ -34,157 +35,112 @@ async fn check_every_call(version: u16) {
         login: false,
         tag: None,
     };
-    assert_eq!(
-        node.call(rpc::Exec {
-            sandbox: s,
-            exec: request
-        })
-        .await
-        .unwrap()
-        .argv,
-        ["a", "b"]
-    );
-    assert_eq!(
-        node.call(rpc::ExecInfo {
-            sandbox: s,
-            exec: "i".into(),
-            wait: None
-        })
-        .await
-        .unwrap()
-        .id,
-        "i"
-    );
-    assert_eq!(
-        node.call(rpc::Execs { sandbox: s }).await.unwrap()[0].id,
-        s.to_string()
-    );
+    let call = rpc::Exec {
+        sandbox,
+        exec: request,
+    };
+    assert_eq!(node.call(call).await.unwrap().argv, ["a", "b"]);
+    let call = rpc::ExecInfo {
+        sandbox,
+        exec: "i".into(),
+        wait: None,
+    };
+    assert_eq!(node.call(call).await.unwrap().id, "i");
+    let call = rpc::Execs { sandbox };
+    assert_eq!(node.call(call).await.unwrap()[0].id, sandbox.to_string());
     let data = Blob::from(vec![1; 100_000]);
-    let error = node
-        .call(rpc::ExecInput {
-            sandbox: s,
-            exec: "i".into(),
-            data: data.clone(),
-            eof: true,
-        })
-        .await
-        .unwrap_err();
+    let call = rpc::ExecInput {
+        sandbox,
+        exec: "i".into(),
+        data,
+        eof: true,
+    };
+    let error = node.call(call).await.unwrap_err();
     assert_eq!(
         (error.reason, error.message.as_str()),
         (Reason::WrongState, "100000 bytes, eof true")
     );
-    let error = node
-        .call(rpc::ExecSignal {
-            sandbox: s,
-            exec: "i".into(),
-            signal: -9,
-        })
-        .await
-        .unwrap_err();
+    let call = rpc::ExecSignal {
+        sandbox,
+        exec: "i".into(),
+        signal: -9,
+    };
+    let error = node.call(call).await.unwrap_err();
     assert_eq!(error.message, "signal -9");
-    let error = node
-        .call(rpc::ExecResize {
-            sandbox: s,
-            exec: "i".into(),
-            rows: 24,
-            columns: 80,
-        })
-        .await
-        .unwrap_err();
+    let call = rpc::ExecResize {
+        sandbox,
+        exec: "i".into(),
+        rows: 24,
+        columns: 80,
+    };
+    let error = node.call(call).await.unwrap_err();
     assert_eq!(error.message, "24 x 80");
-    let of = LogOf::Exec(s, "i".into());
-    let out = node
-        .call(rpc::Output {
-            of,
-            stream: Stream::Stderr,
-            offset: 9,
-            max: 70_000,
-            wait: None,
-        })
-        .await
-        .unwrap();
+}
+
+async fn check_file_calls(node: &RemoteNode, sandbox: InstanceId) {
+    let data = Blob::from(vec![1; 100_000]);
+    let of = LogOf::Exec(sandbox, "i".into());
+    let call = rpc::Output {
+        of,
+        stream: Stream::Stderr,
+        offset: 9,
+        max: 70_000,
+        wait: None,
+    };
+    let out = node.call(call).await.unwrap();
     assert_eq!((out.offset, out.data.len(), out.end), (9, 70_000, true));
-    let part = node
-        .call(rpc::FileRead {
-            sandbox: s,
-            path: "/p".into(),
-            offset: 4,
-            max: 10,
-        })
-        .await
-        .unwrap();
+    let call = rpc::FileRead {
+        sandbox,
+        path: "/p".into(),
+        offset: 4,
+        max: 10,
+    };
+    let part = node.call(call).await.unwrap();
     assert_eq!(
         (part.offset, &part.data[..], part.end),
         (4, &b"/p"[..], false)
     );
-    let error = node
-        .call(rpc::FileWrite {
-            sandbox: s,
-            path: "/p".into(),
-            data,
-            mode: 0o600,
-        })
-        .await
-        .unwrap_err();
+    let call = rpc::FileWrite {
+        sandbox,
+        path: "/p".into(),
+        data,
+        mode: 0o600,
+    };
+    let error = node.call(call).await.unwrap_err();
     assert_eq!(error.message, "100000 bytes, 600");
-    assert_eq!(
-        node.call(rpc::FileList {
-            sandbox: s,
-            path: "/l".into()
-        })
-        .await
-        .unwrap()
-        .len(),
-        2
-    );
-    assert_eq!(
-        node.call(rpc::FileStat {
-            sandbox: s,
-            path: "/s".into()
-        })
-        .await
-        .unwrap()
-        .name,
-        "/s"
-    );
+    let call = rpc::FileList {
+        sandbox,
+        path: "/l".into(),
+    };
+    assert_eq!(node.call(call).await.unwrap().len(), 2);
+    let call = rpc::FileStat {
+        sandbox,
+        path: "/s".into(),
+    };
+    assert_eq!(node.call(call).await.unwrap().name, "/s");
     node.call(rpc::FileMkdir {
-        sandbox: s,
+        sandbox,
         path: "/d".into(),
     })
     .await
     .unwrap();
-    assert_eq!(
-        node.call(rpc::FileRemove {
-            sandbox: s,
-            path: "/r".into()
-        })
-        .await
-        .unwrap_err()
-        .message,
-        "/r"
-    );
-    assert_eq!(
-        node.call(rpc::Snapshot { sandbox: s })
-            .await
-            .unwrap()
-            .sandbox,
-        s
-    );
-    assert!(
-        node.call(rpc::Snapshots { sandbox: None })
-            .await
-            .unwrap()
-            .is_empty()
-    );
-    assert_eq!(
-        node.call(rpc::ImageLoad {
-            path: "f".into(),
-            name: Some("n".into())
-        })
-        .await
-        .unwrap(),
-        "n"
-    );
+    let call = rpc::FileRemove {
+        sandbox,
+        path: "/r".into(),
+    };
+    assert_eq!(node.call(call).await.unwrap_err().message, "/r");
+}
+
+async fn check_storage_calls(node: &RemoteNode, sandbox: InstanceId) {
+    let call = rpc::Snapshot { sandbox };
+    assert_eq!(node.call(call).await.unwrap().sandbox, sandbox);
+    let call = rpc::Snapshots { sandbox: None };
+    assert!(node.call(call).await.unwrap().is_empty());
+    let call = rpc::ImageLoad {
+        path: "f".into(),
+        name: Some("n".into()),
+    };
+    assert_eq!(node.call(call).await.unwrap(), "n");
     assert_eq!(node.call(rpc::Images {}).await.unwrap(), ["host"]);
 }
 

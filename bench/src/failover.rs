@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use parking_lot::Mutex;
 use prism_api::routes;
 use prism_client::Client;
 use serde_json::{Value, json};
@@ -196,7 +197,7 @@ impl Load {
                     let number = numbers.fetch_add(1, Ordering::Relaxed);
                     let key = format!("load-{number}");
                     if let Some(job) = write(&clients, &stopped, number, &key).await {
-                        lock(&acknowledged).insert(key, job);
+                        acknowledged.lock().insert(key, job);
                     }
                     tokio::time::sleep(SUBMIT_INTERVAL).await;
                 }
@@ -208,11 +209,11 @@ impl Load {
 
     /// Replaces the clients after a server has restarted.
     fn refresh_clients(&self, servers: &[Server]) {
-        *lock(&self.clients) = servers.iter().map(|s| s.client.clone()).collect();
+        *self.clients.lock() = servers.iter().map(|s| s.client.clone()).collect();
     }
 
     fn acknowledged(&self) -> usize {
-        lock(&self.acknowledged).len()
+        self.acknowledged.lock().len()
     }
 
     async fn stop(self) -> BTreeMap<String, String> {
@@ -220,12 +221,8 @@ impl Load {
         for writer in self.writers {
             let _ = writer.await;
         }
-        std::mem::take(&mut *lock(&self.acknowledged))
+        std::mem::take(&mut *self.acknowledged.lock())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Retries a submission until a server acknowledges it. Returns `None` if the load is stopped first.
@@ -238,7 +235,7 @@ async fn write(
     let mut index = usize::try_from(number).unwrap_or_default();
     loop {
         let client = {
-            let all = lock(clients);
+            let all = clients.lock();
             all[index % all.len()].clone()
         };
         match submit(&client, key).await {

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use parking_lot::Mutex;
 use prism_api::routes;
 use prism_e2e::chaos::Random;
 use serde_json::{Value, json};
@@ -52,7 +52,7 @@ impl Job {
             Err(e) if e.outcome() == prism_types::Outcome::NotApplied => CallOutcome::NotApplied,
             Err(_) => CallOutcome::Unknown,
         };
-        let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = counts.lock();
         let error = response.as_ref().err().map(ToString::to_string);
         counts.record_call("submit", outcome, error);
         drop(counts);

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 /// The writes to one table or directory. A number is never retried, so a failed write may be stored or missing.
 #[derive(Debug, Default)]
@@ -20,24 +21,18 @@ impl Ledger {
     pub fn write<E>(&self, store: impl FnOnce(u64, &str) -> Result<(), E>) -> Result<(), E> {
         let number = self.attempts.fetch_add(1, Ordering::Relaxed);
         store(number, &content(number))?;
-        self.lock().push(number);
+        self.acknowledged.lock().push(number);
         Ok(())
     }
 
     /// Returns the acknowledged numbers. While writes continue, call this before reading the stored data.
     pub fn acknowledged(&self) -> Vec<u64> {
-        self.lock().clone()
+        self.acknowledged.lock().clone()
     }
 
     /// Counts the acknowledged writes.
     pub fn count(&self) -> usize {
-        self.lock().len()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.acknowledged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.acknowledged.lock().len()
     }
 }
 

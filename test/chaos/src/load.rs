@@ -1,10 +1,10 @@
 //! Register clients: threads that read and write a few namespaces through all servers and record requests, timings and responses.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use prism_api::{ApiRequest, Op};
 use prism_client::ClientError;
 use prism_e2e::chaos::Random;
@@ -80,12 +80,6 @@ impl Histories {
         }
     }
 
-    fn registers(&self) -> MutexGuard<'_, Registers> {
-        self.registers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Nanoseconds since the histories were created.
     pub fn now(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX)
@@ -93,7 +87,7 @@ impl Histories {
 
     /// Picks a random register and operation.
     fn next_operation(&self, random: &mut Random) -> (usize, String, Operation) {
-        let mut registers = self.registers();
+        let mut registers = self.registers.lock();
         let slot = random.below(ACTIVE_REGISTERS as u64) as usize;
         let mut index = registers.active[slot];
         let current = &registers.all[index];
@@ -118,7 +112,7 @@ impl Histories {
     }
 
     fn record(&self, index: usize, span: Span<Call>) {
-        let mut registers = self.registers();
+        let mut registers = self.registers.lock();
         let register = &mut registers.all[index];
         register.unknown += usize::from(span.to.is_none());
         register.calls.push(span);
@@ -131,7 +125,8 @@ impl Histories {
     pub fn read_all(&self, access: &Access, counts: &Mutex<Counts>) -> Result<()> {
         let api = ClusterClient::with_timeout(access, Duration::from_secs(20))?;
         let names: Vec<String> = self
-            .registers()
+            .registers
+            .lock()
             .all
             .iter()
             .map(|r| r.name.clone())
@@ -163,7 +158,7 @@ impl Histories {
         let response = api.request(server, request(name, op));
         let to = self.now();
         let (answer, outcome) = classify(op, &response);
-        let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = counts.lock();
         counts.record_call(op.kind(), outcome, response.err().map(|e| e.to_string()));
         drop(counts);
         let span = |to| Span {
@@ -186,7 +181,7 @@ impl Histories {
     /// Returns all recorded histories.
     pub fn all(self) -> Vec<Register> {
         let registers = self.registers.into_inner();
-        registers.unwrap_or_else(PoisonError::into_inner).all
+        registers.all
     }
 }
 

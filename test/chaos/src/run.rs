@@ -2,10 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use parking_lot::Mutex;
 use prism_e2e::chaos::{Random, SoakOptions};
 
 use crate::counts::Counts;
@@ -24,10 +24,6 @@ const CLIENTS: usize = 4;
 const SEARCH_STEPS_MAX: u64 = 3_000_000;
 /// Number of calls printed on each side of a call that cannot be linearized.
 const CONTEXT_CALLS: usize = 12;
-
-fn lock(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
-    counts.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Runs the chaos test and returns whether it passed.
 ///
@@ -56,7 +52,7 @@ pub fn run(options: &SoakOptions, store: StoreBackend) -> Result<bool> {
             .unwrap_or_else(|_| Err(anyhow!("see the panic above"))),
         Err(_) => Ok(()),
     };
-    let mut counts = counts.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut counts = counts.into_inner();
     for e in [result.err(), shutdown.err()].into_iter().flatten() {
         counts.violation(format!("{e:#}"));
     }
@@ -125,7 +121,7 @@ fn run_scenario(
     // Check the histories even after another failure, because they may reveal its cause.
     let recovery = fault_result.and_then(|()| heal_and_verify(site, counts, &histories, &mut jobs));
     let recovery = recovery.and_then(|()| data.finish());
-    lock(counts).set_data(data.report());
+    counts.lock().set_data(data.report());
     let linear = check_histories(histories, counts);
     recovery.and(linear)
 }
@@ -159,7 +155,7 @@ fn inject_faults(
         site.ensure_running()
             .and_then(|()| data.after_fault(fault.database(), &baseline))
             .with_context(|| format!("after {} of {target}", fault.name()))?;
-        let mut counts = lock(counts);
+        let mut counts = counts.lock();
         counts.record_recovery(fault, after);
         println!(
             "{:>4} s  {} of {target} for {:.1} s; writes at every server after {:.1} s more; {} rows; {}",
@@ -191,7 +187,7 @@ fn heal_and_verify(
         Err(e) => bail!("the client of jobs: {e:#}"),
     };
     let recorded = jobs::check(&site.access, counts, jobs)?;
-    lock(counts).recorded(recorded);
+    counts.lock().recorded(recorded);
     histories.read_all(&site.access, counts)
 }
 
@@ -200,7 +196,9 @@ fn check_histories(histories: Histories, counts: &Mutex<Counts>) -> Result<()> {
     let registers = histories.all();
     let calls: usize = registers.iter().map(|r| r.calls.len()).sum();
     let write_gap = longest_write_gap(&registers);
-    lock(counts).checked(registers.len() as u64, calls as u64, write_gap);
+    counts
+        .lock()
+        .checked(registers.len() as u64, calls as u64, write_gap);
     for register in &registers {
         match check(
             &crate::register::Register,

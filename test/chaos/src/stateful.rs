@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use crate::database::client::RowClient;
@@ -148,7 +148,7 @@ impl StatefulLoad {
     }
 
     fn events(&self) -> MutexGuard<'_, VolumeEvents> {
-        let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.events.lock();
         for directory in &self.volume_directories {
             events.collect(directory);
         }

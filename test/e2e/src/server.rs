@@ -3,9 +3,10 @@
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -280,7 +281,7 @@ impl SharedServer {
     /// # Panics
     /// When it does not start.
     pub fn get_with(&self, args: &[&str]) -> Arc<Server> {
-        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.0.lock();
         slot.upgrade().unwrap_or_else(|| {
             let server = Arc::new(Server::start_with(args));
             *slot = Arc::downgrade(&server);

@@ -19,10 +19,10 @@ mod tiers;
 mod timing;
 
 use std::process::ExitCode;
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use anyhow::Result;
+use parking_lot::Mutex;
 
 use crate::repo::Repo;
 use groups::{GROUPS, Group, GroupPhase, GroupWork};
@@ -88,7 +88,7 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
         let started = Instant::now();
         if let Some(result) = run_group(group, session) {
             let outcome = result.unwrap_or_else(|e| Outcome::setup_failure(format!("{e:#}")));
-            let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut report = report.lock();
             report.add(group.name, started.elapsed(), outcome);
         }
     };
@@ -124,7 +124,7 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
         .timings
         .end_phase("remaining lints and VM disks", &waiting);
     run_together("emulated", GroupPhase::Emulated);
-    report.into_inner().unwrap_or_else(PoisonError::into_inner)
+    report.into_inner()
 }
 
 /// Returns `None` if `-p` or `--shard` selected none of the group's tests.

@@ -1,7 +1,8 @@
 //! Collects the skips that tests report, which libtest would count as passed.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// Names the file to which a test appends `TEST<TAB>REASON`, or `TEST<TAB>REASON<TAB>optional`.
 pub const VARIABLE: &str = "PRISM_TEST_SKIP_FILE";
@@ -24,10 +25,7 @@ pub struct SkipLog(Mutex<Vec<SkippedTest>>);
 impl SkipLog {
     /// Adds a skipped test.
     pub fn add(&self, skip: SkippedTest) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(skip);
+        self.0.lock().push(skip);
     }
 
     /// Adds the skip file of one process, and returns the number of tests in it.
@@ -55,11 +53,7 @@ impl SkipLog {
 
     /// All skipped tests, by label.
     pub fn sorted(&self) -> Vec<SkippedTest> {
-        let mut skips = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let mut skips = self.0.lock().clone();
         skips.sort();
         skips
     }

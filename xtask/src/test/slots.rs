@@ -1,6 +1,6 @@
 //! A first-come, first-served limit on the number of tests that run at once.
 
-use std::sync::{Condvar, Mutex, PoisonError};
+use parking_lot::{Condvar, Mutex};
 
 /// A fair counting semaphore.
 pub struct TestSlots {
@@ -37,14 +37,13 @@ impl TestSlots {
 
     /// Waits for a free slot and holds it while `work` runs.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        let lock = || self.tickets.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.tickets.lock();
         let mut tickets = lock();
         tickets.issued += 1;
         let ticket = tickets.issued;
-        drop(
-            self.released
-                .wait_while(tickets, |t| ticket > t.returned + self.capacity),
-        );
+        self.released
+            .wait_while(&mut tickets, |t| ticket > t.returned + self.capacity);
+        drop(tickets);
         let result = work();
         lock().returned += 1;
         self.released.notify_all();

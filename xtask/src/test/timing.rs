@@ -1,7 +1,8 @@
 //! Shows where a run spends its time: the length and CPU use of each phase, and the slowest tests.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// How many of the slowest tests are printed without `--times`.
 const SLOWEST: usize = 10;
@@ -40,10 +41,7 @@ impl Timings {
                 "{:>8.1} s  phase {name}, CPUs {busy}% busy",
                 took.as_secs_f64()
             );
-            self.phases
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(line);
+            self.phases.lock().push(line);
         }
         took
     }
@@ -51,20 +49,17 @@ impl Timings {
     /// Records a test, if it took a second or more.
     pub fn add_test(&self, took: Duration, label: &str) {
         if took.as_secs() > 0 {
-            self.tests
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push((took, label.to_owned()));
+            self.tests.lock().push((took, label.to_owned()));
         }
     }
 
     /// Prints the phases, and either all recorded tests or the slowest.
     pub fn print(&self, all_tests: bool) {
-        let phases = self.phases.lock().unwrap_or_else(PoisonError::into_inner);
+        let phases = self.phases.lock();
         for line in phases.iter() {
             println!("{line}");
         }
-        let mut tests = self.tests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tests = self.tests.lock();
         tests.sort();
         let shown = if all_tests { tests.len() } else { SLOWEST };
         for (took, label) in tests.iter().rev().take(shown) {

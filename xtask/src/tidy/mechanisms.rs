@@ -142,6 +142,17 @@ const MECHANISMS: &[Mechanism] = &[
             "crates/driver/vm-protocol/src/machine.rs",
         ],
     },
+    Mechanism {
+        patterns: &["PoisonError"],
+        replacement: "parking_lot",
+        allowed: &[
+            // These fork or may run in a forked child, where parking_lot's global table is unsafe.
+            "crates/driver/guest/",
+            "crates/engine/sandbox/",
+            "crates/engine/sys/",
+            "src/bin/prismd/journal.rs",
+        ],
+    },
 ];
 
 /// Checks the product's sources. Tests may build their fixtures in any way.

@@ -2,8 +2,8 @@
 //! being released, because a proposal can still commit after its caller is cancelled.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use prism_types::Name;
 
 use crate::ObjectId;
@@ -23,13 +23,9 @@ type PinTable = BTreeMap<Name, HashMap<ObjectId, ObjectPin>>;
 pub(crate) struct ObjectPins(Mutex<PinTable>);
 
 impl ObjectPins {
-    fn table(&self) -> MutexGuard<'_, PinTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Pins objects, and returns those that a majority has not acknowledged while pinned.
     pub(crate) fn renew(&self, namespace: &Name, ids: &[ObjectId]) -> Vec<ObjectId> {
-        let mut table = self.table();
+        let mut table = self.0.lock();
         let pins = table.entry(namespace.clone()).or_default();
         let mut unconfirmed = Vec::new();
         for id in ids {
@@ -41,7 +37,7 @@ impl ObjectPins {
     }
 
     pub(crate) fn set_durable(&self, namespace: &Name, ids: &[ObjectId], is_durable: bool) {
-        if let Some(pins) = self.table().get_mut(namespace) {
+        if let Some(pins) = self.0.lock().get_mut(namespace) {
             for id in ids {
                 pins.entry(*id)
                     .and_modify(|pin| pin.is_durable = is_durable);
@@ -50,7 +46,7 @@ impl ObjectPins {
     }
 
     pub(crate) fn of(&self, namespace: &Name) -> Vec<ObjectId> {
-        let table = self.table();
+        let table = self.0.lock();
         table
             .get(namespace)
             .into_iter()
@@ -61,7 +57,7 @@ impl ObjectPins {
 
     /// Counts a collection pass and drops expired pins.
     pub(crate) fn advance(&self) {
-        self.table().retain(|_, pins| {
+        self.0.lock().retain(|_, pins| {
             pins.retain(|_, pin| {
                 pin.age += 1;
                 pin.age <= LIFETIME

@@ -1,7 +1,8 @@
 //! An in-memory store for tests. It persists nothing.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prism_types::Fence;
 
 use prism_store::{
@@ -41,26 +42,22 @@ impl FakeStore {
     /// Accepts `after` more commits, then fails with `why`. The leader is not notified of a
     /// leadership change.
     pub fn refuse_commits(&self, after: u64, why: StoreError) {
-        self.faults().commits = Some((after, why));
+        self.faults.lock().commits = Some((after, why));
     }
 
     /// Accepts commits again.
     pub fn take_commits(&self) {
-        self.faults().commits = None;
+        self.faults.lock().commits = None;
     }
 
     /// Sets whether leadership confirmation fails. Commits are unaffected.
     pub fn doubt(&self, doubts: bool) {
-        self.faults().doubts = doubts;
-    }
-
-    fn faults(&self) -> MutexGuard<'_, Faults> {
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
+        self.faults.lock().doubts = doubts;
     }
 
     /// Returns the injected error for the next commit, if any.
     fn refusal(&self) -> Option<StoreError> {
-        let mut faults = self.faults();
+        let mut faults = self.faults.lock();
         let (left, why) = faults.commits.as_mut()?;
         match left.checked_sub(1) {
             None => Some(why.clone()),
@@ -107,7 +104,7 @@ impl Store for FakeStore {
 
     fn confirm(&self, fence: Fence) -> BoxFuture<'_, Result<(), StoreError>> {
         let leads = self.status();
-        let known = leads.leader && leads.fence == fence && !self.faults().doubts;
+        let known = leads.leader && leads.fence == fence && !self.faults.lock().doubts;
         Box::pin(async move {
             match known {
                 true => Ok(()),

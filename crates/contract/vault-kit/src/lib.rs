@@ -13,11 +13,12 @@ mod kv;
 mod pki;
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
@@ -111,10 +112,6 @@ impl std::fmt::Debug for FakeVault {
     }
 }
 
-fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl FakeVault {
     /// Starts a server that accepts this token.
     ///
@@ -164,7 +161,7 @@ impl FakeVault {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        locked(&self.state)
+        self.state.lock()
     }
 
     /// Returns the server's URL.
@@ -285,7 +282,7 @@ fn error_response(status: u16, why: &str) -> FakeResponse {
 
 fn respond(request: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
     let mode = {
-        let mut state = locked(state);
+        let mut state = state.lock();
         state
             .requests
             .push(format!("{} {}", request.method, request.path));
@@ -303,7 +300,7 @@ fn respond(request: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
     };
     let issuer = format!("/v1/{MOUNT}/issuer/");
     if let Some(name) = request.path.strip_prefix(&issuer) {
-        let state = locked(state);
+        let state = state.lock();
         let at = match name.strip_suffix("/json") {
             Some("default") => Some(state.default),
             Some("next") => (state.issuers.len() > 1).then(|| state.issuers.len() - 1),
@@ -340,7 +337,7 @@ fn respond(request: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
 }
 
 fn sign(request: &HttpRequest, state: &Mutex<State>, mode: &SigningMode) -> FakeResponse {
-    let mut state = locked(state);
+    let mut state = state.lock();
     let text = |key: &str| request.body[key].as_str().unwrap_or_default().to_owned();
     let uri = text("uri_sans");
     if !uri.starts_with("spiffe://") || uri.contains(',') {

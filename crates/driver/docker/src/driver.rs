@@ -14,7 +14,7 @@ use prism_spec::{DockerSpec, ImageRef, InstanceSpec};
 use prism_types::{DriverOffer, InstanceId, Millis, ResolvedImage};
 
 use crate::engine::{PING_TIMEOUT, request_within};
-use crate::{DockerDriver, blocking, lock};
+use crate::{DockerDriver, blocking};
 
 impl Driver for DockerDriver {
     fn kinds(&self) -> Vec<String> {
@@ -43,7 +43,7 @@ impl Driver for DockerDriver {
     fn recover(&self, events: EventSink) -> DriverFuture<'_, BTreeMap<InstanceId, ObservedRun>> {
         Box::pin(async move {
             let (host, loader) = (&self.host, Arc::clone(&self.host));
-            *lock(&host.sink) = Some(events);
+            *host.sink.lock() = Some(events);
             host.runtime.get_or_init(tokio::runtime::Handle::current);
             blocking("read the container records", move || loader.load_records()).await?;
             let runs = host.resync().await?;
@@ -62,7 +62,7 @@ impl Driver for DockerDriver {
         Box::pin(async move {
             for instance in self.host.tracked() {
                 // The worker stops an unwanted run itself, with a grace period.
-                let is_leftover = !keep.contains(&instance.id) && lock(&instance.entry).is_none();
+                let is_leftover = !keep.contains(&instance.id) && instance.entry.lock().is_none();
                 if is_leftover && let Err(e) = self.host.destroy(instance.id).await {
                     tracing::warn!(instance = %instance.id, error = %e, "could not remove a leftover container; trying again at the next start");
                 }

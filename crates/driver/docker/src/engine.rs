@@ -12,7 +12,7 @@ use futures::{Stream, StreamExt};
 use prism_driver::{DriverError, DriverResult};
 
 use crate::mounts::DaemonLocation;
-use crate::{DockerConfig, DockerHost, lock};
+use crate::{DockerConfig, DockerHost};
 
 /// For requests that a working engine answers at once.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ pub(crate) struct EngineClient {
 
 impl DockerHost {
     pub(crate) async fn engine(&self) -> DriverResult<Arc<EngineClient>> {
-        let cached = lock(&self.engine).clone();
+        let cached = self.engine.lock().clone();
         if let Some(engine) = cached {
             return Ok(engine);
         }
@@ -39,13 +39,13 @@ impl DockerHost {
         let connected = Box::pin(EngineClient::connect(host)).await;
         let engine =
             Arc::new(connected.map_err(|e| DriverError::Unavailable(format!("{host}: {e}")))?);
-        *lock(&self.engine) = Some(Arc::clone(&engine));
+        *self.engine.lock() = Some(Arc::clone(&engine));
         Ok(engine)
     }
 
     /// Makes the next request negotiate again, because the engine may return in another version.
     pub(crate) fn disconnect(&self) {
-        *lock(&self.engine) = None;
+        *self.engine.lock() = None;
     }
 }
 

@@ -33,9 +33,10 @@ mod watch;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use prism_content::Registries;
 use prism_driver::{DriverError, DriverEvent, DriverResult, EventSink};
 use prism_types::{DriftKind, DriftReport, InstanceId, NodeId, TimeMs};
@@ -159,7 +160,7 @@ struct DockerHost {
 
 impl DockerHost {
     fn emit(&self, event: DriverEvent) {
-        if let Some(sink) = &*lock(&self.sink) {
+        if let Some(sink) = &*self.sink.lock() {
             sink(event);
         }
     }
@@ -176,10 +177,6 @@ impl DockerHost {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         prism_spawn::task(self.shutdown.clone().run_until_cancelled_owned(task)).abort_handle()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn now() -> TimeMs {

@@ -10,7 +10,7 @@ use prism_types::{DriftKind, ExitStatus, RunReport, StopCause, TimeMs};
 use crate::access::RunningContainer;
 use crate::engine::{EngineClient, optional, parse_time, request};
 use crate::record::{ContainerRecord, SavedRun, TrackedInstance};
-use crate::{DockerHost, lock, now};
+use crate::{DockerHost, now};
 
 pub(crate) const SIGKILL: i32 = 9;
 pub(crate) const SIGTERM: i32 = 15;
@@ -73,7 +73,7 @@ impl DockerHost {
             return Ok(true);
         };
         if is_new_start && run.is_confirmed {
-            *lock(&instance.last_signal) = None;
+            *instance.last_signal.lock() = None;
             self.report_drift(
                 instance.id,
                 DriftKind::WrongState,
@@ -83,7 +83,9 @@ impl DockerHost {
         run.is_confirmed |= is_new_start || state.running == Some(true);
         let run = run.clone();
         if state.running == Some(true) {
-            let before = lock(&instance.running)
+            let before = instance
+                .running
+                .lock()
                 .replace(RunningContainer::new(&found, record.network.clone()));
             if before.is_none() {
                 self.follow_logs(instance, record);
@@ -128,7 +130,7 @@ impl DockerHost {
         run: &SavedRun,
         state: &ContainerState,
     ) {
-        let was_signalled = lock(&instance.last_signal).is_some_and(|(at, signal)| {
+        let was_signalled = instance.last_signal.lock().is_some_and(|(at, signal)| {
             at >= run.since && [SIGKILL, SIGTERM, record.stop_signal].contains(&signal)
         });
         let mut report = exit_report(run, state, was_signalled);
@@ -156,7 +158,7 @@ impl DockerHost {
         if let Some(run) = &mut record.run {
             run.exit = Some(report.clone());
         }
-        *lock(&instance.running) = None;
+        *instance.running.lock() = None;
         instance.save_or_warn(record).await;
         instance.publish(record);
         self.emit(DriverEvent::Instance {
@@ -171,7 +173,7 @@ pub(crate) async fn enforce_disk_limit(
     engine: &EngineClient,
     instance: &TrackedInstance,
 ) -> DriverResult<()> {
-    let Some(running) = lock(&instance.running).clone() else {
+    let Some(running) = instance.running.lock().clone() else {
         return Ok(());
     };
     let limit = instance.record.lock().await.disk_limit.0;

@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverResult, InventoryEntry, ObservedRun};
 use prism_types::{Bytes, InstanceId, Millis, RunReport, StopCause, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use tokio::task::AbortHandle;
 use crate::access::RunningContainer;
 use crate::network::JoinedNetwork;
 use crate::subpaths::SubpathMount;
-use crate::{DockerHost, blocking, lock};
+use crate::{DockerHost, blocking};
 
 const RECORD_FILE: &str = "record.json";
 
@@ -107,7 +108,7 @@ impl TrackedInstance {
     }
 
     pub fn publish(&self, record: &ContainerRecord) {
-        *lock(&self.entry) = record.entry();
+        *self.entry.lock() = record.entry();
     }
 
     pub async fn save(&self, record: &ContainerRecord) -> DriverResult<()> {
@@ -132,22 +133,22 @@ impl DockerHost {
     }
 
     pub(crate) fn find(&self, id: InstanceId) -> Option<Arc<TrackedInstance>> {
-        lock(&self.instances).get(&id).cloned()
+        self.instances.lock().get(&id).cloned()
     }
 
     pub(crate) fn track(&self, id: InstanceId) -> Arc<TrackedInstance> {
         let create = || TrackedInstance::new(id, self.instance_dir(id), ContainerRecord::default());
-        Arc::clone(lock(&self.instances).entry(id).or_insert_with(create))
+        Arc::clone(self.instances.lock().entry(id).or_insert_with(create))
     }
 
     pub(crate) fn tracked(&self) -> Vec<Arc<TrackedInstance>> {
-        lock(&self.instances).values().cloned().collect()
+        self.instances.lock().values().cloned().collect()
     }
 
     pub(crate) fn running(&self, id: InstanceId) -> DriverResult<RunningContainer> {
         let running = self
             .find(id)
-            .and_then(|instance| lock(&instance.running).clone());
+            .and_then(|instance| instance.running.lock().clone());
         running.ok_or_else(|| not_running(id))
     }
 
@@ -164,7 +165,8 @@ impl DockerHost {
                     ContainerRecord::default()
                 }),
             };
-            lock(&self.instances)
+            self.instances
+                .lock()
                 .entry(id)
                 .or_insert_with(|| TrackedInstance::new(id, dir, record));
         }

@@ -9,7 +9,7 @@ use prism_types::{InstanceId, Millis, StopCause, TimeMs};
 use crate::engine::request;
 use crate::labels::network_container_name;
 use crate::record::{ContainerRecord, SavedRun, TrackedInstance};
-use crate::{DockerHost, blocking, ignore_missing, lock, now};
+use crate::{DockerHost, blocking, ignore_missing, now};
 
 impl DockerHost {
     pub(crate) async fn start(
@@ -164,7 +164,7 @@ impl DockerHost {
             ignore_missing(std::fs::remove_dir_all(dir))
         })
         .await?;
-        lock(&self.instances).remove(&id);
+        self.instances.lock().remove(&id);
         self.remove_unused_network().await;
         Ok(())
     }

@@ -18,7 +18,7 @@ use crate::labels::{
 use crate::network::JoinedNetwork;
 use crate::observe::{SIGTERM, enforce_disk_limit, is_usable, start_time};
 use crate::record::SavedRun;
-use crate::{DockerHost, lock, now};
+use crate::{DockerHost, now};
 
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -99,7 +99,7 @@ impl DockerHost {
             let signal = attributes
                 .get("signal")
                 .and_then(|signal| signal_number(signal));
-            *lock(&instance.last_signal) = signal.map(|signal| (at, signal));
+            *instance.last_signal.lock() = signal.map(|signal| (at, signal));
             return;
         }
         let host = Arc::clone(self);
@@ -129,7 +129,7 @@ impl DockerHost {
             .map_err(|e| unknown(e.to_string()))?;
         let instances = self.tracked().into_iter();
         Ok(instances
-            .filter_map(|instance| Some((instance.id, lock(&instance.entry).clone()?)))
+            .filter_map(|instance| Some((instance.id, instance.entry.lock().clone()?)))
             .collect())
     }
 
@@ -162,7 +162,7 @@ impl DockerHost {
             );
             let is_as_expected = match record.active_run() {
                 Some(run) => {
-                    is_running && run.kill_at.is_none() && lock(&instance.running).is_some()
+                    is_running && run.kill_at.is_none() && instance.running.lock().is_some()
                 }
                 None => !is_running && !is_paused,
             };

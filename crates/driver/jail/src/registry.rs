@@ -5,8 +5,8 @@ use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use prism_driver::DriverResult;
 use prism_driver_native::InstanceOwner;
 use prism_runtime::HostFiles;
@@ -43,18 +43,14 @@ impl JailRegistry {
         })
     }
 
-    fn runs(&self) -> MutexGuard<'_, BTreeSet<RunId>> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the run is one of these jails. Does no I/O.
     pub fn contains(&self, run: &RunId) -> bool {
-        self.runs().contains(run)
+        self.runs.lock().contains(run)
     }
 
     /// Whether there are no jails.
     pub fn is_empty(&self) -> bool {
-        self.runs().is_empty()
+        self.runs.lock().is_empty()
     }
 
     /// The run's directory, which may not exist.
@@ -68,7 +64,7 @@ impl JailRegistry {
         if dir.path().exists() {
             files.discard(dir.path())?;
         }
-        self.runs().insert(run.clone());
+        self.runs.lock().insert(run.clone());
         prism_runtime::make_own(&self.root)
             .and_then(|()| {
                 DirBuilder::new()
@@ -84,14 +80,14 @@ impl JailRegistry {
     pub fn remove(&self, run: &RunId, files: &dyn HostFiles) -> DriverResult<()> {
         if self.contains(run) {
             files.discard(self.dir(run).private())?;
-            self.runs().remove(run);
+            self.runs.lock().remove(run);
         }
         Ok(())
     }
 
     /// Frees a run's ID at once, and returns a directory for the caller to discard.
     pub fn detach(&self, run: &RunId) -> Option<PathBuf> {
-        if !self.runs().remove(run) {
+        if !self.runs.lock().remove(run) {
             return None;
         }
         // After a failure, the next daemon removes the directory as a leftover.
@@ -117,7 +113,7 @@ impl JailRegistry {
 
 impl InstanceOwner for JailRegistry {
     fn owns(&self, id: InstanceId) -> bool {
-        let runs = self.runs();
+        let runs = self.runs.lock();
         !runs.is_empty() && runs.contains(&RunId::sandbox(id))
     }
 

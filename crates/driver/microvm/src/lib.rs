@@ -20,7 +20,7 @@ mod support;
 mod tasks;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use prism_driver::DriverResult;
 use prism_driver_native::LaunchBuilder;
@@ -138,10 +138,6 @@ impl std::fmt::Debug for MicroVmDriver {
             .field(&self.host.factory.config)
             .finish()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn random_bytes<const N: usize>() -> std::io::Result<[u8; N]> {

@@ -1,17 +1,18 @@
 //! Reports an instance as running once its guest is ready, and watches for a full host disk.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_driver::{DriverEvent, DriverResult, EventSink, ObservedRun};
 use prism_types::{Backoff, InstanceId, TimeMs};
 use prism_vm_protocol::shim::MachineState;
 
 use crate::control::REQUEST_TIMEOUT;
 use crate::profile::MachineProfile;
-use crate::{MicroVmHost, lock, snapshot};
+use crate::{MicroVmHost, snapshot};
 
 const CONNECT_BACKOFF: Backoff = Backoff::from_millis(1, 100);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,13 +36,14 @@ pub(crate) struct StatusTracker {
 
 impl StatusTracker {
     pub(crate) fn has_booting(&self) -> bool {
-        lock(&self.guests)
+        self.guests
+            .lock()
             .values()
             .any(|(_, phase)| *phase == GuestPhase::Booting)
     }
 
     fn emit(&self, event: DriverEvent) {
-        if let Some(sink) = &*lock(&self.sink) {
+        if let Some(sink) = &*self.sink.lock() {
             sink(event);
         }
     }
@@ -52,7 +54,7 @@ impl MicroVmHost {
         self: &Arc<Self>,
         sink: EventSink,
     ) -> DriverResult<BTreeMap<InstanceId, ObservedRun>> {
-        *lock(&self.status.sink) = Some(sink);
+        *self.status.sink.lock() = Some(sink);
         let host = Arc::downgrade(self);
         let runs = self.jails.recover(Arc::new(move |event| {
             if let Some(host) = host.upgrade() {
@@ -77,7 +79,9 @@ impl MicroVmHost {
                 id,
                 run: ObservedRun::Exited(report),
             } => {
-                lock(&self.status.guests)
+                self.status
+                    .guests
+                    .lock()
                     .retain(|other, (since, _)| (other, *since) != (id, report.started));
             }
             _ => {}
@@ -87,11 +91,14 @@ impl MicroVmHost {
 
     /// Stops watching a run, even if its exit preceded the watch.
     pub(crate) fn unwatch(&self, id: InstanceId) {
-        lock(&self.status.guests).remove(&id);
+        self.status.guests.lock().remove(&id);
     }
 
     fn watch_boot(self: &Arc<Self>, id: InstanceId, since: TimeMs) {
-        lock(&self.status.guests).insert(id, (since, GuestPhase::Booting));
+        self.status
+            .guests
+            .lock()
+            .insert(id, (since, GuestPhase::Booting));
         let host = Arc::downgrade(self);
         if thread::Builder::new()
             .spawn(move || await_boot(&host, id, since))
@@ -104,7 +111,7 @@ impl MicroVmHost {
 
     fn set_phase(&self, id: InstanceId, since: TimeMs, phase: GuestPhase) {
         let profile = MachineProfile::read(self.jails.dir(id).private());
-        let mut guests = lock(&self.status.guests);
+        let mut guests = self.status.guests.lock();
         let Some((_, current)) = guests
             .get_mut(&id)
             .filter(|guest| guest.0 == since && guest.1 != phase)
@@ -124,7 +131,7 @@ impl MicroVmHost {
 
     /// Starts a check of all guests on a thread of its own, because a shim may be slow to answer.
     pub(crate) fn check_disks_later(self: &Arc<Self>) {
-        if !lock(&self.status.guests).is_empty() {
+        if !self.status.guests.lock().is_empty() {
             let host = Arc::clone(self);
             let _retried_at_the_next_heartbeat =
                 thread::Builder::new().spawn(move || host.check_disks());
@@ -133,10 +140,10 @@ impl MicroVmHost {
 
     /// Only reports. The shim resumes its guest once there is space.
     fn check_disks(&self) {
-        let Ok(_checking) = self.status.checking.try_lock() else {
+        let Some(_checking) = self.status.checking.try_lock() else {
             return;
         };
-        let guests = lock(&self.status.guests).clone();
+        let guests = self.status.guests.lock().clone();
         for (id, (since, _)) in guests
             .into_iter()
             .filter(|(_, guest)| guest.1 != GuestPhase::Booting)
@@ -161,7 +168,7 @@ fn await_boot(host: &Weak<MicroVmHost>, id: InstanceId, since: TimeMs) -> Option
         .and_then(|shim| shim.state())
         .is_err()
     {
-        if lock(&host.upgrade()?.status.guests).get(&id) != Some(&(since, GuestPhase::Booting)) {
+        if host.upgrade()?.status.guests.lock().get(&id) != Some(&(since, GuestPhase::Booting)) {
             return None;
         }
         thread::sleep(delay);

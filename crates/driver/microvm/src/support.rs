@@ -1,16 +1,17 @@
 //! Finds out whether this node can start microVMs, and selects a monitor for each.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverResult};
 use prism_spec::MonitorChoice;
 use prism_vm_protocol::machine::MonitorKind;
 use prism_vmm::probe::{InstalledMonitor, MONITORS, accelerator, helper, monitor};
 
+use crate::MicroVmConfig;
 use crate::boot::{GuestKernel, check_tools};
-use crate::{MicroVmConfig, lock};
 
 /// How soon newly installed programs and kernels are noticed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -66,7 +67,7 @@ pub(crate) struct ProbeCache(Mutex<Option<(Instant, Vec<SystemTime>, ProbeResult
 
 impl ProbeCache {
     pub(crate) fn get(&self, config: &MicroVmConfig) -> ProbeResult {
-        let mut cached = lock(&self.0);
+        let mut cached = self.0.lock();
         if let Some((probed, times, result)) = &*cached
             && probed.elapsed() < PROBE_INTERVAL
             && *times == modification_times(result)

@@ -9,8 +9,8 @@ use prism_runtime::Scratch;
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{Bytes, InstanceId, RunId};
 
+use crate::NativeHost;
 use crate::events::instance_of;
-use crate::{NativeHost, lock};
 
 const IN_MEMORY: &str = "this node keeps sandbox files in memory because its data directory does not support overlayfs, so snapshots are unavailable and files are lost on stop; move the data directory to a volume (prismd --data-dir)";
 
@@ -66,11 +66,11 @@ impl NativeHost {
     pub(crate) fn remove_disk(&self, id: InstanceId) -> DriverResult<()> {
         let dir = self.scratch_dir(id);
         self.release_layers(&dir);
-        let had_channel = lock(&self.had_channel).contains(&id);
+        let had_channel = self.had_channel.lock().contains(&id);
         if had_channel || !self.spares.recycle(&*self.files, &dir) {
             self.files.discard(&dir)?;
         }
-        lock(&self.had_channel).remove(&id);
+        self.had_channel.lock().remove(&id);
         Ok(())
     }
 

@@ -1,16 +1,15 @@
 //! Tracks the runs of instances, and separates their events from those of tasks.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use prism_driver::{
     DriverError, DriverEvent, DriverResult, EventSink, InventoryEntry, ObservedRun,
 };
 use prism_runtime::{Launch, RunEvent, RunObservation, Runtime};
 use prism_types::{InstanceId, RunId, RunReport, StopCause, TimeMs};
-
-use crate::lock;
 
 #[derive(Default)]
 enum RunState {
@@ -84,14 +83,14 @@ impl EventRouter {
             ..Self::default()
         });
         branch.attach(runtime);
-        lock(&self.branches).push(Arc::clone(&branch));
+        self.branches.lock().push(Arc::clone(&branch));
         branch
     }
 
     fn owns(&self, id: InstanceId) -> bool {
         match &self.owner {
             Some(owner) => owner.owns(id),
-            None => !lock(&self.branches).iter().any(|branch| branch.owns(id)),
+            None => !self.branches.lock().iter().any(|branch| branch.owns(id)),
         }
     }
 
@@ -140,7 +139,9 @@ impl EventRouter {
             }
         };
         let Some(event) = own else {
-            return lock(&self.branches)
+            return self
+                .branches
+                .lock()
                 .iter()
                 .any(|branch| branch.consume(event));
         };
@@ -149,7 +150,7 @@ impl EventRouter {
             run: ObservedRun::Exited(report),
         } = &event
         {
-            let mut instances = lock(&self.instances);
+            let mut instances = self.instances.lock();
             let instance = instances.entry(*id).or_default();
             let is_new = instance.finished.replace(report.started) != Some(report.started);
             if is_new && matches!(instance.state, RunState::Active(_)) {
@@ -161,7 +162,7 @@ impl EventRouter {
     }
 
     fn emit(&self, event: DriverEvent) {
-        if let Some(sink) = &*lock(&self.sink) {
+        if let Some(sink) = &*self.sink.lock() {
             sink(event);
         }
     }
@@ -172,12 +173,12 @@ impl EventRouter {
         runtime: &dyn Runtime,
         sink: EventSink,
     ) -> DriverResult<BTreeMap<InstanceId, ObservedRun>> {
-        *lock(&self.sink) = Some(sink);
+        *self.sink.lock() = Some(sink);
         let mut runs = BTreeMap::new();
         for found in runtime.observe()? {
             match self.to_event(&found.id, found.started, found.exited.as_ref()) {
                 Some(DriverEvent::Instance { id, run }) => {
-                    let mut instances = lock(&self.instances);
+                    let mut instances = self.instances.lock();
                     let instance = instances.entry(id).or_default();
                     instance.state = RunState::Active(0);
                     if let Some(report) = &found.exited {
@@ -195,31 +196,31 @@ impl EventRouter {
 
     /// Whether a run was launched and is not yet released.
     pub fn has_run(&self, id: InstanceId) -> bool {
-        let instances = lock(&self.instances);
+        let instances = self.instances.lock();
         let state = instances.get(&id).map(|instance| &instance.state);
         matches!(state, Some(RunState::Active(_) | RunState::Exited))
     }
 
     /// Stores the request for the next [`Self::launch`].
     pub fn set_prepared(&self, id: InstanceId, launch: Launch) {
-        lock(&self.instances).entry(id).or_default().state = RunState::Prepared(Box::new(launch));
+        self.instances.lock().entry(id).or_default().state = RunState::Prepared(Box::new(launch));
     }
 
     /// Forgets a run that has finished or was only prepared.
     pub fn set_released(&self, id: InstanceId) {
-        if let Some(instance) = lock(&self.instances).get_mut(&id) {
+        if let Some(instance) = self.instances.lock().get_mut(&id) {
             instance.state = RunState::Released;
         }
     }
 
     /// Forgets a destroyed instance.
     pub fn remove(&self, id: InstanceId) {
-        lock(&self.instances).remove(&id);
+        self.instances.lock().remove(&id);
     }
 
     /// Launches the prepared run, unless it is launched already.
     pub fn launch(&self, runtime: &dyn Runtime, id: InstanceId) -> DriverResult<()> {
-        let mut sequence = lock(&self.launches);
+        let mut sequence = self.launches.lock();
         if self.has_run(id) {
             return Ok(());
         }
@@ -242,7 +243,7 @@ impl EventRouter {
     }
 
     fn activate(&self, id: InstanceId, sequence: u64) -> Option<(Launch, bool)> {
-        let mut instances = lock(&self.instances);
+        let mut instances = self.instances.lock();
         let instance = instances.get_mut(&id)?;
         let RunState::Prepared(launch) = std::mem::take(&mut instance.state) else {
             return None;
@@ -269,10 +270,10 @@ impl EventRouter {
 
     /// Reports the launches that a crashed supervisor never recorded.
     fn find_dropped(&self, runtime: &dyn Runtime) -> DriverResult<()> {
-        let sent = *lock(&self.launches);
+        let sent = *self.launches.lock();
         let runs = runtime.observe()?.into_iter();
         let known: BTreeMap<_, _> = runs.map(|run| (run.id, run.exited)).collect();
-        let ids: Vec<InstanceId> = lock(&self.instances).keys().copied().collect();
+        let ids: Vec<InstanceId> = self.instances.lock().keys().copied().collect();
         for id in ids {
             match known.get(&RunId::sandbox(id)) {
                 None => self.report_lost(id, sent, None),
@@ -286,7 +287,7 @@ impl EventRouter {
     /// Reports an active run with a sequence number up to `sent` as lost, unless `known_exit` is
     /// its own exit and not that of the previous run.
     fn report_lost(&self, id: InstanceId, sent: u64, known_exit: Option<TimeMs>) {
-        let mut instances = lock(&self.instances);
+        let mut instances = self.instances.lock();
         if let Some(instance) = instances.get_mut(&id)
             && matches!(instance.state, RunState::Active(sequence) if sequence <= sent)
             && (known_exit.is_none() || known_exit == instance.finished)

@@ -10,8 +10,8 @@ use prism_driver::{
 use prism_spec::InstanceSpec;
 use prism_types::{BootMs, Endpoint, InstanceId, Millis, RunId};
 
+use crate::NativeHost;
 use crate::disks::disk_limit;
-use crate::{NativeHost, lock};
 
 /// The run of an exec, or `Invalid` for a malformed ID.
 pub fn exec_run(id: InstanceId, exec: &str) -> DriverResult<RunId> {
@@ -142,7 +142,7 @@ impl FilesFacet for NativeHost {
         spec: &InstanceSpec,
         to: Endpoint,
     ) -> DriverResult<OpenedChannel> {
-        lock(&self.had_channel).insert(id);
+        self.had_channel.lock().insert(id);
         let disk = (self.scratch_dir(id), disk_limit(spec).0);
         self.files.open(&RunId::sandbox(id), to, disk)
     }

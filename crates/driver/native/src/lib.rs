@@ -17,8 +17,9 @@ mod spares;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverResult};
 use prism_runtime::{HostFiles, Runtime};
 use prism_types::InstanceId;
@@ -114,8 +115,4 @@ impl std::fmt::Debug for NativeDriver {
             .field(&self.host.config)
             .finish()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,12 +4,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use prism_runtime::{HostFiles, make_own, spread_subdirectories};
-
-use crate::lock;
 
 const MAX_SPARES: usize = 1024;
 const PRECREATED: usize = 64;
@@ -39,11 +37,11 @@ impl SparePool {
 
     /// Adds the directory that `create` makes, unless the pool has `limit` already.
     fn add(&self, limit: usize, create: impl FnOnce(&Path) -> bool) -> bool {
-        if lock(&self.free).len() >= limit {
+        if self.free.lock().len() >= limit {
             return false;
         }
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        create(&self.dir.join(number.to_string())) && lock(&self.free).insert(number)
+        create(&self.dir.join(number.to_string())) && self.free.lock().insert(number)
     }
 
     pub(crate) fn fill(&self, files: &dyn HostFiles) {
@@ -52,7 +50,7 @@ impl SparePool {
 
     /// Moves a spare to `to`. Without one, the runtime creates the directory.
     pub(crate) fn take(&self, to: &Path) {
-        let spare = lock(&self.free).pop_last();
+        let spare = self.free.lock().pop_last();
         if let Some(number) = spare
             && let Err(e) = std::fs::rename(self.dir.join(number.to_string()), to)
         {

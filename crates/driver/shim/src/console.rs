@@ -5,12 +5,13 @@ use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 
-use crate::threads::{for_each_chunk, lock};
+use crate::threads::for_each_chunk;
 
 /// Fits a kernel panic with its stack trace.
 const TAIL_BYTES: usize = 2800;
@@ -36,7 +37,7 @@ impl Console {
             if let Some(log) = &mut log {
                 let _ = log.write_all(bytes);
             }
-            for client in lock(&self.clients).iter() {
+            for client in self.clients.lock().iter() {
                 if client.as_ref().write_all(bytes).is_err() {
                     let _ = client.shutdown(Shutdown::Both);
                 }
@@ -48,12 +49,14 @@ impl Console {
     pub fn attach(&self, client: UnixStream) -> io::Result<()> {
         client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
         let client = Arc::new(client);
-        lock(&self.clients).push(client.clone());
+        self.clients.lock().push(client.clone());
         let result = for_each_chunk(&*client, |bytes| (&self.input).write_all(bytes));
         // A client that closed only its input still gets output.
         let mut hangup = [PollFd::new(&client, PollFlags::empty())];
         let _ = rustix::io::retry_on_intr(|| poll(&mut hangup, None));
-        lock(&self.clients).retain(|other| !Arc::ptr_eq(other, &client));
+        self.clients
+            .lock()
+            .retain(|other| !Arc::ptr_eq(other, &client));
         result
     }
 }

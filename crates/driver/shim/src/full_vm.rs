@@ -3,14 +3,15 @@
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_vm_protocol::guest::splice;
 use prism_vmm::Monitor;
 
 use crate::shim::Shim;
-use crate::threads::{self, lock};
+use crate::threads;
 
 const POWER_BUTTON_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_FORWARDED_CONNECTIONS: usize = 128;
@@ -51,7 +52,7 @@ pub struct AgentChannel(Mutex<Weak<UnixStream>>);
 impl AgentChannel {
     /// Serves a client until it disconnects or the next one arrives.
     pub fn attach(&self, monitor: &dyn Monitor, client: &UnixStream) -> io::Result<()> {
-        let mut current = lock(&self.0);
+        let mut current = self.0.lock();
         if let Some(previous) = current.upgrade() {
             let _ = previous.shutdown(Shutdown::Both);
         }

@@ -2,7 +2,8 @@
 //! them, so every program start would read the C library from the host again.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 const MAX_FILES: usize = 4096;
 /// Timestamps are coarse, so a file that changed recently can change again within one tick.
@@ -15,7 +16,7 @@ pub(crate) struct FileVersions(Mutex<HashMap<u64, (i64, i64)>>);
 impl FileVersions {
     /// Records an open at Unix time `now`. Returns whether the file is unchanged since the last.
     pub(crate) fn record_open(&self, inode: u64, changed: (i64, i64), now: i64) -> bool {
-        let mut versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut versions = self.0.lock();
         let previous = versions.remove(&inode);
         if versions.len() >= MAX_FILES {
             versions.clear();

@@ -12,7 +12,6 @@ use prism_driver::{
 use prism_spec::{ImageRef, InstanceSpec, VmSpec};
 use prism_types::{InstanceId, Millis};
 
-use crate::locks::lock;
 use crate::prepare::vm_of;
 use crate::{VmDriver, VmHost, check_tools};
 
@@ -56,7 +55,7 @@ impl VmHost {
     }
 
     fn clean_if_due(&self) {
-        let mut last = lock(&self.last_cleanup);
+        let mut last = self.last_cleanup.lock();
         if last.is_none_or(|last| last.elapsed() >= CLEANUP_INTERVAL) {
             *last = Some(Instant::now());
             if self.config.expires_images {

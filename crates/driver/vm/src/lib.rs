@@ -23,9 +23,10 @@ mod watch;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use prism_driver::DriverResult;
 use prism_types::{Bytes, InstanceId};
 

@@ -1,11 +1,8 @@
-//! Locks that ignore poisoning.
+//! Locks by key.
 
 use std::collections::BTreeSet;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use parking_lot::{Condvar, Mutex};
 
 /// One lock for each key.
 #[derive(Debug)]
@@ -28,22 +25,20 @@ impl<K: Ord + Clone> KeyedLocks<K> {
     }
 
     pub(crate) fn lock(&self, key: K) -> KeyGuard<'_, K> {
-        drop(
-            self.released
-                .wait_while(lock(&self.held), |held| !held.insert(key.clone())),
-        );
+        self.released
+            .wait_while(&mut self.held.lock(), |held| !held.insert(key.clone()));
         KeyGuard { locks: self, key }
     }
 
     pub(crate) fn try_lock(&self, key: K) -> Option<KeyGuard<'_, K>> {
-        let was_free = lock(&self.held).insert(key.clone());
+        let was_free = self.held.lock().insert(key.clone());
         was_free.then(|| KeyGuard { locks: self, key })
     }
 }
 
 impl<K: Ord> Drop for KeyGuard<'_, K> {
     fn drop(&mut self) {
-        lock(&self.locks.held).remove(&self.key);
+        self.locks.held.lock().remove(&self.key);
         self.locks.released.notify_all();
     }
 }

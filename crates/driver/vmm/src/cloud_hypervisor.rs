@@ -5,8 +5,8 @@ use std::io::{self, BufReader};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use prism_vm_protocol::machine::MonitorKind;
 use prism_vm_protocol::shim::MachineState;
 use rustix::fs::{CWD, Mode, mkfifoat};
@@ -14,7 +14,7 @@ use serde_json::{Deserializer, Value, json};
 
 use crate::http::{self, ApiClient};
 use crate::microvm::MicroVmSettings;
-use crate::{Monitor, MonitorConfig, lock, path_text, vsock};
+use crate::{Monitor, MonitorConfig, path_text, vsock};
 
 const EVENT_FIFO: &str = "events";
 
@@ -38,7 +38,7 @@ impl CloudHypervisor {
     }
 
     fn change_state(&self, target: MachineState, path: &str) -> io::Result<()> {
-        let _transition = lock(&self.transition);
+        let _transition = self.transition.lock();
         if self.state()? != target {
             self.api.request("PUT", path, None)?;
         }

@@ -12,7 +12,6 @@ pub mod wait;
 
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use prism_vm_protocol::machine::MonitorKind;
 
@@ -29,10 +28,6 @@ pub fn create(kind: MonitorKind, config: MonitorConfig) -> io::Result<Box<dyn Mo
             Ok(Box::new(cloud_hypervisor::CloudHypervisor::new(config)?))
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn path_text(path: &Path) -> io::Result<&str> {

@@ -1,8 +1,8 @@
 //! Client for etcd's JSON gateway, with connection pooling, a concurrency limit, timeouts, failover
 //! and token renewal.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
+use parking_lot::Mutex;
 use prism_http::RequestSender;
 use prism_types::Backoff;
 use rustls::ClientConfig;
@@ -51,11 +52,6 @@ pub struct Client {
     /// The cluster ID, or 0 until it is known. Detects endpoints of another cluster, which must not be written to.
     cluster: AtomicU64,
     pub(crate) timeout: Duration,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    // Poisoning is harmless, because no critical section leaves a partial update.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Client {
@@ -137,7 +133,7 @@ impl Client {
                     if self.login.is_some() && !renewed =>
                 {
                     renewed = true;
-                    *lock(&self.token) = None;
+                    *self.token.lock() = None;
                 }
                 Err(error) => return Err(error),
                 Ok(bytes) => {
@@ -250,7 +246,7 @@ impl Client {
             };
             let error = CallError::from_response(status.as_u16(), &json::error_message(&bytes));
             if error.kind() == Some(RejectionKind::Token) {
-                *lock(&self.token) = None;
+                *self.token.lock() = None;
             }
             return Err(error);
         }
@@ -322,7 +318,7 @@ impl Client {
     async fn connection(&self, index: usize, deadline: Instant) -> Result<RequestSender, String> {
         let member = &self.members[index];
         loop {
-            let Some(mut pooled) = lock(&member.idle).pop() else {
+            let Some(mut pooled) = member.idle.lock().pop() else {
                 break;
             };
             let ready = tokio::time::timeout(READY_TIMEOUT, pooled.ready()).await;
@@ -339,7 +335,7 @@ impl Client {
     }
 
     fn return_to_pool(&self, index: usize, connection: RequestSender) {
-        let mut idle = lock(&self.members[index].idle);
+        let mut idle = self.members[index].idle.lock();
         if idle.len() < IDLE_CONNECTIONS_MAX && !connection.is_closed() {
             idle.push(connection);
         }
@@ -357,7 +353,7 @@ impl Client {
         let Some(login) = &self.login else {
             return Ok(None);
         };
-        if let Some(token) = lock(&self.token).clone() {
+        if let Some(token) = self.token.lock().clone() {
             return Ok(Some(token));
         }
         let body = serde_json::json!({"name": login.user, "password": login.password});
@@ -394,7 +390,7 @@ impl Client {
             serde_json::from_slice(&bytes).map_err(|e| login_error(&e.to_string()))?;
         let token =
             HeaderValue::from_str(&parsed.token).map_err(|e| login_error(&e.to_string()))?;
-        *lock(&self.token) = Some(token.clone());
+        *self.token.lock() = Some(token.clone());
         Ok(Some(token))
     }
 }

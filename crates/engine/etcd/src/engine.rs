@@ -1,9 +1,9 @@
 //! State shared by the store's tasks, with leadership, fencing and read freshness checks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_store::StoreError;
 use prism_types::Fence;
 use serde::{Deserialize, Serialize};
@@ -157,9 +157,7 @@ impl Engine {
     }
 
     pub(crate) fn leader_term(&self) -> MutexGuard<'_, LeaderTerm> {
-        self.leader_term
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.leader_term.lock()
     }
 
     /// The leadership term, as long as its lease is certain to be valid.

@@ -1,6 +1,6 @@
 //! Periodically checks etcd for availability, alarms and versions with known bugs.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -175,7 +175,7 @@ async fn refresh_health(engine: &Engine, unreachable: Option<CallError>) {
             tracing::warn!("{warning}");
         }
     }
-    *engine.health.lock().unwrap_or_else(PoisonError::into_inner) = health;
+    *engine.health.lock() = health;
 }
 
 /// Compacts etcd up to the revision recorded one interval ago.
@@ -213,9 +213,6 @@ async fn compact_history(engine: &Engine, (at, revision): &mut (Instant, i64)) {
 
 impl Engine {
     pub(crate) fn health(&self) -> Health {
-        self.health
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.health.lock().clone()
     }
 }

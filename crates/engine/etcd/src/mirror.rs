@@ -2,8 +2,9 @@
 //! without I/O.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_store::{Batch, HistoryLimits, Key, Revision, SharedTable, Table};
 use prism_types::Fence;
 use tokio::sync::watch;
@@ -80,7 +81,7 @@ impl Mirror {
     }
 
     fn lock(&self) -> MutexGuard<'_, Position> {
-        self.position.lock().unwrap_or_else(PoisonError::into_inner)
+        self.position.lock()
     }
 
     /// The number of applied entries.
@@ -167,7 +168,7 @@ impl Mirror {
     }
 
     fn remember(&self, entry: &Entry) {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.lock();
         if recent.len() == RECENT_ENTRIES_MAX {
             recent.pop_front();
         }
@@ -176,7 +177,7 @@ impl Mirror {
 
     /// The write ID of an entry, if it is recent enough to be remembered.
     pub(crate) fn write_id(&self, version: i64) -> Option<WriteId> {
-        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.recent.lock();
         let found = recent.iter().find(|(v, _)| *v == version);
         found.map(|(_, stamp)| *stamp)
     }

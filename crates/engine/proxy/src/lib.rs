@@ -22,17 +22,10 @@ mod threads;
 mod udp;
 mod upstream;
 
-use std::sync::{LockResult, PoisonError};
-
 pub use client::{ProxyClient, saved_table, shutdown, shutdown_blocking};
 pub use prism_tunnel::TunnelCredentials;
 pub use process::{ProxyLauncher, maybe_proxy};
 pub use protocol::{MemberRegistration, ProxyError, ProxySettings};
-
-/// Ignores lock poisoning, so that a panic in one connection does not stop the others.
-fn unpoison<T>(result: LockResult<T>) -> T {
-    result.unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Runs file and netlink operations away from the threads that carry traffic.
 async fn blocking<T: Send + 'static>(

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use crate::unpoison;
+use parking_lot::Mutex;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum QuotaScope {
@@ -72,7 +72,7 @@ impl SharedQuota {
             Some(QuotaScope::Listener(listener)),
             client.map(client_key).map(QuotaScope::Client),
         ];
-        let mut used = unpoison(self.used.lock());
+        let mut used = self.used.lock();
         let mut shares = scopes.iter().flatten().zip([1, 2, 8]);
         if shares.any(|(scope, share)| {
             used.get(scope)
@@ -92,7 +92,7 @@ impl SharedQuota {
 
 impl Drop for QuotaPermit {
     fn drop(&mut self) {
-        let mut used = unpoison(self.quota.used.lock());
+        let mut used = self.quota.used.lock();
         for scope in self.scopes.iter().flatten() {
             match used.get_mut(scope) {
                 Some(count) if *count > 1 => *count -= 1,

@@ -11,8 +11,9 @@ mod stream;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use prism_router::Router;
 use prism_services::ServiceTable;
 use prism_tunnel::Tunnels;
@@ -20,7 +21,6 @@ use prism_types::{InstanceId, NodeId, WorkloadId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::unpoison;
 pub(crate) use drain::REQUEST_DRAIN;
 pub(crate) use endpoint::{EndpointHandle, StreamUse};
 pub(crate) use load::RequestGuard;
@@ -120,7 +120,7 @@ impl Upstreams {
 
     /// Locks the table. Release it before calling another method.
     pub fn table(&self) -> RwLockReadGuard<'_, ServiceTable> {
-        unpoison(self.0.table.read())
+        self.0.table.read()
     }
 
     /// Chooses an endpoint for a route's request, and holds the request while none is ready.
@@ -177,11 +177,11 @@ impl Upstreams {
     }
 
     pub(crate) fn router(&self) -> Option<Arc<Router>> {
-        unpoison(self.0.router.read()).clone()
+        self.0.router.read().clone()
     }
 
     pub(crate) fn set_router(&self, router: Option<Arc<Router>>) {
-        *unpoison(self.0.router.write()) = router;
+        *self.0.router.write() = router;
     }
 
     pub(crate) fn tunnels(&self) -> &Tunnels {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -11,6 +11,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::{ClientWriteResponse, ReadPolicy};
 use openraft::{BasicNode, ChangeMembers, Instant, ServerState};
+use parking_lot::Mutex;
 use prism_store::{BoxFuture, Leadership, StoreError};
 use prism_types::Fence;
 use tokio::sync::watch;
@@ -39,11 +40,11 @@ impl LeaderContact {
     }
 
     pub(crate) fn touch(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = std::time::Instant::now();
+        *self.0.lock() = std::time::Instant::now();
     }
 
     fn is_silent(&self) -> bool {
-        let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.0.lock();
         last.elapsed() > SILENCE_TIMEOUT
     }
 }

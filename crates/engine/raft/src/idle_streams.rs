@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::peers::PeerStream;
@@ -25,7 +26,7 @@ pub(crate) struct IdleStreams(Arc<Mutex<StreamTable>>);
 
 impl IdleStreams {
     fn table(&self) -> MutexGuard<'_, StreamTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn take(&self, peer: &Peer) -> Option<Box<dyn PeerStream>> {

@@ -7,7 +7,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::holder::HolderClient;
 use crate::netlink::NetlinkSocket;
@@ -96,12 +97,12 @@ impl Router {
 
     /// Whether the holder is still connected. If not, open the router again.
     pub fn is_alive(&self) -> bool {
-        lock(&self.holder).is_alive()
+        self.holder.lock().is_alive()
     }
 
     /// Stops the holder. The namespace ends with this handle and the last socket in it.
     pub fn shutdown(&self) -> io::Result<()> {
-        lock(&self.holder).exit()
+        self.holder.lock().exit()
     }
 
     /// Duplicates the listening sockets.
@@ -123,17 +124,17 @@ impl Router {
     /// The address to which `peer` sent a redirected datagram. Each flow has its own `peer`, which
     /// the kernel can reuse for another destination after 30 seconds of silence.
     pub fn original_destination_udp(&self, peer: SocketAddrV4) -> io::Result<SocketAddrV4> {
-        conntrack::original_udp_destination(&lock(&self.lookups), peer)
+        conntrack::original_udp_destination(&self.lookups.lock(), peer)
     }
 
     /// A non-blocking TCP socket that can connect to any member.
     pub fn tcp_socket(&self) -> io::Result<OwnedFd> {
-        lock(&self.holder).socket(TransportProtocol::Tcp)
+        self.holder.lock().socket(TransportProtocol::Tcp)
     }
 
     /// A non-blocking UDP socket that can connect to any member.
     pub fn udp_socket(&self) -> io::Result<OwnedFd> {
-        lock(&self.holder).socket(TransportProtocol::Udp)
+        self.holder.lock().socket(TransportProtocol::Udp)
     }
 
     /// A non-blocking socket for which 127.0.0.1 is the member's loopback address. Do not bind it.
@@ -142,7 +143,7 @@ impl Router {
         member: Ipv4Addr,
         protocol: TransportProtocol,
     ) -> io::Result<OwnedFd> {
-        let socket = socket2::Socket::from(lock(&self.holder).socket(protocol)?);
+        let socket = socket2::Socket::from(self.holder.lock().socket(protocol)?);
         socket.bind_device(Some(link::router_interface(member).as_bytes()))?;
         Ok(socket.into())
     }
@@ -179,7 +180,7 @@ impl Router {
                 "the host's network namespace cannot join the service network",
             ));
         }
-        let reused = !lock(&self.used).insert(address);
+        let reused = !self.used.lock().insert(address);
         if reused || self.is_linked(address) {
             self.disconnect(address)?;
         }
@@ -187,7 +188,7 @@ impl Router {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => delegate(error),
             other => other,
         };
-        let outcome = created.and_then(|()| link::activate(&lock(&self.route), member, address));
+        let outcome = created.and_then(|()| link::activate(&self.route.lock(), member, address));
         if outcome.is_err() {
             let _first_error_is_the_cause = self.disconnect(address);
         }
@@ -198,30 +199,31 @@ impl Router {
     /// when the link vanished with its namespace. It can block for tens of milliseconds.
     pub fn unlink(&self, address: Ipv4Addr) -> io::Result<()> {
         check_member_address(address)?;
-        lock(&self.shortcuts).remove_backend(address)?;
-        let used = lock(&self.used).contains(&address);
+        self.shortcuts.lock().remove_backend(address)?;
+        let used = self.used.lock().contains(&address);
         if used {
             self.disconnect(address)?;
-            lock(&self.used).remove(&address);
+            self.used.lock().remove(&address);
         }
         Ok(())
     }
 
     fn disconnect(&self, address: Ipv4Addr) -> io::Result<()> {
         if self.is_linked(address) {
-            let route = lock(&self.holder).route()?;
+            let route = self.holder.lock().route()?;
             link::delete(&route, address.to_bits())?;
         }
-        lock(&self.shortcuts)
+        self.shortcuts
+            .lock()
             .revoke(|client, destination| client == address || destination == address)?;
-        conntrack::flush(&lock(&self.scans), |flow| {
+        conntrack::flush(&self.scans.lock(), |flow| {
             *flow.client.ip() == address || flow.backend == address
         })
     }
 
     /// The linked addresses, in order.
     pub fn linked(&self) -> io::Result<Vec<Ipv4Addr>> {
-        let route = lock(&self.holder).route()?;
+        let route = self.holder.lock().route()?;
         link::list(&route)
     }
 
@@ -244,7 +246,7 @@ impl Router {
             ports: ports.clone(),
             backends: backends.iter().copied().collect(),
         };
-        lock(&self.shortcuts).set(destination, rules)
+        self.shortcuts.lock().set(destination, rules)
     }
 
     /// Sets a shortcut that makes allowed clients' TCP `connect` fail. UDP still goes to the proxy.
@@ -256,18 +258,18 @@ impl Router {
     /// client is one of its backends or is not linked.
     pub fn allow_shortcut(&self, client: Ipv4Addr, destination: Ipv4Addr) -> io::Result<bool> {
         // Checking under the lock ensures that a concurrent unlink revokes this grant.
-        let mut shortcuts = lock(&self.shortcuts);
+        let mut shortcuts = self.shortcuts.lock();
         Ok(self.is_linked(client) && shortcuts.allow(client, destination)?)
     }
 
     /// Removes a shortcut with its grants and UDP flows. Its TCP connections continue.
     pub fn remove_shortcut(&self, destination: Ipv4Addr) -> io::Result<()> {
-        lock(&self.shortcuts).remove(destination)
+        self.shortcuts.lock().remove(destination)
     }
 
     /// Counts the open TCP connections that reach a member by a shortcut. It takes milliseconds.
     pub fn direct_connections(&self, address: Ipv4Addr) -> io::Result<usize> {
-        let flows = conntrack::list(&lock(&self.scans), |flow| {
+        let flows = conntrack::list(&self.scans.lock(), |flow| {
             flow.backend == address && flow.is_direct() && flow.is_open_tcp
         })?;
         Ok(flows.len())
@@ -282,8 +284,4 @@ fn check_member_address(address: Ipv4Addr) -> io::Result<()> {
     Err(io::Error::other(format!(
         "{address} is not a member address in {NETWORK}/{PREFIX_LENGTH}"
     )))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, fs, io};
 
+use parking_lot::Mutex;
 use prism_types::{AgentId, InstanceId, Millis, Rejection};
 use tokio::net::UnixListener;
 use tokio::sync::OnceCell;
@@ -98,7 +99,7 @@ impl AgentHost {
     /// Reports the final CPU time. On `success`, saves the directory and completes the agent. Call
     /// this before reporting the exit. Waits for the leader until the run is released.
     pub async fn exited(&self, instance: InstanceId, success: bool, cpu: Option<Millis>) {
-        let Some(run) = self.runs().get(&instance).cloned() else {
+        let Some(run) = self.0.runs.lock().get(&instance).cloned() else {
             return;
         };
         run.exited.cancel();
@@ -113,7 +114,7 @@ impl AgentHost {
 
     /// Closes the run's socket and deletes its files. Idempotent.
     pub async fn release(&self, instance: InstanceId) {
-        let run = self.runs().remove(&instance);
+        let run = self.0.runs.lock().remove(&instance);
         if let Some(run) = run {
             run.released.cancel();
             // A blocking thread may still be restoring or copying files.
@@ -179,14 +180,10 @@ impl AgentHost {
             home.join("commands"),
             streams,
         );
-        if let Some(replaced) = self.runs().insert(instance, run.clone()) {
+        if let Some(replaced) = self.0.runs.lock().insert(instance, run.clone()) {
             replaced.released.cancel();
         }
         Ok((run, listener))
-    }
-
-    fn runs(&self) -> MutexGuard<'_, HashMap<InstanceId, Arc<HostedRun>>> {
-        self.0.runs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn home(&self, instance: InstanceId) -> PathBuf {
@@ -199,7 +196,7 @@ impl AgentHost {
 
     /// Stops serving all runs and leaves their files for the next daemon to adopt.
     pub fn shut_down(&self) {
-        for (_, run) in self.runs().drain() {
+        for (_, run) in self.0.runs.lock().drain() {
             run.released.cancel();
         }
     }

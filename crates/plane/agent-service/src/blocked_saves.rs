@@ -2,9 +2,10 @@
 //! refuse commits. Runs keep retrying, so a new leader soon has the same list.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_agents::{AgentRecord, Caller};
 use prism_api::agent::AgentCall;
 use prism_state::State;
@@ -61,7 +62,7 @@ pub(crate) struct BlockedSaves(Mutex<BTreeMap<AgentId, BlockedSave>>);
 
 impl BlockedSaves {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<AgentId, BlockedSave>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn report(&self, caller: Caller, item: SavedItem, cause: &str) {

@@ -1,9 +1,10 @@
 //! Authenticates and serves the calls of the nodes that host runs.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use prism_agents::{
     AgentCommand, AgentReason, AgentRecord, BlobRef, Caller, CommandReply, FileReport, ProgramCall,
     StepState,
@@ -30,7 +31,7 @@ pub(crate) struct VerifiedRuns(Mutex<RunNamespaces>);
 
 impl VerifiedRuns {
     fn lock(&self) -> MutexGuard<'_, RunNamespaces> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

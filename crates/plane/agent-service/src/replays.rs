@@ -1,9 +1,10 @@
 //! Holds the calls that conflict with recorded steps which their run has yet to request.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_agents::{
     AgentCommand, Caller, Digest, ProgramCall, ReplayOptions, ReplayRule, ReplayStage,
     ReplayTracker, ReplayUpdate, ReplayVerdict, Text,
@@ -37,10 +38,6 @@ pub(crate) struct TrackedRuns {
     runs: HashMap<(AgentId, u64), SharedRun>,
     /// The number of runs at which to forget those that have ended.
     prune_at: usize,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether the data format has replay checks, cancellations and reports about files.
@@ -96,12 +93,12 @@ impl AgentService {
     /// `None` for a run that is not current, whose calls the state refuses.
     async fn tracked_run(&self, caller: Caller) -> Option<SharedRun> {
         let key = (caller.agent, caller.fence);
-        let known = lock(&self.replays).runs.get(&key).cloned();
+        let known = self.replays.lock().runs.get(&key).cloned();
         match known {
             Some(run) => Some(run),
             None => {
                 self.control
-                    .read(|s| lock(&self.replays).track(s, key))
+                    .read(|s| self.replays.lock().track(s, key))
                     .await
             }
         }
@@ -127,7 +124,7 @@ impl AgentService {
         let Some(run) = self.tracked_run(caller).await else {
             return Ok(true);
         };
-        let checks = lock(&run).checks;
+        let checks = run.lock().checks;
         if let (ProgramCall::Begin(begin), false) = (&mut *call, checks) {
             begin.replay.rule = ReplayRule::Undeclared;
         }
@@ -136,11 +133,11 @@ impl AgentService {
             RECHECK_BACKOFF.first,
         );
         loop {
-            if lock(&run).tracker.admit(call) {
+            if run.lock().tracker.admit(call) {
                 break;
             }
             let judge = |s: &State| {
-                let mut run = lock(&run);
+                let mut run = run.lock();
                 let now = TimeMs(run.created.elapsed().as_millis() as u64);
                 run.tracker.judge(s.agents(), call, now)
             };
@@ -155,12 +152,12 @@ impl AgentService {
             tokio::time::sleep(delay).await;
             delay = RECHECK_BACKOFF.after(delay);
         }
-        let stage = lock(&run).tracker.stage();
-        let committed = lock(&run).committed;
+        let stage = run.lock().tracker.stage();
+        let committed = run.lock().committed;
         if stage > committed {
             self.update_replay(caller, ReplayUpdate::Stage(stage))
                 .await?;
-            lock(&run).committed = stage;
+            run.lock().committed = stage;
         }
         Ok(true)
     }

@@ -1,8 +1,9 @@
 //! The service of one leadership.
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use prism_agents::{AgentCommand, AgentReason, AgentRecord, Caller, CommandReply};
 use prism_control::Control;
 use prism_state::{AgentStateCommand, Command, Reply, State};

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_control::Control;
 use prism_pki::{Peer, handshake_kind, is_certificate_rejection};
 use prism_state::DataFormat;
@@ -51,7 +52,7 @@ struct HandshakeSlot {
 
 impl PendingHandshakes {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, CancellationToken>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a connection, evicting the oldest if there are more than `limit`. The flag reports an eviction.

@@ -1,6 +1,6 @@
 //! Issues the server's API certificate. Its key is generated at each start and never stored.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use prism_pki::{IdentityError, Key, Lifetime, NotTrusted, Pin, accept_api};
 use prism_types::{NodeId, Reason, Rejection, TokenId};
@@ -27,7 +27,7 @@ impl ClusterListener {
     pub fn enable_api_tls(&self, names: Vec<String>) -> Result<(), MemberError> {
         let key = Key::generate()?;
         let identity = self.issue_api_identity(&self.me(), key, names)?;
-        *self.api.lock().unwrap_or_else(PoisonError::into_inner) = Some(identity);
+        *self.api.lock() = Some(identity);
         Ok(())
     }
 
@@ -72,7 +72,7 @@ impl ClusterListener {
 
     /// Reissues the API certificate, if there is one, with the same key and names.
     pub(crate) fn renew_api(&self, me: &Membership) -> Result<(), MemberError> {
-        let mut api = self.api.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut api = self.api.lock();
         let Some(old) = &*api else {
             return Ok(());
         };
@@ -83,13 +83,13 @@ impl ClusterListener {
 
     /// The validity period of the API certificate.
     pub(crate) fn api_cert_lifetime(&self) -> Option<Lifetime> {
-        let api = self.api.lock().unwrap_or_else(PoisonError::into_inner);
+        let api = self.api.lock();
         api.as_ref().map(|identity| identity.lifetime)
     }
 
     /// The API's TLS configuration, if TLS is enabled.
     pub fn api_tls_config(&self) -> Option<Arc<ServerConfig>> {
-        let api = self.api.lock().unwrap_or_else(PoisonError::into_inner);
+        let api = self.api.lock();
         api.as_ref().map(|identity| identity.config.clone())
     }
 

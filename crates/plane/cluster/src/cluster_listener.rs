@@ -2,9 +2,10 @@
 //! [`crate::admission`] and [`crate::maintenance`].
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_control::LeaderWatch;
 use prism_pki::{BootstrapToken, ClusterId, DenyList, TrustStore};
 use prism_store::{BoxFuture, Store};
@@ -199,7 +200,7 @@ impl ClusterListener {
     }
 
     pub(crate) fn me(&self) -> MutexGuard<'_, Membership> {
-        self.me.lock().unwrap_or_else(PoisonError::into_inner)
+        self.me.lock()
     }
 
     /// Counts of open and rejected connections.
@@ -213,10 +214,7 @@ impl ClusterListener {
     /// Fails if no certificate can be derived from the token, which should not happen.
     pub fn serve_bootstrap_status(&self, token: &BootstrapToken) -> Result<(), MemberError> {
         let tls_config = crate::bootstrap::server_tls_config(token)?;
-        *self
-            .bootstrap_tls
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(tls_config);
+        *self.bootstrap_tls.lock() = Some(tls_config);
         Ok(())
     }
 
@@ -233,10 +231,7 @@ impl ClusterListener {
     /// Rebuilds the TLS configurations so that new connections use the certificates of `me`.
     pub(crate) fn reload_tls(&self, me: &Membership) -> Result<(), MemberError> {
         let tls_configs = Arc::new(tls_configs(me, &self.trust, &self.connections)?);
-        *self
-            .tls_configs
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = tls_configs;
+        *self.tls_configs.lock() = tls_configs;
         self.renew_api(me)
     }
 }

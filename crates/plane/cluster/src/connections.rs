@@ -1,10 +1,11 @@
 //! Tracks open connections so that revoked peers can be disconnected, and counts refused connections.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_pki::{NotTrusted, Peer, Role, TrustStore};
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +42,7 @@ pub(crate) struct Connection {
 
 impl Connections {
     fn table(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Counts a rejected connection.

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use prism_control::{Control, LeaderState};
@@ -221,8 +220,8 @@ impl ClusterListener {
         self.me().sealing_secrets()
     }
 
-    pub(crate) fn watch(&self) -> std::sync::MutexGuard<'_, RotationWatch> {
-        self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn watch(&self) -> parking_lot::MutexGuard<'_, RotationWatch> {
+        self.rotation.lock()
     }
 
     fn record_phase(&self, rotation: &RotationRecord) {

@@ -1,9 +1,10 @@
 //! Tracks server addresses, shares them with other nodes and records the details that servers report.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_control::{Control, LeaderState};
 use prism_pki::{Peer, Role};
 use prism_state::{AccessCommand, ClusterCommand, Command, ServerRecord, State};
@@ -45,7 +46,7 @@ impl ServerAddresses {
     }
 
     fn known(&self) -> MutexGuard<'_, KnownAddresses> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

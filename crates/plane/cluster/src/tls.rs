@@ -1,6 +1,6 @@
 //! Server TLS configurations: the certificate and allowed client roles for each cluster protocol.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use prism_pki::{
     IdentityError, NotTrusted, Role, TrustStore, accept, accept_joining, accept_returning,
@@ -117,16 +117,10 @@ pub(crate) fn tls_configs(
 impl ClusterListener {
     /// The TLS configuration for `purpose`, if this server supports it.
     pub(crate) fn tls_config(&self, purpose: TlsPurpose) -> Option<Arc<ServerConfig>> {
-        let tls_configs = self
-            .tls_configs
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let tls_configs = self.tls_configs.lock();
         Some(match purpose {
             TlsPurpose::Bootstrap => {
-                let bootstrap = self
-                    .bootstrap_tls
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner);
+                let bootstrap = self.bootstrap_tls.lock();
                 return bootstrap.clone();
             }
             TlsPurpose::Join => tls_configs.join[0].clone(),

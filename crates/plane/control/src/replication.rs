@@ -1,11 +1,12 @@
 //! Copies uploaded files to enough servers that acknowledged work survives the loss of the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, Shared};
 use futures::stream::{FuturesUnordered, StreamExt};
+use parking_lot::{Mutex, MutexGuard};
 use prism_protocol::{DataCall, NodeRpc};
 use prism_state::State;
 use prism_types::{FailureCause, Name, NodeId, NodeState, Reason, Rejection};
@@ -25,7 +26,7 @@ pub(crate) struct ActiveCopies(Mutex<BTreeMap<CopyKey, SharedCopy>>);
 
 impl ActiveCopies {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<CopyKey, SharedCopy>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn join_or_start(self: &Arc<Self>, key: CopyKey, server: Arc<dyn NodeRpc>) -> SharedCopy {

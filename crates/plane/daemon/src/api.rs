@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::RwLock;
 use prism_cluster::{ClusterListener, ListenerDeps};
 use prism_control::LeaderWatch;
 use prism_gateway::{Authority, TlsProvider};
@@ -243,15 +244,7 @@ pub(crate) async fn prepare_tls(
             reloader.clone().reload_loop(stop.clone()),
         ));
         let files = reloader.clone();
-        let pin = Box::new(move || {
-            Some(
-                files
-                    .current
-                    .read()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .2,
-            )
-        });
+        let pin = Box::new(move || Some(files.current.read().2));
         let provider: TlsProvider = Arc::new(move || reloader.current());
         return Ok(ServedTls {
             provider: Some(provider),
@@ -371,11 +364,7 @@ impl CertReloader {
     }
 
     fn current(&self) -> Arc<ServerConfig> {
-        self.current
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .0
-            .clone()
+        self.current.read().0.clone()
     }
 
     /// Reloads the files whenever they change, until `stop` is cancelled. Invalid files leave the
@@ -387,29 +376,20 @@ impl CertReloader {
                 () = tokio::time::sleep(RELOAD_INTERVAL) => {}
             }
             let stamps = self.files.stamps();
-            let same = self
-                .current
-                .read()
-                .unwrap_or_else(PoisonError::into_inner)
-                .1
-                == stamps;
+            let same = self.current.read().1 == stamps;
             if same {
                 continue;
             }
-            let mut current_leaf = self.leaf.write().unwrap_or_else(PoisonError::into_inner);
+            let mut current_leaf = self.leaf.write();
             match self.files.load(self.trust.clone(), &current_leaf) {
                 Ok((config, leaf, pin)) => {
                     *current_leaf = leaf;
                     tracing::info!(%pin, "reloaded the API certificate");
-                    *self.current.write().unwrap_or_else(PoisonError::into_inner) =
-                        (config, stamps, pin);
+                    *self.current.write() = (config, stamps, pin);
                 }
                 Err(why) => {
                     tracing::error!(%why, "cannot use the new API certificate; still serving the previous one");
-                    self.current
-                        .write()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .1 = stamps;
+                    self.current.write().1 = stamps;
                 }
             }
         }

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_gateway::{GossipHint, GossipStats, HintState, KeyChange, KeyName};
 use prism_gossip::{
@@ -97,7 +98,7 @@ impl GossipService {
     }
 
     fn retained(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
-        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
+        self.retained.lock()
     }
 
     /// All members known to gossip.

@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_image::{ImageError, ImageStore, Limits};
 use prism_runtime::{
     Entry, HostFiles, ImageInfo, LayerOp, LayerReport, OpenedChannel, PULLED_PREFIX, Runtime,
@@ -151,11 +152,7 @@ impl HostFiles for EngineFiles {
         (scratch, limit): (PathBuf, u64),
         bytes: u64,
     ) -> Result<(), RuntimeError> {
-        let cache = || {
-            self.free_space
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
+        let cache = || self.free_space.lock();
         {
             let mut cache = cache();
             cache.retain(|_, (at, _)| at.elapsed() < USAGE_CACHE_TTL);

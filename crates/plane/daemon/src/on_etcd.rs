@@ -4,9 +4,10 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_control::{Control, ControlError, Leader, LeaderState, LeaderWatch};
 use prism_etcd::{Config, EtcdStore, LeaderRecord};
 use prism_fs::AtomicWrite;
@@ -334,7 +335,7 @@ impl EtcdBackend {
             Some(_) => return,
             None => None,
         };
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
+        *self.trouble.lock() = trouble;
     }
 
     pub(crate) fn servers(&self) -> Vec<ServerRecord> {
@@ -479,10 +480,7 @@ impl EtcdBackend {
         let backend = self.clone();
         StoreGauge::new(move || {
             let health = backend.store.health();
-            let recorded = backend
-                .trouble
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let recorded = backend.trouble.lock();
             let trouble = match &*recorded {
                 Some(trouble) => trouble.clone(),
                 None if !health.reachable && !health.warnings.is_empty() => {

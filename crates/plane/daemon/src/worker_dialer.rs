@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use prism_cluster::{
     DialedSession, LeaderHint, MemberError, Membership, ServerDirectory, dial_session,
@@ -27,7 +27,7 @@ pub(crate) struct Dialer {
     joining: JoinConfig,
     identity: Identity,
     /// The cluster's server addresses, as last reported.
-    known: std::sync::Mutex<Vec<String>>,
+    known: parking_lot::Mutex<Vec<String>>,
     me: Mutex<Membership>,
     trust: Arc<TrustStore>,
     rejoins: AtomicUsize,
@@ -86,7 +86,7 @@ impl Dialer {
         Ok(Self {
             joining,
             identity,
-            known: std::sync::Mutex::new(before.servers),
+            known: parking_lot::Mutex::new(before.servers),
             trust: me.trust().map_err(NodeError::Member)?,
             me: Mutex::new(me),
             rejoins: AtomicUsize::new(0),
@@ -119,7 +119,7 @@ impl Dialer {
 
     /// All known server addresses, with the configured ones first.
     fn all_servers(&self) -> Vec<String> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         let configured = &self.joining.servers;
         configured
             .iter()
@@ -191,7 +191,7 @@ impl Dialer {
     }
 
     fn update_servers(&self, directory: ServerDirectory) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         merge_servers(
             &mut known,
             directory.servers,

@@ -16,8 +16,9 @@ mod sync;
 mod upload;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_control::Control;
 use prism_gateway::remote::{ClusterHealth, LinkError, RemoteRequest};
 use prism_state::{ClusterRecord, Command, FederationCommand};
@@ -53,7 +54,7 @@ impl Federation {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<Name, ClusterEntry>> {
-        self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.clusters.lock()
     }
 
     /// Runs `update` on a cluster's entry, unless the settings have changed since `record`.

@@ -1,6 +1,6 @@
 //! An HTTP client for one other cluster. It trusts only the pinned key and follows no redirects.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Request, Response};
+use parking_lot::Mutex;
 use prism_api::{ErrorBody, PREFIX};
 use prism_http::{Connector, RequestSender};
 use prism_pki::{Anchor, Pin, connect_api};
@@ -162,7 +163,7 @@ impl ClusterLink {
         http.headers_mut().extend(request.headers.clone());
         let response = connection.send_request(http).await;
         let response = response.map_err(|why| LinkError::NoAnswer(why.to_string()))?;
-        let mut kept = self.kept();
+        let mut kept = self.kept.lock();
         if kept.len() >= KEPT_MAX {
             kept.remove(0);
         }
@@ -170,12 +171,8 @@ impl ClusterLink {
         Ok(response)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Vec<RequestSender>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take_connection(&self) -> Option<RequestSender> {
-        let mut kept = self.kept();
+        let mut kept = self.kept.lock();
         kept.retain(|connection| !connection.is_closed());
         let position = kept.iter().rposition(RequestSender::is_ready)?;
         Some(kept.remove(position))
@@ -183,7 +180,7 @@ impl ClusterLink {
 
     /// Drops the kept connections. After an outage they may be dead without being closed.
     pub(crate) fn close_connections(&self) {
-        self.kept().clear();
+        self.kept.lock().clear();
     }
 
     async fn connect(&self) -> Result<RequestSender, LinkError> {

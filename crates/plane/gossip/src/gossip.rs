@@ -1,9 +1,10 @@
 //! The public handle to the gossip task.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -131,7 +132,7 @@ impl Gossip {
 
     /// Returns the counts of sent, received and dropped datagrams.
     pub fn counts(&self) -> Counts {
-        *self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.counts.lock()
     }
 
     /// Adds seed addresses, which are retried until a member responds. Only the newest 64 are

@@ -2,9 +2,10 @@
 //! sent. Otherwise the cancellation follows the call's last frame, so the peer always sees the call first.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_types::{Reason, Rejection};
 use tokio::sync::{Notify, oneshot};
 
@@ -49,7 +50,7 @@ impl PendingCalls {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Registers a call that is about to be sent.

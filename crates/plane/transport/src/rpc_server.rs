@@ -1,8 +1,9 @@
 //! The RPC server: runs incoming calls concurrently until they finish or are cancelled.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_protocol::{BoxFuture, NodeRequest, NodeRpc};
 use tokio::task::AbortHandle;
 
@@ -33,7 +34,7 @@ struct RunningCalls(Mutex<HashMap<u64, AbortHandle>>);
 
 impl RunningCalls {
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, AbortHandle>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::io::Read;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prism_checkpoint::{
     BlobAnswer, BlobCall, BlobClient, BlobError, BlobRequest, Object, ObjectId, ObjectStore,
 };
@@ -58,7 +58,7 @@ pub fn blob_transport(
 ) -> impl Fn(BlobRequest) -> Result<BlobAnswer, BlobError> + Send + Sync {
     let ahead = Mutex::new(None::<BlobStream>);
     move |request| {
-        let stream = || ahead.lock().unwrap_or_else(PoisonError::into_inner);
+        let stream = || ahead.lock();
         if let BlobRequest::ReadAhead(objects) = request {
             *stream() = BlobStream::open(&leader, run, objects);
             return Ok(BlobAnswer::Done);

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes as Blob;
 use futures::StreamExt;
+use parking_lot::{Mutex, MutexGuard};
 use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, NodeStream, StreamItem, not_found};
 use prism_runtime::{OpenedChannel, RuntimeError};
 use prism_types::file_session::SessionKind;
@@ -60,7 +61,7 @@ pub(crate) struct Channels(Mutex<BTreeMap<InstanceId, BTreeMap<u64, Channel>>>);
 
 impl Channels {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceId, BTreeMap<u64, Channel>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Closes those of a sandbox that is over.

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::PoisonError;
 
 use prism_content::{Bucket, Registries};
 use prism_network::EgressProxy;
@@ -67,11 +66,7 @@ pub(crate) fn labels(shared: &WorkerShared) -> Labels {
 
 /// The offers to advertise: the result of the last [`look`], plus GPUs, managed volumes and kinds.
 pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
-    let present = shared
-        .current_offers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone();
+    let present = shared.current_offers.lock().clone();
     let gpus = u32::try_from(shared.gpus.all.len()).unwrap_or(u32::MAX);
     let mut kinds = shared.drivers.offered_kinds();
     kinds.retain(|kind| !shared.config.disabled_kinds.contains(kind));
@@ -122,10 +117,7 @@ pub(crate) fn look(shared: &WorkerShared) {
         bucket: offers.bucket.is_some().then(bucket_state),
         ..NodeOffers::default()
     };
-    let mut before = shared
-        .current_offers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut before = shared.current_offers.lock();
     if *before != now {
         *before = now;
         shared.offers_changed.notify_one();
@@ -134,7 +126,7 @@ pub(crate) fn look(shared: &WorkerShared) {
 
 /// [`NodeOffers::gpu_piece`], as of the last [`look`].
 pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
-    shared.current_offers.lock().ok()?.gpu_piece
+    shared.current_offers.lock().gpu_piece
 }
 
 /// Announces the volumes that starts create, at a limited rate: each greeting lists all volumes.

@@ -6,8 +6,8 @@ mod errors;
 
 use std::cell::Cell;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prism_diagnostics::error_summary::{NO_MEMORY, error_in_output, find_error_line, split_tail};
 use prism_protocol::{Stream, TaskOutcome};
 use prism_spec::TrailingObject;
@@ -203,8 +203,7 @@ fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> Tr
         if before as u64 >= bytes {
             break;
         }
-        let _one_at_a_time =
-            (max > LOOKS[0]).then(|| MUCH.lock().unwrap_or_else(PoisonError::into_inner));
+        let _one_at_a_time = (max > LOOKS[0]).then(|| MUCH.lock());
         let output = read(max);
         found = prism_spec::last_object_for(&output, metric);
         let is_sure =
@@ -229,8 +228,7 @@ fn in_ends<T>(
             return None;
         }
         before = max;
-        let _one_at_a_time =
-            (max > LOOKS[0]).then(|| MUCH.lock().unwrap_or_else(PoisonError::into_inner));
+        let _one_at_a_time = (max > LOOKS[0]).then(|| MUCH.lock());
         find(&read(max))
     })
 }

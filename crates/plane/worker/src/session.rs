@@ -109,16 +109,16 @@ pub(crate) struct WorkerShared {
     /// Notified when a start creates a volume. A burst of these shares one hello message.
     pub(crate) volume_created: tokio::sync::Notify,
     pub(crate) volume_inventory:
-        std::sync::Mutex<crate::staging::volume_inventory::VolumeInventory>,
+        parking_lot::Mutex<crate::staging::volume_inventory::VolumeInventory>,
     /// Limits the threads that remove the staged files of instances.
     pub(crate) cleanups: tokio::sync::Semaphore,
     /// Wakes readers that follow task output.
     pub(crate) task_ended: tokio::sync::Notify,
     /// The offers found by the latest check.
-    pub(crate) current_offers: std::sync::Mutex<prism_types::NodeOffers>,
+    pub(crate) current_offers: parking_lot::Mutex<prism_types::NodeOffers>,
     pub(crate) storage: crate::storage::StorageOffer,
     /// Queued and running tasks, whose output is not complete yet.
-    pub(crate) live: std::sync::Mutex<BTreeSet<TaskRef>>,
+    pub(crate) live: parking_lot::Mutex<BTreeSet<TaskRef>>,
 }
 
 /// The runtime for tasks and the drivers for instances.
@@ -289,12 +289,12 @@ impl Worker {
             channels: crate::channels::Channels::default(),
             offers_changed: tokio::sync::Notify::new(),
             volume_created: tokio::sync::Notify::new(),
-            volume_inventory: std::sync::Mutex::default(),
+            volume_inventory: parking_lot::Mutex::default(),
             cleanups: tokio::sync::Semaphore::new(4),
             current_offers: Default::default(),
             storage: Default::default(),
             task_ended: tokio::sync::Notify::new(),
-            live: std::sync::Mutex::default(),
+            live: parking_lot::Mutex::default(),
         });
         crate::offers::look(&shared);
         Self::remove_leftovers(&shared, &observed)
@@ -375,8 +375,7 @@ impl Worker {
         shared.agents.host.remove_leftovers(&Vec::from_iter(agents));
         // An instance can restart before the first greeting, and must see the tasks that write its volumes.
         let running = observed.iter().filter(|o| o.exited.is_none());
-        *shared.live.lock().expect("no holder of this lock panics") =
-            running.filter_map(|o| o.id.as_task()).collect();
+        *shared.live.lock() = running.filter_map(|o| o.id.as_task()).collect();
         let store = staging::store(&shared.config);
         // If the thread cannot start, the next startup sweeps instead.
         let _sweeper = store
@@ -483,11 +482,8 @@ impl Worker {
         })
     }
 
-    fn live(&self) -> std::sync::MutexGuard<'_, BTreeSet<TaskRef>> {
-        self.shared
-            .live
-            .lock()
-            .expect("no holder of this lock panics")
+    fn live(&self) -> parking_lot::MutexGuard<'_, BTreeSet<TaskRef>> {
+        self.shared.live.lock()
     }
 
     fn is_resized(&self) -> bool {

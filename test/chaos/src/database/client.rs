@@ -1,10 +1,10 @@
 //! Inserts and reads numbered rows through the port that the servers publish.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
@@ -83,10 +83,7 @@ impl RowClient {
                     self.disk_errors.fetch_add(1, Ordering::Relaxed);
                 }
                 self.failed_writes.fetch_add(1, Ordering::Relaxed);
-                *self
-                    .last_error
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner) = format!("{error:#}");
+                *self.last_error.lock() = format!("{error:#}");
                 std::thread::sleep(Duration::from_millis(200));
             }
         }
@@ -108,10 +105,7 @@ impl RowClient {
     }
 
     pub fn last_error(&self) -> String {
-        self.last_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.last_error.lock().clone()
     }
 
     /// Returns the number and content of every row.

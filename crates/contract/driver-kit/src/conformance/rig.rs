@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_driver::{
     DiskSource, Driver, DriverEvent, DriverFuture, DriverResult, EventSink, LogTarget, ObservedRun,
     StagedInstance,
@@ -67,8 +68,7 @@ impl<F: DriverFixture> DriverRig<F> {
         let driver = fixture.open_driver();
         let events = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&events);
-        let sink: EventSink =
-            Arc::new(move |event| shared.lock().expect("lock the events").push(event));
+        let sink: EventSink = Arc::new(move |event| shared.lock().push(event));
         let recovered = runtime.block_on(driver.recover(sink)).expect("recover");
         Self {
             driver,
@@ -152,7 +152,7 @@ impl<F: DriverFixture> DriverRig<F> {
 
     /// All events since the driver was opened.
     pub fn events(&self) -> Vec<DriverEvent> {
-        self.events.lock().expect("lock the events").clone()
+        self.events.lock().clone()
     }
 
     fn observed(&self, instance: InstanceId) -> impl Iterator<Item = ObservedRun> {

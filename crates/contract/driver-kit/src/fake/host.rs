@@ -1,9 +1,10 @@
 //! The handle through which a test inspects a fake host and injects faults.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_driver::StagedInstance;
 use prism_spec::InstanceSpec;
 use prism_types::{ExitStatus, InstanceId, StopCause, TimeMs};
@@ -57,7 +58,7 @@ impl FakeHost {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, HostState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The instances that have a disk or an unreleased run.

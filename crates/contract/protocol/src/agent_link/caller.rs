@@ -1,17 +1,18 @@
 //! The worker's end, which sends calls and matches the replies to them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prism_types::Rejection;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use super::frames::{AgentFrame, FrameReceiver, FrameSender, decode, encode};
-use super::{MAX_CALLS, disconnected, lock};
+use super::{MAX_CALLS, disconnected};
 use crate::{HostReply, HostRequest, ToControl};
 
 /// Far above the leader's longest poll.
@@ -29,7 +30,7 @@ struct PendingCall<'a>(&'a CallerSession, u64);
 
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        lock(&self.0.pending).remove(&self.1);
+        self.0.pending.lock().remove(&self.1);
     }
 }
 
@@ -76,7 +77,7 @@ impl AgentCaller {
         let _slot = session.slots.acquire().await.ok()?;
         let call = session.next_call.fetch_add(1, Ordering::Relaxed);
         let (answer, reply) = oneshot::channel();
-        lock(&session.pending).insert(call, answer);
+        session.pending.lock().insert(call, answer);
         let _pending = PendingCall(&session, call);
         // Checked after the insertion, so that the end of the session cannot miss this call.
         if session.slots.is_closed() {
@@ -109,7 +110,7 @@ impl CallerConnection {
     /// The leader broke the protocol, and the session must end.
     pub fn receive(&mut self, frame: AgentFrame) -> Result<(), Rejection> {
         let pending = &self.session.pending;
-        let take = |call: u64| lock(pending).remove(&call);
+        let take = |call: u64| pending.lock().remove(&call);
         if let Some((call, body)) = self.frames.receive(frame, |call| drop(take(call)))?
             && let Some(answer) = take(call)
         {
@@ -123,6 +124,6 @@ impl Drop for CallerConnection {
     fn drop(&mut self) {
         self.caller.0.send_replace(None);
         self.session.slots.close();
-        lock(&self.session.pending).clear();
+        self.session.pending.lock().clear();
     }
 }

@@ -1,16 +1,17 @@
 //! Splits bodies into frames and joins them again, with flow control. Both directions use this.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prism_types::{Reason, Rejection, named};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinSet;
 
-use super::{disconnected, limit_violated, lock};
+use super::{disconnected, limit_violated};
 use crate::RedactedBytes;
 
 const PART_BYTES: usize = 8 << 10;
@@ -85,7 +86,7 @@ impl OpenTransfer<'_> {
 
 impl Drop for OpenTransfer<'_> {
     fn drop(&mut self) {
-        lock(self.abandoned).extend(self.call);
+        self.abandoned.lock().extend(self.call);
     }
 }
 
@@ -116,7 +117,7 @@ impl<M> FrameSender<M> {
             turn.forget();
             let data = RedactedBytes(body.split_to(body.len().min(PART_BYTES)));
             // Held until the part is queued, so that no other part overtakes the list.
-            let mut abandoned = lock(&self.abandoned);
+            let mut abandoned = self.abandoned.lock();
             slot.send((self.wrap)(AgentFrame::Part {
                 call,
                 data,

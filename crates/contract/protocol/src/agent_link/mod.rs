@@ -7,8 +7,6 @@ mod caller;
 mod frames;
 mod responder;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use prism_types::{Reason, Rejection};
 
 pub use caller::{AgentCaller, CallerConnection};
@@ -17,10 +15,6 @@ pub use responder::AgentResponder;
 
 /// Calls that one node has in progress, including long polls. Further calls wait.
 const MAX_CALLS: usize = 65_536;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn disconnected() -> Rejection {
     Rejection::unknown(Reason::NotLeader, "the node cannot reach the leader")

@@ -1,11 +1,12 @@
 //! Fetches objects from another node. Since protocol version 11.
 
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures::TryStreamExt;
+use parking_lot::Mutex;
 use prism_spec::ContentRange;
 use prism_types::{InstanceId, NodeId, Reason};
 use serde::{Deserialize, Serialize};
@@ -98,7 +99,7 @@ async fn next_chunk(items: &mut NodeStream) -> io::Result<Option<Bytes>> {
 
 impl io::Read for ObjectReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut state = self.0.lock().map_err(|_| ErrorKind::Other)?;
+        let mut state = self.0.lock();
         while state.current.as_ref().is_some_and(Bytes::is_empty) {
             state.current = state
                 .chunks

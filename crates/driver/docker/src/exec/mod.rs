@@ -14,7 +14,7 @@ use prism_types::{Env, InstanceId, RunId, split_user};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{Sender, error::TrySendError};
 
-use crate::{DockerDriver, DockerHost, ignore_missing, lock};
+use crate::{DockerDriver, DockerHost, ignore_missing};
 
 /// Replaces Ctrl-P Ctrl-Q, which programs need. The engine cannot turn detaching off.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-@,ctrl-^,ctrl-@,ctrl-_";
@@ -53,7 +53,7 @@ impl DockerHost {
     }
 
     fn running_exec(&self, id: InstanceId, exec: &str) -> DriverResult<RunningExec> {
-        let found = lock(&self.execs).get(&(id, exec.to_owned())).cloned();
+        let found = self.execs.lock().get(&(id, exec.to_owned())).cloned();
         found.ok_or_else(|| DriverError::NotFound(format!("the command {exec} is not running")))
     }
 }

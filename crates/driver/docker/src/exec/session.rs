@@ -19,7 +19,7 @@ use super::{ExecTarget, InputChunk, RunningExec};
 use crate::engine::{EngineClient, request};
 use crate::logs::{BATCH_FRAMES, OutputWriter, split_frame};
 use crate::observe::{SIGKILL, exit_status};
-use crate::{DockerHost, blocking, lock, now};
+use crate::{DockerHost, blocking, now};
 
 const QUEUED_INPUT_CHUNKS: usize = 16;
 const READER_WAIT: Duration = Duration::from_secs(5);
@@ -92,7 +92,7 @@ impl DockerHost {
         let (sender, chunks) = channel(QUEUED_INPUT_CHUNKS);
         let input_task =
             has_input.then(|| self.spawn(input.forward(chunks, command.tty.is_some())));
-        lock(&self.execs).insert(
+        self.execs.lock().insert(
             (id, command.id.clone()),
             RunningExec {
                 target,
@@ -112,7 +112,7 @@ impl DockerHost {
                 task.abort();
             }
             host.save_exec(id, &command.id, &saved).await;
-            lock(&host.execs).remove(&(id, command.id.clone()));
+            host.execs.lock().remove(&(id, command.id.clone()));
             host.emit(DriverEvent::Exec {
                 pid: None,
                 id,

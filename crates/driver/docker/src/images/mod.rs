@@ -15,7 +15,7 @@ use prism_spec::{ImageRef, InstanceSpec, KindSpec};
 use prism_types::{ImageConfig, ImageHealthCheck, ResolvedImage};
 
 use crate::engine::{EngineClient, PING_TIMEOUT, TRANSFER_TIMEOUT, next_item, optional, request};
-use crate::{DockerHost, blocking, lock};
+use crate::{DockerHost, blocking};
 
 pub(crate) use retention::ImageListing;
 
@@ -76,7 +76,7 @@ impl DockerHost {
                 self.pull(&engine, &image, None).await?,
             ),
         };
-        *lock(&self.image_ids) = None;
+        *self.image_ids.lock() = None;
         Ok(ResolvedImage {
             reference: format!("{}@sha256:{hex}", name.split('@').next().unwrap_or(name)),
             local: is_local,

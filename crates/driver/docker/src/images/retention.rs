@@ -11,7 +11,7 @@ use prism_driver::{DriverError, DriverResult};
 
 use super::hex_of;
 use crate::engine::{EngineClient, optional, request};
-use crate::{DockerHost, blocking, ignore_missing, lock, sha256};
+use crate::{DockerHost, blocking, ignore_missing, sha256};
 
 const LISTING_LIFETIME: Duration = Duration::from_secs(10);
 /// Bounds the size of the node's record.
@@ -29,7 +29,7 @@ impl DockerHost {
         &self,
         engine: &EngineClient,
     ) -> DriverResult<BTreeSet<String>> {
-        let cached = lock(&self.image_ids).clone();
+        let cached = self.image_ids.lock().clone();
         if let Some(listing) = cached.filter(|listing| listing.taken.elapsed() < LISTING_LIFETIME) {
             return Ok(listing.ids);
         }
@@ -45,7 +45,7 @@ impl DockerHost {
             .take(MAX_LISTED_IMAGES)
             .map(|image| hex_of(&image.id))
             .collect();
-        *lock(&self.image_ids) = Some(ImageListing {
+        *self.image_ids.lock() = Some(ImageListing {
             taken: Instant::now(),
             ids: ids.clone(),
         });

@@ -6,9 +6,9 @@ use bollard::models::NetworkCreateRequest;
 use prism_driver::{DriverError, DriverResult};
 use prism_spec::DockerSpec;
 
+use crate::DockerHost;
 use crate::engine::{EngineClient, optional, request};
 use crate::labels::NETWORK_NODE_LABEL;
-use crate::{DockerHost, lock};
 
 pub(crate) const DEFAULT_BRIDGE: &str = "bridge";
 const ICC_OPTION: &str = "com.docker.network.bridge.enable_icc";
@@ -101,7 +101,7 @@ impl DockerHost {
     /// Removes the bridge and the image if the node has no instances.
     pub(crate) async fn remove_unused_network(&self) {
         let _exclusive = self.shared.lock().await;
-        if !lock(&self.instances).is_empty() {
+        if !self.instances.lock().is_empty() {
             return;
         }
         let removal = async {

@@ -7,15 +7,16 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverResult};
 use prism_jail::{JailRegistry, RunDir};
 use prism_runtime::{BootMs, EventSink, HostFiles, Launch, RunEvent, RunObservation, Runtime};
 use prism_types::{RunId, RunReport, StopCause, TimeMs};
 
-use crate::{MicroVmConfig, lock};
+use crate::MicroVmConfig;
 use runtime::TaskRuntime;
 
 /// Converts a task's request to that of its jail.
@@ -103,7 +104,7 @@ impl TaskJails {
 
     fn detach(&self, id: &RunId) {
         if let Some(dir) = self.registry.detach(id) {
-            lock(&self.unused).push(dir);
+            self.unused.lock().push(dir);
         }
     }
 }
@@ -165,7 +166,9 @@ impl TaskLauncher {
     /// Prepares a guest and launches its jail, unless the task is stopped first. Blocking.
     fn start(&self, launch: &Launch) {
         let id = &launch.id;
-        if !lock(&self.unsent)
+        if !self
+            .unsent
+            .lock()
             .get(id)
             .is_some_and(UnsentTask::is_pending)
         {
@@ -176,7 +179,7 @@ impl TaskLauncher {
             .registry
             .create(id, &*self.files)
             .and_then(|dir| (self.prepare)(launch, &dir));
-        let mut unsent = lock(&self.unsent);
+        let mut unsent = self.unsent.lock();
         let exit = match (
             unsent.get_mut(id).filter(|task| task.is_pending()),
             prepared,
@@ -203,7 +206,7 @@ impl TaskLauncher {
     }
 
     fn discard_unused(&self) {
-        let unused = std::mem::take(&mut *lock(&self.jails.unused));
+        let unused = std::mem::take(&mut *self.jails.unused.lock());
         for dir in unused {
             if let Err(e) = self.files.discard(&dir) {
                 tracing::warn!(path = %dir.display(), error = %e, "could not remove a task's disk; trying again at the next start");

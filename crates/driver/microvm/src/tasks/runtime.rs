@@ -10,7 +10,6 @@ use prism_runtime::{BootMs, Capability, Exec, Isolation, Launch, RunObservation,
 use prism_types::{Millis, RunId, StopCause};
 
 use super::{TaskLauncher, UnsentTask};
-use crate::lock;
 
 pub(super) struct TaskRuntime(pub(super) Arc<TaskLauncher>);
 
@@ -24,7 +23,7 @@ impl Runtime for TaskRuntime {
             return self.0.inner.launch(batch);
         }
         let (mut direct, mut guests, mut replays) = (Vec::new(), Vec::new(), Vec::new());
-        let mut unsent = lock(&self.0.unsent);
+        let mut unsent = self.0.unsent.lock();
         for launch in batch {
             if let Some(task) = unsent.get(&launch.id) {
                 replays.extend(task.exit_event());
@@ -54,7 +53,7 @@ impl Runtime for TaskRuntime {
         let (mut direct, mut guests, mut exits) = (Vec::new(), Vec::new(), Vec::new());
         let registry = &self.0.jails.registry;
         for id in ids {
-            match lock(&self.0.unsent).get_mut(id) {
+            match self.0.unsent.lock().get_mut(id) {
                 Some(task) if task.is_pending() => exits
                     .extend(task.finish(StopCause::Requested, "stopped before its guest started")),
                 None if grace.0 > 0 && registry.contains(id) => {
@@ -72,7 +71,7 @@ impl Runtime for TaskRuntime {
     }
 
     fn renew(&self, ids: &[RunId], until: BootMs) -> DriverResult<()> {
-        let mut unsent = lock(&self.0.unsent);
+        let mut unsent = self.0.unsent.lock();
         for id in ids {
             if let Some(lease) = unsent.get_mut(id).and_then(|task| task.lease.as_mut()) {
                 *lease = until.max(*lease);
@@ -100,7 +99,7 @@ impl Runtime for TaskRuntime {
 
     fn forget(&self, ids: &[RunId]) -> DriverResult<()> {
         self.0.inner.forget(ids)?;
-        let mut unsent = lock(&self.0.unsent);
+        let mut unsent = self.0.unsent.lock();
         if !unsent.is_empty() || !self.0.jails.registry.is_empty() {
             for id in ids {
                 // The thread that prepares an unsent task also removes its directory.
@@ -109,7 +108,7 @@ impl Runtime for TaskRuntime {
                 }
             }
         }
-        if !lock(&self.0.jails.unused).is_empty() {
+        if !self.0.jails.unused.lock().is_empty() {
             let _retried_at_the_next_call = self.0.in_background(TaskLauncher::discard_unused);
         }
         Ok(())
@@ -117,7 +116,10 @@ impl Runtime for TaskRuntime {
 
     fn observe(&self) -> DriverResult<Vec<RunObservation>> {
         // In this order, a task that is launched meanwhile is found twice instead of never.
-        let mut unsent: BTreeMap<_, _> = lock(&self.0.unsent)
+        let mut unsent: BTreeMap<_, _> = self
+            .0
+            .unsent
+            .lock()
             .iter()
             .map(|(id, task)| (id.clone(), task.run.clone()))
             .collect();

@@ -38,7 +38,8 @@ impl TaskRig {
             Mutex::new(results),
         );
         let prepare: PrepareGuest = Box::new(move |launch, _| {
-            lock(&results)
+            results
+                .lock()
                 .recv()
                 .unwrap_or(Ok(()))
                 .map(|()| launch.clone())
@@ -73,7 +74,7 @@ impl TaskRig {
     /// Lets the jail launch, and returns its lease.
     fn finish_preparation(&self) -> Option<BootMs> {
         self.prepared.send(Ok(())).unwrap();
-        wait_for("the launch", || lock(&self.supervisor.leases).pop())
+        wait_for("the launch", || self.supervisor.leases.lock().pop())
     }
 }
 
@@ -87,7 +88,7 @@ fn other_tasks_do_not_wait_for_a_guest() {
         ..rig.task.clone()
     };
     rig.runtime.launch(vec![rig.task.clone(), other]).unwrap();
-    assert_eq!(*lock(&rig.supervisor.launched), [id]);
+    assert_eq!(*rig.supervisor.launched.lock(), [id]);
     assert_eq!(rig.runtime.observe().unwrap()[0].id, rig.task.id);
 }
 
@@ -100,7 +101,7 @@ fn a_task_that_is_stopped_during_preparation_never_starts() {
     wait_for("the cleanup", || {
         rig.jails.registry.is_empty().then_some(())
     });
-    assert!(lock(&rig.supervisor.launched).is_empty());
+    assert!(rig.supervisor.launched.lock().is_empty());
 }
 
 #[test]

@@ -11,7 +11,7 @@ use prism_types::{Bytes, InstanceId, RunId};
 
 use super::store::{CachedLayers, HeldLayers};
 use super::{read_list, store_error};
-use crate::{NativeHost, lock};
+use crate::NativeHost;
 
 /// Each generation of forks adds a layer, which slows down mounts and lookups.
 const LAYERS_MAX: usize = 8;
@@ -26,7 +26,7 @@ impl NativeHost {
     ) -> DriverResult<SnapshotSize> {
         let (run, scratch) = (RunId::sandbox(id), self.scratch_dir(id));
         let slot = self.layers.cache_slot(&scratch);
-        let mut cached = lock(&slot);
+        let mut cached = slot.lock();
         self.runtime.freeze(&run)?;
         let captured = self.capture_frozen(&run, &scratch, cached.take());
         self.runtime.thaw(&run)?;

@@ -13,7 +13,7 @@ use prism_driver::{DriverError, DriverResult, SnapshotSize};
 use prism_runtime::{Image, LAYER_LIST, LayerOp, UPPER_DIR};
 use prism_spec::{ImageRef, InstanceSpec};
 
-use crate::{NativeHost, lock};
+use crate::NativeHost;
 use list::LayerList;
 pub(crate) use store::LayerStore;
 use store::{CachedLayers, HeldLayers};
@@ -96,7 +96,7 @@ impl NativeHost {
         let file = archive.metadata().map_err(store_error)?;
         let version = format!("{} {}", file.ino(), file.len());
         let slot = self.layers.cache_slot(archive);
-        let mut cached = lock(&slot);
+        let mut cached = slot.lock();
         let layers = match cached.take().filter(|cached| cached.version == version) {
             Some(cached) => cached.layers,
             None => self.add_layer(LayerList::default(), |target| {

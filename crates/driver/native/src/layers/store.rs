@@ -9,13 +9,13 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_runtime::{HostFiles, LAYER_LIST, LayerOp, make_own};
 
 use super::list::LayerList;
-use crate::lock;
 
 /// Marks a layer whose files have reached the disk.
 const SYNCED: &str = "synced";
@@ -96,7 +96,7 @@ impl LayerStore {
 
     pub(super) fn hold(&self, list: LayerList) -> HeldLayers {
         let layers = Arc::new(list);
-        lock(&self.held).push(Arc::downgrade(&layers));
+        self.held.lock().push(Arc::downgrade(&layers));
         layers
     }
 
@@ -116,11 +116,11 @@ impl LayerStore {
     }
 
     pub(super) fn cache_slot(&self, source: &Path) -> CacheSlot {
-        Arc::clone(lock(&self.cache).entry(source.to_owned()).or_default())
+        Arc::clone(self.cache.lock().entry(source.to_owned()).or_default())
     }
 
     pub(super) fn write_list(&self, list: &LayerList, path: &Path) -> io::Result<()> {
-        let _no_collection = lock(&self.held);
+        let _no_collection = self.held.lock();
         self.request_upkeep();
         list.write(path)
     }
@@ -131,7 +131,7 @@ impl LayerStore {
 
     /// Writes a list that keeps its layers until the file is removed.
     pub(super) fn write_pending(&self, layers: &HeldLayers, path: &Path) -> io::Result<()> {
-        let _no_collection = lock(&self.held);
+        let _no_collection = self.held.lock();
         fs::create_dir_all(&self.pending)?;
         layers.write(path)?;
         crate::link_directory(path, &self.pending_link(path))
@@ -139,7 +139,7 @@ impl LayerStore {
 
     /// Returns `None` unless [`Self::write_pending`] wrote this file.
     pub(super) fn read_pending(&self, path: &Path) -> io::Result<Option<HeldLayers>> {
-        let mut held = lock(&self.held);
+        let mut held = self.held.lock();
         let layers = LayerList::read(&self.pending_link(path))?.map(Arc::new);
         held.extend(layers.as_ref().map(Arc::downgrade));
         Ok(layers)
@@ -155,7 +155,7 @@ impl LayerStore {
         if layers.is_empty() {
             return Ok(());
         }
-        let mut held = lock(&self.held);
+        let mut held = self.held.lock();
         let listed = self.listed()?;
         self.evict(&listed);
         held.retain(|layers| layers.strong_count() > 0);
@@ -204,9 +204,9 @@ impl LayerStore {
             cached.used.elapsed() < CACHE_TIME
                 || cached.layers.names.iter().all(|name| listed.contains(name))
         };
-        lock(&self.cache).retain(|source, slot| {
+        self.cache.lock().retain(|source, slot| {
             Arc::strong_count(slot) > 1
-                || source.exists() && lock(slot).as_ref().is_some_and(is_useful)
+                || source.exists() && slot.lock().as_ref().is_some_and(is_useful)
         });
     }
 

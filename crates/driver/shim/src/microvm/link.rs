@@ -4,16 +4,16 @@ use std::io;
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::{Condvar, Mutex};
 use prism_vm_protocol::guest::{Identity, Reply, Request, call};
 use prism_vm_protocol::mux::Mux;
 use prism_vm_protocol::shim::MachineState;
 
 use super::GUEST_TIMEOUT;
 use crate::shim::Shim;
-use crate::threads::lock;
 
 /// New streams wait this long for a paused guest, so that a snapshot does not fail them.
 const PAUSE_WAIT: Duration = Duration::from_secs(30);
@@ -52,19 +52,18 @@ impl ClockReading {
 
 impl GuestLink {
     pub(super) fn connect(&self, shim: &Arc<Shim>) -> io::Result<Mux> {
-        lock(&self.state).connect(shim)
+        self.state.lock().connect(shim)
     }
 
     pub(super) fn identify(&self, identity: Identity) -> io::Result<()> {
-        lock(&self.state).refresh(Some(identity))
+        self.state.lock().refresh(Some(identity))
     }
 
     /// Returns the session once the guest is running with the right time.
     pub fn mux(&self) -> io::Result<Mux> {
-        let waited = self
-            .resumed
-            .wait_timeout_while(lock(&self.state), PAUSE_WAIT, |state| state.paused);
-        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.resumed
+            .wait_while_for(&mut state, |state| state.paused, PAUSE_WAIT);
         if state.paused || state.disk_full {
             let why = if state.paused {
                 ""
@@ -81,14 +80,14 @@ impl GuestLink {
     }
 
     pub fn pause(&self, shim: &Shim) -> io::Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         shim.monitor.pause()?;
         (state.paused, state.clock) = (true, None);
         Ok(())
     }
 
     pub fn resume(&self, shim: &Arc<Shim>) -> io::Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         shim.monitor.resume()?;
         state.paused = false;
         self.resumed.notify_all();
@@ -99,7 +98,7 @@ impl GuestLink {
     }
 
     pub fn save(&self, shim: &Shim, directory: &Path) -> io::Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some((_, transport)) = state
             .session
             .take_if(|_| shim.monitor.save_disconnects_guest())
@@ -113,7 +112,7 @@ impl GuestLink {
     pub(super) fn maintain(&self, shim: &Shim) -> io::Result<()> {
         loop {
             std::thread::sleep(MAINTENANCE_INTERVAL);
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             if state.paused {
                 continue;
             }
@@ -139,7 +138,7 @@ impl LinkState {
         shim.spawn(move |shim| {
             let error = watched.wait();
             // A save that closes the session holds the lock until it has dropped the transport.
-            let _state = lock(&shim.link.state);
+            let _state = shim.link.state.lock();
             match current.upgrade() {
                 Some(_) => Err(io::Error::other(format!(
                     "the connection to the guest failed: {error}"

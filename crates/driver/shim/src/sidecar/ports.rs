@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_vm_protocol::guest::splice;
 
-use crate::threads::{self, lock};
+use crate::threads;
 
 /// For each port. A connection takes two of the jail's threads, and a flow takes one.
 const MAX_CLIENTS: usize = 1024;
@@ -51,7 +52,7 @@ fn relay_datagrams(listener: &Arc<UdpSocket>, guest: SocketAddr) {
             Some(flow)
         });
         if let Some(flow) = flow {
-            *lock(&flow.last_sent) = Instant::now();
+            *flow.last_sent.lock() = Instant::now();
             let _ = flow.socket.send(&buffer[..count]);
         }
     }
@@ -82,7 +83,7 @@ impl UdpFlow {
             loop {
                 match own.socket.recv(&mut buffer) {
                     Ok(count) => drop(listener.send_to(&buffer[..count], client)),
-                    Err(_) if lock(&own.last_sent).elapsed() >= FLOW_TIMEOUT => return,
+                    Err(_) if own.last_sent.lock().elapsed() >= FLOW_TIMEOUT => return,
                     Err(_) => {}
                 }
             }

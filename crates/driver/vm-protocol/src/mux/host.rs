@@ -4,9 +4,10 @@ use std::convert::Infallible;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::net::SendFlags;
 use rustix::rand::{GetRandomFlags, getrandom};
 
@@ -27,10 +28,6 @@ struct MuxState {
     queued: Vec<UnixStream>,
     open: usize,
     failure: Option<io::Error>,
-}
-
-fn lock(state: &Mutex<MuxState>) -> MutexGuard<'_, MuxState> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Mux {
@@ -61,7 +58,7 @@ impl Mux {
             .spawn(move || {
                 let Err(failure) = run(&mut link, &woken, &state);
                 let failure = Some(failure);
-                *lock(&state) = MuxState {
+                *state.lock() = MuxState {
                     failure,
                     ..MuxState::default()
                 };
@@ -79,7 +76,7 @@ impl Mux {
     /// Opens a stream for the peer of `socket`, without another copy or thread. Fails with
     /// `ResourceBusy` at [`MAX_STREAMS`], and with the cause if the session has failed.
     pub fn attach(&self, socket: UnixStream) -> io::Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(failure) = &state.failure {
             return Err(io::Error::new(failure.kind(), failure.to_string()));
         }
@@ -103,7 +100,7 @@ impl Mux {
     /// Blocks until the session fails, and returns the cause.
     pub fn wait(&self) -> io::Error {
         let _ = (&*self.wake).read_exact(&mut [0]);
-        match &lock(&self.state).failure {
+        match &self.state.lock().failure {
             Some(failure) => io::Error::new(failure.kind(), failure.to_string()),
             None => io::ErrorKind::ConnectionAborted.into(),
         }
@@ -114,7 +111,7 @@ fn run(link: &mut Link, mut woken: &UnixStream, state: &Mutex<MuxState>) -> io::
     let mut last_id = 0;
     loop {
         link.dispatch(|| Err(violation("the guest opened a stream")))?;
-        let mut state = lock(state);
+        let mut state = state.lock();
         for socket in state.queued.drain(..) {
             last_id += 1;
             Frame::Open.encode(last_id, &mut link.output);

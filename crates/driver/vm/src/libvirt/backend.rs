@@ -14,7 +14,6 @@ use serde_json::Value;
 use super::rpc::DomainState;
 use super::{LibvirtBackend, not_running, support};
 use crate::backend::{BackendInfo, GuestState, VmBackend, VmPlan};
-use crate::locks::lock;
 
 impl VmBackend for LibvirtBackend {
     fn probe(&self) -> DriverResult<BackendInfo> {
@@ -82,7 +81,7 @@ impl VmBackend for LibvirtBackend {
     fn usage(&self, id: InstanceId) -> DriverResult<Usage> {
         let run = self.host.run(id).ok_or_else(|| not_running(id))?;
         let usage = self.host.client.usage(&self.host.active_domain(id)?)?;
-        let mut state = lock(&run.state);
+        let mut state = run.state.lock();
         state.cpu_us = state.cpu_us.max(usage.cpu_us);
         state.memory_peak = state.memory_peak.max(usage.memory);
         Ok(usage)

@@ -3,8 +3,9 @@
 use std::io::Read;
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverResult};
 use prism_jail::failed_to;
 use rustix::net::SendFlags;
@@ -12,7 +13,6 @@ use rustix::net::SendFlags;
 use super::rpc::ConsoleStream;
 use super::run::DomainRun;
 use super::{LibvirtHost, spawn};
-use crate::locks::lock;
 
 const MAX_CLIENTS: usize = 16;
 
@@ -26,7 +26,7 @@ pub(super) struct SharedConsole {
 impl SharedConsole {
     /// Returns false if the stream is closed.
     fn add(&self, client: &Arc<UnixStream>) -> DriverResult<bool> {
-        let mut clients = lock(&self.clients);
+        let mut clients = self.clients.lock();
         match clients.len() {
             0 => return Ok(false),
             MAX_CLIENTS.. => {
@@ -40,7 +40,7 @@ impl SharedConsole {
     }
 
     fn remove(&self, client: &Arc<UnixStream>) {
-        let mut clients = lock(&self.clients);
+        let mut clients = self.clients.lock();
         clients.retain(|other| !Arc::ptr_eq(other, client));
         if clients.is_empty() {
             self.stream.close();
@@ -49,13 +49,13 @@ impl SharedConsole {
 
     fn copy_output(&self) {
         while let Some(output) = self.stream.read() {
-            for client in lock(&self.clients).iter() {
+            for client in self.clients.lock().iter() {
                 // A client that does not read loses output, so that the guest never waits.
                 let _dropped =
                     rustix::net::send(client, &output, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
             }
         }
-        for client in lock(&self.clients).drain(..) {
+        for client in self.clients.lock().drain(..) {
             let _already_closed = client.shutdown(Shutdown::Both);
         }
         self.stream.close();
@@ -79,7 +79,7 @@ impl LibvirtHost {
         let (outer, inner) = UnixStream::pair().map_err(failed)?;
         outer.set_nonblocking(true).map_err(failed)?;
         let client = Arc::new(inner);
-        let mut current = lock(&run.console);
+        let mut current = run.console.lock();
         let console = match current.upgrade() {
             Some(console) if console.add(&client)? => console,
             _ => {

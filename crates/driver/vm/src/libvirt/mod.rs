@@ -21,15 +21,16 @@ mod xml;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverEvent, DriverResult, EventSink};
 use prism_jail::failed_to;
 use prism_types::{InstanceId, NodeId};
 
 use crate::files::{self, PathContext};
-use crate::locks::{KeyedLocks, lock};
+use crate::locks::KeyedLocks;
 use network::NetworkLink;
 pub use rpc::check_uri;
 use rpc::{Domain, LibvirtClient};
@@ -100,7 +101,7 @@ impl LibvirtBackend {
 
 impl Drop for LibvirtBackend {
     fn drop(&mut self) {
-        lock(&self.host.runs).values().for_each(|run| run.detach());
+        self.host.runs.lock().values().for_each(|run| run.detach());
     }
 }
 
@@ -142,7 +143,7 @@ impl LibvirtHost {
     }
 
     fn run(&self, id: InstanceId) -> Option<Arc<DomainRun>> {
-        lock(&self.runs).get(&id).cloned()
+        self.runs.lock().get(&id).cloned()
     }
 
     fn active_domain(&self, id: InstanceId) -> DriverResult<Domain> {
@@ -153,7 +154,7 @@ impl LibvirtHost {
     }
 
     fn emit(&self, event: DriverEvent) {
-        let sink = lock(&self.events).clone();
+        let sink = self.events.lock().clone();
         if let Some(sink) = sink {
             sink(event);
         }

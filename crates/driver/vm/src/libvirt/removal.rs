@@ -8,7 +8,6 @@ use prism_types::InstanceId;
 use super::run::RUN_FILE;
 use super::{LibvirtHost, SEED_PARENT};
 use crate::files;
-use crate::locks::lock;
 
 impl LibvirtHost {
     /// Succeeds while libvirtd is down, so that the instance can start again once it returns.
@@ -83,8 +82,8 @@ impl LibvirtHost {
     }
 
     fn forget(&self, id: InstanceId) -> DriverResult<()> {
-        lock(&self.prepared).remove(&id);
-        if let Some(run) = lock(&self.runs).remove(&id) {
+        self.prepared.lock().remove(&id);
+        if let Some(run) = self.runs.lock().remove(&id) {
             run.detach();
         }
         files::discard(&self.seed_dir(id));

@@ -1,10 +1,11 @@
 //! The state of one run, and its exit report.
 
 use std::path::PathBuf;
+use std::sync::Weak;
 use std::sync::mpsc::SyncSender;
-use std::sync::{Mutex, Weak};
 use std::time::UNIX_EPOCH;
 
+use parking_lot::Mutex;
 use prism_driver::{InventoryEntry, ObservedRun};
 use prism_types::{DriftKind, ExitStatus, InstanceId, Millis, RunReport, StopCause, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,6 @@ use super::console::SharedConsole;
 use super::log::ConsoleLog;
 use super::rpc::{ExitHint, ShutoffReason};
 use crate::files;
-use crate::locks::lock;
 
 pub(super) const RUN_FILE: &str = "run.json";
 const KILLED: ExitStatus = ExitStatus::Signal(9);
@@ -67,11 +67,11 @@ impl DomainRun {
 
     /// Ends all writes to the run's files.
     pub(super) fn detach(&self) {
-        lock(&self.state).log = None;
+        self.state.lock().log = None;
     }
 
     pub(super) fn entry(&self) -> InventoryEntry {
-        let record = &lock(&self.state).record;
+        let record = &self.state.lock().record;
         let running = ObservedRun::Running {
             since: record.since,
         };
@@ -82,7 +82,7 @@ impl DomainRun {
     }
 
     pub(super) fn request_stop(&self, grace: Millis) {
-        let (mut state, deadline) = (lock(&self.state), TimeMs(now().0.saturating_add(grace.0)));
+        let (mut state, deadline) = (self.state.lock(), TimeMs(now().0.saturating_add(grace.0)));
         if state.log.is_some()
             && state
                 .record
@@ -97,7 +97,7 @@ impl DomainRun {
 
     /// Records the exit, unless that is done. Also returns any interference from outside.
     pub(super) fn finish(&self, reason: ShutoffReason) -> Option<(RunReport, Option<DriftKind>)> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let mut log = state.log.take()?;
         log.copy();
         let RunRecord { since, kill_at, .. } = state.record;

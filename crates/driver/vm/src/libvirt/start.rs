@@ -16,7 +16,6 @@ use super::sidecar::SidecarPlan;
 use super::{LINKS_FILE, LibvirtHost, definition};
 use crate::backend::{GuestInterface, VmPlan};
 use crate::files::{self, PathContext};
-use crate::locks::lock;
 
 #[derive(Debug)]
 pub(super) struct PreparedRun {
@@ -90,7 +89,7 @@ impl LibvirtHost {
                 .then(|| format!("libvirt-{}", plan.uuid)),
         };
         // The lock also serialises changes to the ACLs of shared directories.
-        let mut all = lock(&self.prepared);
+        let mut all = self.prepared.lock();
         if let Some(access) = &prepared.access {
             access.grant(&self.config, plan, self.seed_dir(id));
         }
@@ -103,7 +102,9 @@ impl LibvirtHost {
         if self.run(id).is_some() {
             return Ok(());
         }
-        let prepared = lock(&self.prepared)
+        let prepared = self
+            .prepared
+            .lock()
             .remove(&id)
             .ok_or_else(|| DriverError::NotFound(format!("the VM {id} is not prepared")))?;
         self.remove_domain(id)?;
@@ -122,7 +123,7 @@ impl LibvirtHost {
         let sidecar = prepared.sidecar.as_ref();
         let has_ports = sidecar.is_some_and(|plan| !plan.forwards.is_empty());
         let _exclusive =
-            (prepared.has_fixed_address || has_ports).then(|| lock(&self.address_lock));
+            (prepared.has_fixed_address || has_ports).then(|| self.address_lock.lock());
         let (dir, mut links, since) = (
             self.run_dir(id),
             self.plan_links(&prepared.interfaces)?,

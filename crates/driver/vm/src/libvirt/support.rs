@@ -8,7 +8,6 @@ use prism_types::driver_feature;
 
 use super::{LibvirtHost, SidecarJails, xml};
 use crate::backend::{BackendInfo, VmPlan};
-use crate::locks::lock;
 
 /// Earlier versions swap two arguments of the call that reserves an address.
 const MIN_VERSION: [u64; 3] = [7, 2, 0];
@@ -82,13 +81,15 @@ impl HostCapabilities {
 
 impl LibvirtHost {
     pub(super) fn capabilities(&self) -> DriverResult<HostCapabilities> {
-        if let Some((_, cached)) =
-            lock(&self.capabilities).filter(|(at, _)| at.elapsed() < CACHE_TIME)
+        if let Some((_, cached)) = self
+            .capabilities
+            .lock()
+            .filter(|(at, _)| at.elapsed() < CACHE_TIME)
         {
             return Ok(cached);
         }
         let found = HostCapabilities::parse(&self.client.capabilities_xml()?)?;
-        *lock(&self.capabilities) = Some((Instant::now(), found));
+        *self.capabilities.lock() = Some((Instant::now(), found));
         Ok(found)
     }
 

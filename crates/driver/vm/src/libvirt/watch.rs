@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_driver::{DriverEvent, DriverResult, EventSink, InventoryEntry, LogTarget, ObservedRun};
 use prism_types::{DriftReport, InstanceId};
 
@@ -14,7 +15,6 @@ use super::rpc::DomainState;
 use super::run::{DomainRun, RUN_FILE, RunRecord, RunState, now};
 use super::{LibvirtHost, spawn};
 use crate::files;
-use crate::locks::lock;
 
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
 /// Also the interval of the power button, which a booting guest misses.
@@ -28,7 +28,7 @@ impl LibvirtHost {
             // Only the domain's starts and exits are the instance's.
             sidecars.jails.recover(Arc::new(|_| {}))?;
         }
-        if lock(&self.events).replace(events).is_none() {
+        if self.events.lock().replace(events).is_none() {
             let host = Arc::downgrade(self);
             spawn("libvirt-events", move || follow_events(&host))?;
         }
@@ -77,17 +77,19 @@ impl LibvirtHost {
         let (host, followed) = (Arc::clone(self), Arc::clone(&run));
         run.wake();
         spawn("libvirt-run", move || host.follow_run(&followed, &wakes))?;
-        lock(&self.runs).insert(id, run);
+        self.runs.lock().insert(id, run);
         Ok(())
     }
 
     pub(super) fn list_runs(&self) -> DriverResult<BTreeMap<InstanceId, InventoryEntry>> {
-        let runs = lock(&self.runs).clone();
+        let runs = self.runs.lock().clone();
         for run in runs.values() {
             let _exclusive = self.locks.lock(run.id);
             self.check_exit(run)?;
         }
-        Ok(lock(&self.runs)
+        Ok(self
+            .runs
+            .lock()
             .iter()
             .map(|(id, run)| (*id, run.entry()))
             .collect())
@@ -121,7 +123,7 @@ impl LibvirtHost {
                     log: Some(log),
                     record,
                     ..
-                } = &mut *lock(&run.state)
+                } = &mut *run.state.lock()
                 else {
                     return;
                 };
@@ -141,7 +143,7 @@ impl LibvirtHost {
     }
 
     fn has_lost_sidecar(&self, run: &DomainRun) -> bool {
-        let has_sidecar = lock(&run.state).record.has_sidecar;
+        let has_sidecar = run.state.lock().record.has_sidecar;
         has_sidecar
             && self
                 .sidecars
@@ -153,7 +155,7 @@ impl LibvirtHost {
         // The next run's domain has the same name, and must not get this run's stop.
         let _exclusive = self.locks.lock(run.id);
         self.check_exit(run)?;
-        let (kill_at, needs_console) = match &*lock(&run.state) {
+        let (kill_at, needs_console) = match &*run.state.lock() {
             RunState {
                 log: Some(log),
                 record,
@@ -171,7 +173,7 @@ impl LibvirtHost {
                 .press_power_button(&self.active_domain(run.id)?)?,
             // QEMU cannot reconnect to a virtiofs server, so the whole VM must restart.
             None if self.has_lost_sidecar(run) => {
-                lock(&run.state).lost_sidecar = true;
+                run.state.lock().lost_sidecar = true;
                 self.client.kill(&self.active_domain(run.id)?)?;
                 return self.check_exit(run);
             }
@@ -179,7 +181,7 @@ impl LibvirtHost {
         }
         if needs_console {
             let console = self.attach_console(run)?;
-            if let Some(log) = &mut lock(&run.state).log {
+            if let Some(log) = &mut run.state.lock().log {
                 log.follow(console);
             }
         }
@@ -197,7 +199,7 @@ fn follow_events(host: &Weak<LibvirtHost>) {
                 && let Some(run) = host.parse_name(&domain.name).and_then(|id| host.run(id))
             {
                 if hint.is_some() {
-                    lock(&run.state).hint = hint;
+                    run.state.lock().hint = hint;
                 }
                 run.wake();
             }

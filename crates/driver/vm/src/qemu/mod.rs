@@ -9,9 +9,10 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_driver::{DriverError, DriverResult, EventSink, InventoryEntry, ObservedRun, Usage};
 use prism_jail::{EventRouter, InstanceJails, Jail, failed_to};
 use prism_runtime::{HostFiles, Runtime};
@@ -23,7 +24,6 @@ use prism_vmm::probe::{self, InstalledMonitor};
 use serde_json::Value;
 
 use crate::backend::{BackendInfo, GuestState, SSH_PORT, VmBackend, VmPlan};
-use crate::locks::lock;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// A pause waits for the host to flush the disks.
@@ -54,7 +54,7 @@ impl QemuBackend {
     }
 
     fn monitor(&self) -> DriverResult<InstalledMonitor> {
-        let mut last = lock(&self.last_probe);
+        let mut last = self.last_probe.lock();
         last.take_if(|(at, _)| at.elapsed() >= PROBE_INTERVAL);
         let (_, found) = last.get_or_insert_with(|| {
             let found = probe::monitor(MonitorKind::Qemu, self.allow_emulation);

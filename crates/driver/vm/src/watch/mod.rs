@@ -6,14 +6,14 @@ mod readiness;
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_driver::{DriverEvent, DriverResult, EventSink, ObservedRun};
 use prism_types::{InstanceId, TimeMs};
 
 use crate::VmHost;
-use crate::locks::lock;
 use guest::GuestWatcher;
 
 const BOOT_INTERVAL: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ pub(crate) struct WatchedRuns(Mutex<BTreeMap<InstanceId, (TimeMs, Sender<()>)>>)
 
 impl WatchedRuns {
     pub(crate) fn remove(&self, id: InstanceId) {
-        lock(&self.0).remove(&id);
+        self.0.lock().remove(&id);
     }
 }
 
@@ -34,7 +34,7 @@ impl VmHost {
         self: &Arc<Self>,
         events: &EventSink,
     ) -> DriverResult<BTreeMap<InstanceId, ObservedRun>> {
-        lock(&self.watched.0).clear();
+        self.watched.0.lock().clear();
         let (host, sink) = (Arc::downgrade(self), Arc::clone(events));
         let mut runs = self.backend.recover(Arc::new(move |mut event| {
             if let DriverEvent::Instance { id, run } = &mut event
@@ -52,7 +52,7 @@ impl VmHost {
 
     fn observe(self: &Arc<Self>, id: InstanceId, run: &mut ObservedRun, events: &EventSink) {
         self.add_failure(id, run);
-        let mut watched = lock(&self.watched.0);
+        let mut watched = self.watched.0.lock();
         let current = watched.get(&id).map(|(since, _)| *since);
         match run {
             ObservedRun::Exited(report) if current == Some(report.started) => {
@@ -101,7 +101,7 @@ fn watch(host: &Weak<VmHost>, id: InstanceId, events: &EventSink, stop: &Receive
             BOOT_INTERVAL
         };
         // No status may follow the run's exit.
-        let _watched = lock(&host.watched.0);
+        let _watched = host.watched.0.lock();
         if is_current() && reported.as_ref() != Some(&status) {
             reported = Some(status.clone());
             events(DriverEvent::Status { id, status });

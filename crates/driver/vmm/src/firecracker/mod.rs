@@ -10,9 +10,10 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_vm_protocol::machine::MonitorKind;
 use prism_vm_protocol::shim::MachineState;
 use rustix::net::sockopt::socket_peercred;
@@ -21,7 +22,7 @@ use serde_json::json;
 
 pub use self::requests::FIRECRACKER_MAX_CPUS;
 use crate::http::{self, ApiClient};
-use crate::{Monitor, MonitorConfig, lock, vsock, wait};
+use crate::{Monitor, MonitorConfig, vsock, wait};
 
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -100,7 +101,7 @@ impl Monitor for Firecracker {
     }
 
     fn state(&self) -> io::Result<MachineState> {
-        let pause = lock(&self.pause);
+        let pause = self.pause.lock();
         if *pause == Some(PauseMethod::Signal) {
             return Ok(MachineState::Paused);
         }
@@ -108,7 +109,7 @@ impl Monitor for Firecracker {
     }
 
     fn pause(&self) -> io::Result<()> {
-        let mut pause = lock(&self.pause);
+        let mut pause = self.pause.lock();
         if pause.is_none() {
             self.stop_process()?;
             *pause = Some(PauseMethod::Signal);
@@ -117,7 +118,7 @@ impl Monitor for Firecracker {
     }
 
     fn resume(&self) -> io::Result<()> {
-        let mut pause = lock(&self.pause);
+        let mut pause = self.pause.lock();
         match *pause {
             Some(PauseMethod::Signal) => self.continue_process()?,
             Some(PauseMethod::Api) => self.set_state("Resumed")?,
@@ -129,7 +130,7 @@ impl Monitor for Firecracker {
 
     fn save(&self, directory: &Path) -> io::Result<()> {
         let (path, body) = requests::save(directory)?;
-        let mut pause = lock(&self.pause);
+        let mut pause = self.pause.lock();
         if *pause == Some(PauseMethod::Signal) {
             self.continue_process()?;
             self.set_state("Paused")

@@ -11,13 +11,14 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_vm_protocol::shim::MachineState;
 
 use self::qmp::Qmp;
-use crate::{Monitor, MonitorConfig, ShutdownCause, lock, wait};
+use crate::{Monitor, MonitorConfig, ShutdownCause, wait};
 
 const QMP_SOCKET: &str = "qmp";
 const GUEST_SOCKET: &str = "guest";
@@ -59,7 +60,7 @@ impl Monitor for Qemu {
 
     fn start(&self) -> io::Result<()> {
         let connect = |name| wait::connect(&self.config.sockets.join(name), TIMEOUT);
-        *lock(&self.first_connection) = Some(connect(GUEST_SOCKET)?);
+        *self.first_connection.lock() = Some(connect(GUEST_SOCKET)?);
         let qmp = Qmp::new(connect(QMP_SOCKET)?)?;
         let qmp = self.qmp.get_or_init(|| qmp);
         if let Some(directory) = &self.config.restore {
@@ -69,7 +70,7 @@ impl Monitor for Qemu {
     }
 
     fn connect_guest(&self) -> io::Result<UnixStream> {
-        let first = lock(&self.first_connection).take();
+        let first = self.first_connection.lock().take();
         first.map_or_else(
             || UnixStream::connect(self.config.sockets.join(GUEST_SOCKET)),
             Ok,
@@ -91,12 +92,12 @@ impl Monitor for Qemu {
     }
 
     fn resume(&self) -> io::Result<()> {
-        *lock(&self.saved) = None;
+        *self.saved.lock() = None;
         self.qmp()?.run("cont").map(drop)
     }
 
     fn save(&self, directory: &Path) -> io::Result<()> {
-        let mut saved = lock(&self.saved);
+        let mut saved = self.saved.lock();
         match &*saved {
             Some(state) => migration::copy_saved(state, directory)?,
             None => {

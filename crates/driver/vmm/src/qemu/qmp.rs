@@ -2,13 +2,13 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, lock};
+use super::TIMEOUT;
 use crate::ShutdownCause;
 
 const MAX_MESSAGE_BYTES: u64 = 8 << 20;
@@ -52,7 +52,7 @@ impl Qmp {
     }
 
     pub fn execute(&self, command: &str, arguments: Value) -> io::Result<Value> {
-        let mut channel = lock(&self.channel);
+        let mut channel = self.channel.lock();
         channel.last_id += 1;
         let request = json!({"execute": command, "arguments": arguments, "id": channel.last_id});
         channel
@@ -84,7 +84,7 @@ impl Qmp {
 
     /// Waits until QEMU has closed the connection.
     pub fn shutdown_cause(&self) -> Option<ShutdownCause> {
-        lock(&self.reader).take()?.join().ok()?
+        self.reader.lock().take()?.join().ok()?
     }
 }
 

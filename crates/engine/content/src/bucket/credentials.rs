@@ -1,9 +1,9 @@
 //! Caches credentials and renews them before they expire.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
+use parking_lot::Mutex;
 use rusty_s3::Credentials;
 
 use super::endpoint::CredentialEndpoint;
@@ -105,7 +105,7 @@ impl CredentialCache {
         now: SystemTime,
         rejected: Option<&Credentials>,
     ) -> io::Result<Credentials> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let usable = current.as_mut().filter(|(issued, _)| {
             rejected != Some(&issued.keys) && issued.expires.is_none_or(|at| now < at)
         });

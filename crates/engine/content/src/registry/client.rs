@@ -3,9 +3,9 @@
 
 use std::collections::HashMap;
 use std::io::{self, Read};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base64::Engine;
+use parking_lot::Mutex;
 use prism_objects::sha256_of;
 use url::{Origin, Url};
 
@@ -62,10 +62,6 @@ impl Repository {
         &self.host
     }
 
-    fn sessions(&self) -> MutexGuard<'_, HashMap<Origin, Session>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn session(&self, url: &Url) -> Session {
         let open = || {
             let mut roots = docker_config::roots(&self.host);
@@ -77,7 +73,8 @@ impl Repository {
                 authorization: None,
             }
         };
-        self.sessions()
+        self.sessions
+            .lock()
             .entry(url.origin())
             .or_insert_with(open)
             .clone()
@@ -161,7 +158,8 @@ impl Repository {
         let again = self
             .authorize(url, challenge, login.as_ref().ok().and_then(Option::as_ref))
             .and_then(|authorization| {
-                self.sessions()
+                self.sessions
+                    .lock()
                     .entry(url.origin())
                     .and_modify(|session| session.authorization = authorization);
                 checked(self.send(url, offset)?)

@@ -5,9 +5,10 @@ mod state;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_runtime::ServiceLink;
 use prism_services::{EndpointState, ProxyReport, ServiceTable, TableUpdate};
 use prism_tunnel::TunnelCredentials;
@@ -17,9 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::protocol::{CallReply, ProxyRequest, frame};
 use crate::upstream::REQUEST_DRAIN;
-use crate::{
-    MemberRegistration, ProxyError, ProxyLauncher, ProxySettings, blocking, files, unpoison,
-};
+use crate::{MemberRegistration, ProxyError, ProxyLauncher, ProxySettings, blocking, files};
 use state::ClientState;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,7 +43,7 @@ struct SharedClient {
 
 impl SharedClient {
     fn state(&self) -> MutexGuard<'_, ClientState> {
-        unpoison(self.state.lock())
+        self.state.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -10,11 +10,12 @@ use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
+use super::STALL_TIMEOUT;
 use super::pool::ConnectionLease;
 use super::quota::StreamPermit;
-use super::{STALL_TIMEOUT, lock};
 use crate::upstream::RequestGuard;
 
 type FramePoll = Poll<Option<io::Result<Frame<Bytes>>>>;
@@ -113,7 +114,7 @@ struct SlotContent {
 
 impl ResponseSlot {
     pub(super) fn fill(self: Arc<Self>, body: UnsyncBoxBody<Bytes, io::Error>) -> WatchedBody {
-        *lock(&self.0) = SlotContent {
+        *self.0.lock() = SlotContent {
             body: Some(body),
             unread_for: Some(Duration::ZERO),
         };
@@ -122,7 +123,7 @@ impl ResponseSlot {
 
     /// Adds elapsed time. Drops the body and returns false once the client has stalled.
     pub(super) fn survives(&self, elapsed: Duration) -> bool {
-        let mut content = lock(&self.0);
+        let mut content = self.0.lock();
         content.unread_for = content.unread_for.map(|time| time + elapsed);
         let stalled = content.unread_for.is_some_and(|time| time > STALL_TIMEOUT);
         if stalled {
@@ -140,7 +141,7 @@ impl Body for WatchedBody {
     type Error = io::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> FramePoll {
-        let mut content = lock(&self.0.0);
+        let mut content = self.0.0.lock();
         let Some(body) = &mut content.body else {
             return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
         };
@@ -150,14 +151,18 @@ impl Body for WatchedBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        lock(&self.0.0)
+        self.0
+            .0
+            .lock()
             .body
             .as_ref()
             .is_some_and(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        lock(&self.0.0)
+        self.0
+            .0
+            .lock()
             .body
             .as_ref()
             .map(Body::size_hint)

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::session::{CHECK_INTERVAL, ClientSession, SessionVerdict};
-use super::{IngressState, MAX_HEAD_BYTES, STREAM_WINDOW_BYTES, exchange, lock};
+use super::{IngressState, MAX_HEAD_BYTES, STREAM_WINDOW_BYTES, exchange};
 use crate::upstream::ClientAddresses;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -46,7 +46,7 @@ pub(super) async fn serve(
     serve_requests(state.clone(), session.clone(), accepted)
         .await
         .map_err(io::Error::other)?;
-    let upgrade = lock(&session.upgrade).take();
+    let upgrade = session.upgrade.lock().take();
     match upgrade {
         Some(upgrade) => upgrade.relay().await,
         None => Ok(()),

@@ -6,12 +6,12 @@ use hyper::body::{Body, Incoming};
 use hyper::header::AUTHORIZATION;
 use hyper::{Request, Response, Version};
 
+use super::IngressState;
 use super::body::RequestBody;
 use super::pool::{IDLE_TIMEOUT, InstanceConnection, PoolKey, RequestSender};
 use super::refusal::RequestRefusal;
 use super::routing::RouteTarget;
 use super::session::ClientSession;
-use super::{IngressState, lock};
 use crate::framing::authenticates_connection;
 use crate::upstream::{EndpointHandle, UpstreamStream};
 
@@ -26,7 +26,7 @@ pub(super) async fn send(
     target: RouteTarget,
     mut request: Request<RequestBody>,
 ) -> Result<(Response<Incoming>, InstanceConnection), RequestRefusal> {
-    let bound = lock(&session.bound).clone();
+    let bound = session.bound.lock().clone();
     let bound = bound
         .filter(|(service, endpoint)| *service == target.service && !endpoint.is_draining())
         .map(|(_, endpoint)| endpoint);
@@ -75,7 +75,7 @@ pub(super) async fn send(
         connection = Box::pin(dialer.connect_any()).await?;
     };
     if authenticated {
-        *lock(&session.bound) = Some((target.service, connection.endpoint.clone()));
+        *session.bound.lock() = Some((target.service, connection.endpoint.clone()));
     }
     Ok((response, connection))
 }

@@ -13,7 +13,7 @@ use super::refusal::RequestRefusal;
 use super::routing::{self, RouteDecision};
 use super::session::ClientSession;
 use super::upgrade::PendingUpgrade;
-use super::{IngressState, dispatch, headers, lock};
+use super::{IngressState, dispatch, headers};
 
 pub(super) async fn respond(
     state: &IngressState,
@@ -79,7 +79,7 @@ async fn forward(
             .ok_or(RequestRefusal::InvalidResponse)?;
         headers::set_upgrade(response.headers_mut(), protocol);
         let instance = hyper::upgrade::on(&mut response).await?;
-        *lock(&session.upgrade) = Some(PendingUpgrade {
+        *session.upgrade.lock() = Some(PendingUpgrade {
             client,
             instance,
             _guard: guard,

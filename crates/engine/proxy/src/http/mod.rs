@@ -20,7 +20,7 @@ mod tls;
 mod upgrade;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use prism_types::IpRange;
@@ -69,8 +69,4 @@ impl HttpIngress {
             tracing::debug!(%peer, %error, "HTTP connection failed");
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,19 +5,20 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use prism_types::InstanceId;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::body::RequestBody;
-use super::{MAX_HEAD_BYTES, STREAM_WINDOW_BYTES, lock};
+use super::{MAX_HEAD_BYTES, STREAM_WINDOW_BYTES};
 use crate::upstream::{EndpointHandle, UpstreamStream};
 
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -97,7 +98,7 @@ pub(super) struct ConnectionPool(Arc<Mutex<HashMap<PoolKey, IdleList>>>);
 
 impl ConnectionPool {
     pub(super) fn take(&self, key: PoolKey, max_idle: Duration) -> Option<InstanceConnection> {
-        let mut lists = lock(&self.0);
+        let mut lists = self.0.lock();
         let list = lists.get_mut(&key)?;
         while let Some((since, connection)) = list.pop() {
             if since.elapsed() < max_idle && connection.sender.is_ready() {
@@ -115,7 +116,7 @@ impl ConnectionPool {
         if connection.endpoint.is_draining() {
             return;
         }
-        let mut lists = lock(&self.0);
+        let mut lists = self.0.lock();
         let list = match lists.entry(connection.key) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -140,7 +141,7 @@ impl ConnectionPool {
                 () = owner_closed.cancelled() => Duration::ZERO,
                 () = sleep(SWEEP_INTERVAL) => IDLE_TIMEOUT,
             };
-            let mut lists = lock(&self.0);
+            let mut lists = self.0.lock();
             let list = lists.entry(key).or_default();
             list.retain(|(since, idle)| since.elapsed() < max_idle && idle.sender.is_ready());
             if list.is_empty() {

@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use super::lock;
+use parking_lot::Mutex;
 
 pub(super) const MAX_STREAMS_PER_CLIENT: usize = 1024;
 
@@ -20,7 +20,7 @@ pub(super) struct StreamPermit {
 
 impl StreamQuota {
     pub(super) fn acquire(&self, client: IpAddr) -> Option<StreamPermit> {
-        let mut clients = lock(&self.0);
+        let mut clients = self.0.lock();
         let open = clients.entry(client).or_default();
         if *open == MAX_STREAMS_PER_CLIENT {
             return None;
@@ -35,7 +35,7 @@ impl StreamQuota {
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut open) = lock(&self.quota.0).entry(self.client) {
+        if let Entry::Occupied(mut open) = self.quota.0.lock().entry(self.client) {
             *open.get_mut() -= 1;
             if *open.get() == 0 {
                 open.remove();

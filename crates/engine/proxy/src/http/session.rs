@@ -1,14 +1,14 @@
 //! The state that the requests of one client connection share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_types::WorkloadId;
 use tokio_util::sync::CancellationToken;
 
 use super::body::ResponseSlot;
-use super::lock;
 use super::upgrade::PendingUpgrade;
 use crate::upstream::{ClientAddresses, EndpointHandle};
 
@@ -62,7 +62,7 @@ impl ClientSession {
     /// Records a request, which stays open until the slot is dropped or its reader stalls.
     pub(super) fn open_request(&self) -> Arc<ResponseSlot> {
         let slot = Arc::new(ResponseSlot::default());
-        let mut activity = lock(&self.activity);
+        let mut activity = self.activity.lock();
         activity.requests.retain(|slot| slot.strong_count() > 0);
         activity.requests.push(Arc::downgrade(&slot));
         activity.idle_left = NEXT_HEAD_TIMEOUT;
@@ -71,7 +71,7 @@ impl ClientSession {
 
     /// Advances the timeouts by one [`CHECK_INTERVAL`].
     pub(super) fn check(&self) -> SessionVerdict {
-        let mut activity = lock(&self.activity);
+        let mut activity = self.activity.lock();
         activity.requests.retain(|slot| {
             slot.upgrade()
                 .is_some_and(|slot| slot.survives(CHECK_INTERVAL))

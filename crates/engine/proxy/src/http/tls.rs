@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use prism_services::RouteCertificate;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use rustls::ServerConfig;
@@ -14,7 +15,6 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::lock;
 use crate::upstream::Upstreams;
 
 type KeyResult = Result<Arc<CertifiedKey>, Box<dyn Error>>;
@@ -55,7 +55,7 @@ impl CertificateResolver {
     fn lookup(&self, name: &str) -> Option<Arc<CertifiedKey>> {
         let table = self.upstreams.table();
         let source = table.certificate(name)?;
-        let mut parsed = lock(&self.parsed);
+        let mut parsed = self.parsed.lock();
         if let Some(known) = parsed
             .get(&source.host)
             .filter(|known| known.source == *source)

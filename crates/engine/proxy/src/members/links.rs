@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_router::Router;
 use prism_router::join::JoinRequest;
 use tokio::net::UnixListener;
@@ -13,7 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::ensure_router;
 use crate::process::ProxyState;
-use crate::{blocking, sockets, unpoison};
+use crate::{blocking, sockets};
 
 const MAX_JOINS: usize = 32;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,7 +25,7 @@ pub(super) struct LinkLocks([Mutex<()>; 32]);
 
 impl LinkLocks {
     fn lock(&self, address: Ipv4Addr) -> MutexGuard<'_, ()> {
-        unpoison(self.0[address.to_bits() as usize % self.0.len()].lock())
+        self.0[address.to_bits() as usize % self.0.len()].lock()
     }
 }
 

@@ -11,10 +11,11 @@ use std::collections::HashSet;
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_fs::Durability;
 use prism_router::Router;
 use sha2::{Digest, Sha256};
@@ -23,7 +24,7 @@ use tokio::task::JoinSet;
 
 use crate::process::ProxyState;
 use crate::protocol::CallReply;
-use crate::{MemberRegistration, ProxyError, blocking, files, unpoison};
+use crate::{MemberRegistration, ProxyError, blocking, files};
 pub(crate) use links::accept_joins;
 use registry::MemberRegistry;
 pub(crate) use saved::restore;
@@ -79,7 +80,7 @@ impl MemberNetwork {
     }
 
     fn registry(&self) -> MutexGuard<'_, MemberRegistry> {
-        unpoison(self.registry.lock())
+        self.registry.lock()
     }
 
     fn at(&self, address: IpAddr) -> Option<Arc<MemberRegistration>> {

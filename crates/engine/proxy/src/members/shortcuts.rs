@@ -12,9 +12,9 @@ use prism_spec::ServicePort;
 use prism_types::PortProtocol;
 
 use super::traffic::service_at;
+use crate::blocking;
 use crate::process::ProxyState;
 use crate::upstream::{TrafficOrigin, Upstreams};
-use crate::{blocking, unpoison};
 
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 const RETRY: Duration = Duration::from_secs(1);
@@ -89,7 +89,7 @@ pub(super) async fn offer(proxy: Arc<ProxyState>, client: IpAddr, destination: I
         return;
     }
     let installed = blocking(move || {
-        let mut grants = unpoison(proxy.members.shortcuts.lock());
+        let mut grants = proxy.members.shortcuts.lock();
         if is_allowed(&proxy) && install(&proxy, &router, destination)? {
             grants.entry(destination).or_default().insert(client);
             router.allow_shortcut(client, destination)?;
@@ -125,33 +125,37 @@ pub(crate) async fn refresh(proxy: &Arc<ProxyState>) -> bool {
         .members
         .shortcuts
         .try_lock()
-        .is_ok_and(|grants| grants.is_empty());
+        .is_some_and(|grants| grants.is_empty());
     let (proxy, Some(router), false) = (proxy.clone(), proxy.upstreams.router(), is_unused) else {
         return true;
     };
     let refreshed = blocking(move || {
         let mut result = Ok(());
-        unpoison(proxy.members.shortcuts.lock()).retain(|&destination, clients| {
-            // A former member loses its grants with its link.
-            let mut is_allowed = true;
-            clients.retain(|&client| {
-                let Some(member) = proxy.members.at(client.into()) else {
-                    return false;
-                };
-                is_allowed &= may_use(&proxy.upstreams, &member.identity, destination);
-                true
+        proxy
+            .members
+            .shortcuts
+            .lock()
+            .retain(|&destination, clients| {
+                // A former member loses its grants with its link.
+                let mut is_allowed = true;
+                clients.retain(|&client| {
+                    let Some(member) = proxy.members.at(client.into()) else {
+                        return false;
+                    };
+                    is_allowed &= may_use(&proxy.upstreams, &member.identity, destination);
+                    true
+                });
+                if is_allowed
+                    && !clients.is_empty()
+                    && matches!(install(&proxy, &router, destination), Ok(true))
+                {
+                    return true;
+                }
+                router
+                    .remove_shortcut(destination)
+                    .map_err(|error| result = Err(error))
+                    .is_err()
             });
-            if is_allowed
-                && !clients.is_empty()
-                && matches!(install(&proxy, &router, destination), Ok(true))
-            {
-                return true;
-            }
-            router
-                .remove_shortcut(destination)
-                .map_err(|error| result = Err(error))
-                .is_err()
-        });
         result
     });
     refreshed

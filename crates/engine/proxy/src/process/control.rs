@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::ProxyState;
 use crate::protocol::{self, CallReply, ProxyEvent, ProxyRequest, VERSION, frame};
-use crate::{ProxySettings, members, sockets, unpoison};
+use crate::{ProxySettings, members, sockets};
 
 const REPLY_QUEUE: usize = 256;
 
@@ -116,7 +116,7 @@ async fn read_requests(
 }
 
 fn configure(proxy: &ProxyState, settings: ProxySettings) {
-    let mut current = unpoison(proxy.settings.write());
+    let mut current = proxy.settings.write();
     let moves_tunnel =
         current.tunnel_listen.is_some() && current.tunnel_listen != settings.tunnel_listen;
     if settings.node != proxy.upstreams.node() || moves_tunnel {

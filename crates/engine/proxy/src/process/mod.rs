@@ -10,9 +10,10 @@ mod upkeep;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, RwLock};
 
+use parking_lot::RwLock;
 use prism_services::{ProxyReport, ServiceTable};
 use prism_types::NodeId;
 use tokio::sync::watch;
@@ -21,7 +22,7 @@ use crate::limits::{ProxyLimits, QuotaPermit};
 use crate::members::MemberNetwork;
 use crate::threads::DataThreads;
 use crate::upstream::Upstreams;
-use crate::{ProxySettings, listeners, unpoison};
+use crate::{ProxySettings, listeners};
 pub use launcher::ProxyLauncher;
 pub(crate) use launcher::launch;
 pub use startup::maybe_proxy;
@@ -59,7 +60,7 @@ impl ProxyState {
     }
 
     pub(crate) fn settings(&self) -> ProxySettings {
-        unpoison(self.settings.read()).clone()
+        self.settings.read().clone()
     }
 
     /// Delays `task` until the first table. Without one, a restarted proxy would refuse the
@@ -77,7 +78,9 @@ impl ProxyState {
 
     /// Counts a new TCP connection against the limits.
     pub(crate) fn admit(&self, listener: SocketAddr, peer: SocketAddr) -> Option<QuotaPermit> {
-        let is_trusted = unpoison(self.settings.read())
+        let is_trusted = self
+            .settings
+            .read()
             .trusted_proxies
             .iter()
             .any(|range| range.contains(peer.ip()));

@@ -1,15 +1,14 @@
 //! The live state of one instance. Connections read it without a lock.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU8, AtomicU64};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_services::{EndpointState, ServiceEndpoint};
 use prism_types::InstanceId;
 use tokio::sync::Notify;
-
-use crate::unpoison;
 
 /// An instance without a health check is ready before it listens, for at most this long.
 const WARM_UP: Duration = Duration::from_secs(60);
@@ -44,7 +43,7 @@ impl LiveEndpoint {
         if previous == state as u8 {
             return;
         }
-        *unpoison(self.history.lock()) = DialHistory {
+        *self.history.lock() = DialHistory {
             warming_since: Some(Instant::now()),
             unreachable_at: None,
         };
@@ -61,21 +60,23 @@ impl LiveEndpoint {
     }
 
     pub(super) fn note_connected(&self) {
-        *unpoison(self.history.lock()) = DialHistory::default();
+        *self.history.lock() = DialHistory::default();
     }
 
     pub(super) fn note_unreachable(&self) {
-        unpoison(self.history.lock()).unreachable_at = Some(Instant::now());
+        self.history.lock().unreachable_at = Some(Instant::now());
     }
 
     pub(super) fn is_warming_up(&self) -> bool {
-        unpoison(self.history.lock())
+        self.history
+            .lock()
             .warming_since
             .is_some_and(|at| at.elapsed() < WARM_UP)
     }
 
     pub(super) fn is_avoided(&self) -> bool {
-        unpoison(self.history.lock())
+        self.history
+            .lock()
             .unreachable_at
             .is_some_and(|at| at.elapsed() < AVOID_FOR)
     }

@@ -1,15 +1,15 @@
 //! Combines the leader's table with the worker's knowledge of local instances.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, RwLockReadGuard};
+use std::sync::Arc;
 
+use parking_lot::RwLockReadGuard;
 use prism_services::{EndpointState, ServiceEndpoint, ServiceTable, TableChange, TableUpdate};
 use prism_types::{InstanceId, NodeId, WorkloadId};
 
 use super::endpoint::LiveEndpoint;
 use super::load::ServiceActivity;
 use super::{EndpointHandle, Upstreams};
-use crate::unpoison;
 
 #[derive(Default)]
 pub(super) struct EndpointPools {
@@ -80,8 +80,8 @@ impl EndpointPools {
 impl Upstreams {
     /// Applies changes. Connections to unchanged endpoints are not disturbed, even by a reset.
     pub fn apply(&self, update: TableUpdate) {
-        let mut table = unpoison(self.0.table.write());
-        let mut pools = unpoison(self.0.pools.write());
+        let mut table = self.0.table.write();
+        let mut pools = self.0.pools.write();
         let (mut services, mut instances) = (HashSet::new(), Vec::new());
         if update.reset {
             services.extend(pools.services.keys().copied());
@@ -140,7 +140,7 @@ impl Upstreams {
 
     fn change_slot(&self, instance: InstanceId, change: impl FnOnce(&mut EndpointSlot)) {
         let table = self.table();
-        let mut pools = unpoison(self.0.pools.write());
+        let mut pools = self.0.pools.write();
         change(pools.endpoints.entry(instance).or_default());
         if let Some(service) = pools.refresh_endpoint(&table, instance) {
             pools.refresh_service(&table, service, self.node());
@@ -148,7 +148,7 @@ impl Upstreams {
     }
 
     pub(super) fn pools(&self) -> RwLockReadGuard<'_, EndpointPools> {
-        unpoison(self.0.pools.read())
+        self.0.pools.read()
     }
 
     /// The endpoint of an instance in any state.

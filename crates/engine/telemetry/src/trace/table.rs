@@ -1,9 +1,9 @@
 //! Remembers which trace requested a job, workload or instance, and limits the spans of each.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use prism_types::{Id, TraceContext};
 
 const MAX_ENTRIES: usize = 4096;
@@ -29,18 +29,14 @@ impl TraceTable {
         if super::is_enabled() {
             for &(id, context) in links {
                 let time = SystemTime::now();
-                self.lock().insert(id, TraceOrigin { context, time });
+                self.0.lock().insert(id, TraceOrigin { context, time });
             }
         }
     }
 
     /// Returns the origin of `id` once for each `part`, such as a task, and for at most `limit` parts.
     pub fn claim(&self, id: Id, part: u128, limit: usize) -> Option<TraceOrigin> {
-        super::is_enabled().then(|| self.lock().claim(id, part, limit))?
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        super::is_enabled().then(|| self.0.lock().claim(id, part, limit))?
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_pki::{BootstrapToken, CertSubject, ClusterId, Peer, connect_unverified};
 use prism_store::BoxFuture;
 use prism_types::NodeId;
@@ -101,16 +102,12 @@ impl BootstrapServer {
     }
 
     fn lock(&self) -> MutexGuard<'_, WaitingServer> {
-        self.me.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn callers(&self) -> MutexGuard<'_, RecentCallers> {
-        self.callers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.me.lock()
     }
 
     /// Addresses of the peers that polled this server recently.
     fn recent_callers(&self) -> Vec<String> {
-        let mut callers = self.callers();
+        let mut callers = self.callers.lock();
         callers.retain(|_, at| at.elapsed() < CALLER_TTL);
         callers.keys().cloned().collect()
     }
@@ -125,7 +122,7 @@ impl BootstrapServer {
         let mut me = self.lock();
         me.epoch = state.epoch;
         me.promise.clone_from(&state.promise);
-        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock();
         peers.clone_from(&state.peers);
     }
 
@@ -167,7 +164,7 @@ impl BootstrapServer {
         let status = BootstrapStatus::Waits(Box::new(me));
         let address = send_status(&mut stream, &status).await?;
         if address.len() <= ADDRESS_BYTES_MAX {
-            let mut callers = self.callers();
+            let mut callers = self.callers.lock();
             if callers.len() < POLLED_ADDRESSES_MAX || callers.contains_key(&address) {
                 callers.insert(address, Instant::now());
             }
@@ -185,11 +182,7 @@ impl BootstrapServer {
             let mut next: BTreeSet<String> = me.told.iter().cloned().collect();
             next.extend(self.recent_callers());
             // Also poll the promised peers. They need not respond, because their addresses may have changed.
-            let peers = self
-                .peers
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone();
+            let peers = self.peers.lock().clone();
             while polled.len() <= POLLED_ADDRESSES_MAX {
                 let remaining = POLLED_ADDRESSES_MAX + 1 - polled.len();
                 let known = next

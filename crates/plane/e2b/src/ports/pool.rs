@@ -1,7 +1,7 @@
 //! Limits and reuses HTTP connections to sandboxes. Opening one costs a process and an audit event.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prism_types::TokenId;
 
 use super::channel;
@@ -51,10 +52,6 @@ pub(crate) struct Connection {
     sender: SendRequest<Body>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Pool {
     /// Returns `None` if nothing listens on the port.
     pub(crate) async fn connect(&self, sandbox: &Sandbox, port: u16) -> Result<Option<Connection>> {
@@ -90,7 +87,7 @@ impl Pool {
     }
 
     fn of(&self, sandbox: &str) -> Arc<SandboxPool> {
-        let mut pools = lock(&self.0);
+        let mut pools = self.0.lock();
         if let Some(pool) = pools.get(sandbox).and_then(Weak::upgrade) {
             return pool;
         }
@@ -106,7 +103,7 @@ impl Pool {
 
 impl SandboxPool {
     fn take_idle(&self, key: ConnectionKey) -> Option<SendRequest<Body>> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         let newest = idle
             .iter()
             .rposition(|idle| idle.key == key && idle.sender.is_ready())?;
@@ -136,9 +133,9 @@ impl Connection {
         } = self;
         if sender.ready().await.is_ok() {
             let since = Instant::now();
-            lock(&pool.idle).push(IdleConnection { key, since, sender });
+            pool.idle.lock().push(IdleConnection { key, since, sender });
             tokio::time::sleep(IDLE_MAX).await;
-            lock(&pool.idle).retain(|idle| idle.since > since);
+            pool.idle.lock().retain(|idle| idle.since > since);
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Tracks whether a request may have had side effects. An error describes one step, but
 //! `not_applied` must be true of the whole request. Also collects warnings about those effects.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::Body;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, HeaderValue, Request, Response};
+use parking_lot::Mutex;
 use prism_api::ErrorBody;
 use prism_types::{Outcome, Reason, Rejection};
 
@@ -62,20 +63,12 @@ impl EffectTracker {
     /// Adds a warning to the response, if the request succeeds.
     pub(crate) fn warn(&self, text: &str) {
         let printable = text.replace(|c: char| c != ' ' && !c.is_ascii_graphic(), "?");
-        let mut warnings = self
-            .0
-            .warnings
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.0.warnings.lock();
         warnings.extend(HeaderValue::try_from(printable).ok());
     }
 
     pub(crate) fn write_warnings(&self, headers: &mut HeaderMap) {
-        let mut warnings = self
-            .0
-            .warnings
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.0.warnings.lock();
         for warning in warnings.drain(..) {
             headers.append(prism_api::WARNING_HEADER, warning);
         }

@@ -2,8 +2,8 @@
 //! messages are delivered.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prism_types::Id;
 
 const KEPT: usize = 1_000;
@@ -19,7 +19,7 @@ impl<T> Default for RemovedViews<T> {
 
 impl<T: Clone> RemovedViews<T> {
     pub(crate) fn keep(&self, id: Id, view: T) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.push_front((id, view));
         all.truncate(KEPT);
     }
@@ -27,7 +27,6 @@ impl<T: Clone> RemovedViews<T> {
     pub(crate) fn get(&self, id: Id) -> Option<T> {
         self.0
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .iter()
             .find(|(own, _)| *own == id)
             .map(|(_, view)| view.clone())

@@ -2,7 +2,6 @@
 
 mod silence;
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -12,6 +11,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prism_api::Route;
 use prism_control::LeaderWatch;
 use prism_types::{Id, Reason, Rejection};
@@ -218,7 +218,7 @@ impl Forwarder {
     async fn connection(&self, leader: &str) -> Result<SendRequest<Body>, String> {
         let mut found = None;
         {
-            let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pool = self.pool.lock();
             pool.retain(|(to, connection)| to == leader && !connection.is_closed());
             if let Some(at) = pool.iter().position(|(_, c)| c.is_ready()) {
                 found = Some(pool.swap_remove(at).1);
@@ -248,7 +248,7 @@ impl Forwarder {
     }
 
     fn return_to_pool(&self, leader: &str, connection: SendRequest<Body>) {
-        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.pool.lock();
         if pool.len() < POOL_SIZE {
             pool.push((leader.to_owned(), connection));
         }

@@ -1,11 +1,12 @@
 //! Routes each request by current leadership: handle it locally, forward it, or report that there
 //! is no leader. Clients can opt in to reading local state, which is marked as stale.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Request, Response};
+use parking_lot::Mutex;
 use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_store::{BoxFuture, Store};
 use prism_types::{Reason, TimeMs};
@@ -103,7 +104,7 @@ impl LeaderRouter {
 
     /// Returns the handler state for this leadership term. Its streams close when the term ends.
     fn app(&self, control: Control) -> Arc<App> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if let Some((cached, app)) = &*current
             && cached.same_leader(&control)
         {

@@ -3,11 +3,12 @@
 //! cached here temporarily.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, header::ETAG, request::Parts};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prism_api::{KEY_MAX, Payload, Replay, Route};
 use prism_control::Control;
 use prism_state::{IdempotencyKey, Reply};
@@ -287,7 +288,7 @@ impl ReplayCache {
     }
 
     fn cell(&self, key: &IdempotencyKey) -> ApiResult<CachedResponse> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         if let Some((digest, cell)) = entries.by_key.get_mut(&key.key) {
             // A rejected request does not consume its key.
             if !cell.initialized() && Arc::strong_count(cell) == 1 {

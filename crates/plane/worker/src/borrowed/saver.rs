@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_protocol::TaskOutcome;
 use prism_types::{ExitStatus, JobId, RunNote, TaskRef};
 
@@ -106,7 +107,7 @@ impl ResultSaver {
 fn next_batch(
     queue: &Mutex<Receiver<UnsavedOutcome>>,
 ) -> Option<BTreeMap<JobId, Vec<UnsavedOutcome>>> {
-    let queue = queue.lock().unwrap_or_else(PoisonError::into_inner);
+    let queue = queue.lock();
     let first = queue.recv().ok()?;
     // The outcomes that arrive meanwhile share the upload.
     first.await_settled();

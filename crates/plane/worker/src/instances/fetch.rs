@@ -1,8 +1,9 @@
 //! Fetches the image and the uploaded trees of a workload's instance.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use prism_lifecycle::SavedInstance;
 use prism_spec::ImageRef;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
@@ -27,7 +28,7 @@ impl FetchQueue {
     }
 
     fn turn(&self, inputs: Vec<String>) -> Arc<AsyncMutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         if let Some(turn) = turns.get(&inputs).and_then(Weak::upgrade) {
             return turn;
         }

@@ -1,8 +1,7 @@
 //! Tracks external readers of a sandbox's files, such as snapshots. Removal waits for them so that
 //! they never see a partial tree.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use prism_types::InstanceId;
 
 /// The sandboxes that are read, once for each reader.
@@ -18,7 +17,7 @@ pub(crate) struct Reading<'a>(&'a Readers, InstanceId);
 
 impl Readers {
     fn lock(&self) -> MutexGuard<'_, Vec<InstanceId>> {
-        self.read.lock().unwrap_or_else(PoisonError::into_inner)
+        self.read.lock()
     }
 
     /// To be followed by a look whether its removal has begun already.
@@ -33,10 +32,8 @@ impl Readers {
 
     /// Until nobody reads them. Blocking.
     pub(crate) fn wait_for(&self, id: InstanceId) {
-        drop(
-            self.one_ended
-                .wait_while(self.lock(), |read| read.contains(&id)),
-        );
+        self.one_ended
+            .wait_while(&mut self.lock(), |read| read.contains(&id));
     }
 }
 

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use prism_fs::{AtomicWrite, Durability};
 use prism_runtime::{BootMs, readers_file, readers_text};
 
@@ -66,7 +66,7 @@ impl LogFollowers {
     /// The reader at this offset has left.
     pub fn leaves(&self, (dir, stream): (&Path, &str), at: u64, now: BootMs) -> io::Result<()> {
         let path = dir.join(readers_file(stream));
-        let mut all = self.0.lock().expect("no holder of this lock panics");
+        let mut all = self.0.lock();
         all.get_mut(&path).map_or(Ok(()), |followed| {
             followed
                 .readers
@@ -85,7 +85,7 @@ impl LogFollowers {
         (keep, now): (u64, BootMs),
     ) -> io::Result<()> {
         let path = dir.join(readers_file(stream));
-        let mut all = self.0.lock().expect("no holder of this lock panics");
+        let mut all = self.0.lock();
         let followed = all.entry(path.clone()).or_default();
         followed.moves(from, to, now);
         if !followed.is_news(keep / 16, now) {

@@ -77,12 +77,7 @@ impl Service {
         let data_dir = &self.shared.config.data_dir;
         match target {
             LogOf::Task(task) => {
-                let live = self
-                    .shared
-                    .live
-                    .lock()
-                    .expect("no holder of this lock panics")
-                    .contains(task);
+                let live = self.shared.live.lock().contains(task);
                 Ok(LogSource {
                     dir: launch::task_logs(data_dir, *task),
                     final_len: (!live).then_some(u64::MAX),

@@ -1,10 +1,11 @@
 //! The node calls for workloads: image resolution, resource usage and retained inputs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 use prism_protocol::{DataAnswer, InstanceUsage, NodeError, RetainedInputs};
 use prism_spec::ImageRef;
 use prism_types::{InstanceId, Reason, Rejection, ResolvedImage};
@@ -40,13 +41,9 @@ pub(crate) struct ImageLookups {
     resolved: Mutex<BTreeMap<String, Instant>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ImageLookups {
     fn forget(&self, key: &LookupKey, result: &LookupResult) {
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         if pending
             .get(key)
             .is_some_and(|found| found.same_channel(result))
@@ -58,7 +55,7 @@ impl ImageLookups {
 
 /// Joins the lookup in progress, or starts one.
 fn begin_lookup(shared: &Arc<WorkerShared>, key: &LookupKey) -> Result<LookupResult, NodeError> {
-    let mut pending = lock(&shared.lookups.pending);
+    let mut pending = shared.lookups.pending.lock();
     if let Some(result) = pending.get(key) {
         return Ok(result.clone());
     }
@@ -100,7 +97,11 @@ async fn look_up(
     let image = with_timeout(PULL_TIMEOUT, driver.resolve_image(&name))
         .await
         .map_err(rejection)?;
-    lock(&shared.lookups.resolved).insert(image.reference.clone(), Instant::now());
+    shared
+        .lookups
+        .resolved
+        .lock()
+        .insert(image.reference.clone(), Instant::now());
     // The scheduler needs to know of a newly built image before the next heartbeat.
     if image.local && shared.drivers.refresh(&kind).await {
         shared.offers_changed.notify_one();
@@ -129,7 +130,7 @@ fn with_local_uses(shared: &WorkerShared, mut keep: BTreeSet<String>) -> BTreeSe
             Some(ImageRef::Named(name)) if !keep.contains(name) => Some(name.clone()),
             _ => None,
         });
-    let mut resolved = lock(&shared.lookups.resolved);
+    let mut resolved = shared.lookups.resolved.lock();
     resolved.retain(|_, at| at.elapsed() < RESOLVED_RETENTION);
     keep.extend(resolved.keys().cloned().chain(others));
     keep

@@ -65,7 +65,7 @@ fn live_jobs_and_agents(shared: &WorkerShared) -> BTreeSet<Id> {
         runs.filter(|(run, _)| shared.table.is_active(*run))
             .map(|(_, agent)| agent.0),
     );
-    let tasks = shared.live.lock().expect("no holder of this lock panics");
+    let tasks = shared.live.lock();
     tasks.iter().map(|task| task.job.0).chain(agents).collect()
 }
 

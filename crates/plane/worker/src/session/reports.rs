@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prism_faults::point;
 use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
@@ -327,7 +328,7 @@ impl Reports {
         let is_quick = !has_disk && report.stdout_bytes + report.stderr_bytes <= QUICK_OUTPUT_BYTES;
         let collect: CollectFn = Box::new(move || {
             if watched {
-                let mut watcher = watcher.lock().expect("no holder of this lock panics");
+                let mut watcher = watcher.lock();
                 // Report the metrics in the last lines before the outcome.
                 let metrics = watcher.poll();
                 watcher.remove(task);
@@ -425,11 +426,7 @@ impl Reports {
 
     /// Queues outcomes for the leader, and ends the output of their tasks and of `unreported` ones.
     fn finish(&mut self, outcomes: Vec<TaskOutcome>, unreported: &[TaskRef]) {
-        let mut live = self
-            .shared
-            .live
-            .lock()
-            .expect("no holder of this lock panics");
+        let mut live = self.shared.live.lock();
         for task in outcomes
             .iter()
             .map(|outcome| &outcome.task)
@@ -476,10 +473,7 @@ impl Reports {
 
     pub(super) fn watch(&mut self, task: TaskRef, dir: PathBuf, sweep: &prism_spec::SweepWork) {
         self.watching = true;
-        self.watcher
-            .lock()
-            .expect("no holder of this lock panics")
-            .add(task, dir, sweep);
+        self.watcher.lock().add(task, dir, sweep);
     }
 
     /// Polls the output of the watched tasks on a blocking thread.
@@ -488,19 +482,12 @@ impl Reports {
             return;
         }
         let (watcher, collected_tx) = (self.watcher.clone(), self.collected_tx.clone());
-        if watcher
-            .lock()
-            .expect("no holder of this lock panics")
-            .is_empty()
-        {
+        if watcher.lock().is_empty() {
             self.watching = false;
             return;
         }
         prism_spawn::blocking(move || {
-            let metrics = watcher
-                .lock()
-                .expect("no holder of this lock panics")
-                .poll();
+            let metrics = watcher.lock().poll();
             if !metrics.is_empty() {
                 // The receiver is dropped at shutdown.
                 let _ = collected_tx.blocking_send(CollectedReport::Metrics(metrics));

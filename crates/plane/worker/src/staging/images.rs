@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference};
 use prism_fs::entries;
 use prism_runtime::{ImageInfo, PULLED_PREFIX};
@@ -78,7 +79,7 @@ pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> 
     }
     let (image, cache) = (Reference::parse(name)?, cache(shared));
     let digest = image.digest.as_deref().unwrap_or_default();
-    let pulls = || shared.pulls.lock().unwrap_or_else(PoisonError::into_inner);
+    let pulls = || shared.pulls.lock();
     let progress = pulls().entry(image.name()).or_default().clone();
     let unpack = |layout: &Path| {
         shared
@@ -112,7 +113,7 @@ fn remove_unpacked(shared: &WorkerShared, digest: &str) -> io::Result<()> {
 }
 
 pub(crate) fn progress(shared: &WorkerShared) -> Vec<(String, u64, u64)> {
-    let pulls = shared.pulls.lock().unwrap_or_else(PoisonError::into_inner);
+    let pulls = shared.pulls.lock();
     pulls
         .iter()
         .map(|(name, pull)| {

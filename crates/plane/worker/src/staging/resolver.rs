@@ -4,8 +4,8 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prism_types::Id;
 use prism_types::service_net::GATEWAY;
 
@@ -68,7 +68,7 @@ pub(crate) fn stage_gateway(
 fn write_once(file: &Path, text: &str) -> io::Result<()> {
     // Replacing the file would fail a concurrent start that is mounting it.
     static WRITING: Mutex<()> = Mutex::new(());
-    let _exclusive = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _exclusive = WRITING.lock();
     if fs::read_to_string(file).ok().as_deref() != Some(text) {
         prism_fs::replace(file, text.as_bytes())?;
     }

@@ -2,10 +2,11 @@
 //! The driver pauses its own containers. This module keeps other writers out during the start.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use prism_lifecycle::SavedInstance;
 use prism_spec::{Attachments, DockerSpec, JobSpec, NamedVolume};
 use prism_types::JobId;
@@ -41,7 +42,7 @@ impl SubpathGuard {
     }
 
     fn volume_lock(&self, key: &str) -> Arc<AsyncMutex<()>> {
-        let mut locks = locked(&self.locks);
+        let mut locks = self.locks.lock();
         locks.retain(|_, lock| lock.strong_count() > 0);
         let lock = locks.get(key).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(key.to_owned(), Arc::downgrade(&lock));
@@ -49,12 +50,8 @@ impl SubpathGuard {
     }
 
     pub(super) fn release_job(&self, job: JobId) {
-        locked(&self.staged_jobs).remove(&job);
+        self.staged_jobs.lock().remove(&job);
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn keys(attached: &Attachments, pick: impl Fn(&NamedVolume) -> bool) -> VolumeKeys {
@@ -90,7 +87,7 @@ pub(super) fn admit_job(shared: &WorkerShared, job: JobId, spec: &JobSpec) -> io
     let dir = super::kept(&shared.config, job.0);
     prism_fs::private_dir(&dir)?;
     prism_fs::replace(&dir.join(WRITTEN_FILE), &serde_json::to_vec(&written)?)?;
-    locked(&shared.subpaths.staged_jobs).insert(job);
+    shared.subpaths.staged_jobs.lock().insert(job);
     for key in &written {
         drop(shared.subpaths.volume_lock(key).blocking_lock_owned());
     }
@@ -137,8 +134,8 @@ fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option
     if mounted.is_empty() {
         return Ok(None);
     }
-    let mut jobs = locked(&shared.subpaths.staged_jobs).clone();
-    jobs.extend(locked(&shared.live).iter().map(|task| task.job));
+    let mut jobs = shared.subpaths.staged_jobs.lock().clone();
+    jobs.extend(shared.live.lock().iter().map(|task| task.job));
     for job in jobs {
         let path = super::kept(&shared.config, job.0).join(WRITTEN_FILE);
         if let Some(bytes) = if_present(fs::read(path))?

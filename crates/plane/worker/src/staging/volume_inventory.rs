@@ -1,8 +1,8 @@
 //! Remembers the volumes that this node has reported, so that it never recreates one that vanished.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{MutexGuard, PoisonError};
 
+use parking_lot::MutexGuard;
 use prism_types::{Bytes, InstanceId};
 
 use super::volumes;
@@ -17,10 +17,7 @@ pub(crate) struct VolumeInventory {
 }
 
 fn lock(shared: &WorkerShared) -> MutexGuard<'_, VolumeInventory> {
-    shared
-        .volume_inventory
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
+    shared.volume_inventory.lock()
 }
 
 /// An I/O error does not show that a volume is gone, so such a volume stays listed.

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_protocol::{DataAnswer, DataRequest, PeerLinks};
 use tokio::sync::mpsc;
 
@@ -41,13 +42,11 @@ impl DataRequester {
 
     /// The links of the current session, if it has any.
     pub(crate) fn links(&self) -> Option<Arc<dyn PeerLinks>> {
-        self.links.lock().ok()?.as_ref()?.upgrade()
+        self.links.lock().as_ref()?.upgrade()
     }
 
     /// Replaces the links at the start of a session.
     pub fn attach_links(&self, links: Weak<dyn PeerLinks>) {
-        if let Ok(mut current) = self.links.lock() {
-            *current = Some(links);
-        }
+        *self.links.lock() = Some(links);
     }
 }

@@ -11,8 +11,8 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use prism_fs::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
 use prism_spec::InstanceSpec;
@@ -42,20 +42,16 @@ pub(crate) struct StorageOffer {
 
 impl StorageOffer {
     pub(crate) fn current(&self) -> NodeStorage {
-        lock(&self.current).clone()
+        self.current.lock().clone()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Measures the pools and announces a change. Blocking.
 pub(crate) fn refresh(shared: &WorkerShared) {
-    let _measuring = lock(&shared.storage.measuring);
+    let _measuring = shared.storage.measuring.lock();
     owner::claim_disks(&shared.config.data_dir);
     let new = space::measure(&shared.config);
-    let mut current = lock(&shared.storage.current);
+    let mut current = shared.storage.current.lock();
     if space::is_worth_reporting(&current, &new) {
         *current = new;
         shared.offers_changed.notify_one();

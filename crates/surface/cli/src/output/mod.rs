@@ -11,9 +11,10 @@ pub mod table;
 pub mod text;
 
 use std::io::{IsTerminal, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use clap::ValueEnum;
+use parking_lot::{Mutex, MutexGuard};
 use screen::TerminalFilter;
 use serde_json::Value;
 
@@ -252,7 +253,7 @@ impl CliOutput {
     }
 
     fn buffered(&self) -> MutexGuard<'_, Option<Vec<Value>>> {
-        self.buffered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffered.lock()
     }
 
     /// A document as [`CliOutput::doc`] prints it.

@@ -11,13 +11,12 @@ mod xdr;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_driver::DriverError;
 
 use super::access::user_name;
-use crate::locks::lock;
 use connection::{Connection, Procedure};
 pub(super) use domain::{Domain, DomainState, ShutoffReason};
 pub(super) use network::{HostChange, Network};
@@ -109,10 +108,10 @@ impl LibvirtClient {
     }
 
     fn call<T: Decode>(&self, procedure: Procedure, arguments: impl Encode) -> RpcResult<T> {
-        let reused = std::iter::from_fn(|| lock(&self.idle).pop()).find(Connection::is_open);
+        let reused = std::iter::from_fn(|| self.idle.lock().pop()).find(Connection::is_open);
         let mut connection = reused.map_or_else(|| self.connect(), Ok)?;
         let result = connection.call(procedure, arguments);
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         if idle.len() < MAX_IDLE_CONNECTIONS && !matches!(result, Err(RpcError::Unreachable(_))) {
             idle.push(connection);
         }

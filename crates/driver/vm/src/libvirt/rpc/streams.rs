@@ -2,13 +2,12 @@
 
 use std::io;
 use std::net::Shutdown;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{Connection, Domain, LibvirtClient, Procedure, RpcResult};
-use crate::locks::lock;
 
 const SUBSCRIBE: Procedure = Procedure::remote(105);
 const LIFECYCLE_EVENT: Procedure = Procedure::remote(107);
@@ -27,7 +26,7 @@ impl ConsoleStream {
     }
 
     pub(crate) fn write(&self, input: &[u8]) -> io::Result<()> {
-        let _exclusive = lock(&self.writing);
+        let _exclusive = self.writing.lock();
         self.connection.write_stream(OPEN_CONSOLE, input)
     }
 

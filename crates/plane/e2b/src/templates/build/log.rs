@@ -1,6 +1,6 @@
 //! A build's log. It is stored in the cluster state, so command output is capped.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 use crate::templates::document::LogLine;
 use crate::templates::store::now;
@@ -20,19 +20,15 @@ struct LogBuffer {
 }
 
 impl BuildLog {
-    fn lock(&self) -> MutexGuard<'_, LogBuffer> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a progress message, even to a full log.
     pub(super) fn note(&self, text: &str) {
-        let mut buffer = self.lock();
+        let mut buffer = self.0.lock();
         buffer.end_line();
         buffer.lines.push(LogLine(now(), format!("{text:.200}")));
     }
 
     pub(super) fn output(&self, bytes: &[u8]) {
-        let mut buffer = self.lock();
+        let mut buffer = self.0.lock();
         for byte in bytes {
             match byte {
                 _ if buffer.output_bytes >= OUTPUT_MAX => break,
@@ -44,7 +40,7 @@ impl BuildLog {
     }
 
     pub(super) fn lines(&self) -> Vec<LogLine> {
-        self.lock().lines.clone()
+        self.0.lock().lines.clone()
     }
 }
 

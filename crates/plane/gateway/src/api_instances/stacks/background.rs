@@ -1,10 +1,11 @@
 //! Loads that outlive their request. A client that repeats the request joins the same load.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_api::{Op, StackBody};
 use prism_types::{Name, Reason};
 use sha2::{Digest, Sha256};
@@ -63,7 +64,7 @@ impl std::fmt::Debug for BackgroundLoads {
 
 impl BackgroundLoads {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LoadKey, PendingLoad>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn join_or_start(

@@ -1,8 +1,9 @@
 //! Caches data derived from results and logs, so that a live page rereads only what changed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prism_api::BeamSummary;
 use prism_types::{JobId, TaskRef, TaskState};
 
@@ -68,7 +69,7 @@ impl<K: Clone + Ord, V: Clone> BoundedCache<K, V> {
 
     /// Returns an entry and marks it as used.
     pub fn get(&self, key: &K) -> Option<V> {
-        let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contents = self.contents.lock();
         contents.clock += 1;
         let used = contents.clock;
         let entry = contents.entries.get_mut(key)?;
@@ -78,7 +79,7 @@ impl<K: Clone + Ord, V: Clone> BoundedCache<K, V> {
 
     /// Adds an entry, and evicts the least recently used ones to make space.
     pub fn insert(&self, key: K, value: V, weight: usize) {
-        let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contents = self.contents.lock();
         contents.clock += 1;
         let used = contents.clock;
         let replaced = contents.entries.insert(

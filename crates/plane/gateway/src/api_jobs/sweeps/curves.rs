@@ -2,10 +2,11 @@
 //! metric. Each request continues where the previous one stopped.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use prism_api::BeamCurve;
 use prism_protocol::{LogOf, Stream, rpc};
 use prism_state::{State, TaskView};
@@ -28,7 +29,7 @@ pub(super) struct CurveReader {
 
 impl CurveReader {
     fn curve(&self) -> MutexGuard<'_, Curve> {
-        self.curve.lock().unwrap_or_else(PoisonError::into_inner)
+        self.curve.lock()
     }
 }
 

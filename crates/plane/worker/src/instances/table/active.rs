@@ -2,8 +2,8 @@
 //! or wait for a journal write.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{MutexGuard, PoisonError};
 
+use parking_lot::MutexGuard;
 use prism_lifecycle::SavedInstance;
 use prism_types::{AgentId, InstanceId};
 
@@ -56,7 +56,7 @@ impl ActiveIndex {
 
 impl InstanceTable {
     pub(super) fn index(&self) -> MutexGuard<'_, ActiveIndex> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner)
+        self.active.lock()
     }
 
     /// Signals when the set of active instances may have changed.

@@ -8,9 +8,10 @@ mod old_output;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use prism_lifecycle::SavedInstance;
 use prism_spec::{InstanceSpec, SandboxSpec};
 use prism_types::InstanceId;
@@ -173,7 +174,7 @@ impl InstanceTable {
 
     #[doc(hidden)]
     pub fn lock(&self) -> MutexGuard<'_, TableState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Replaces an instance's record and returns the previous one. Blocking.

@@ -2,9 +2,10 @@
 //! An empty internal secret marks each stack with an unfinished push, for the next leader.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prism_api::{Op, Route};
 use prism_state::{AccessCommand, Command, SecretRecord, StackCommand, StackRecord, State};
 use prism_types::Reason;
@@ -33,12 +34,8 @@ pub struct PushOrigin {
 pub struct PushQueue(Mutex<BTreeMap<StackKey, Option<PushOrigin>>>);
 
 impl PushQueue {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<StackKey, Option<PushOrigin>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn is_deploying(&self, stack: &StackRecord) -> bool {
-        self.lock().contains_key(&StackKey {
+        self.0.lock().contains_key(&StackKey {
             namespace: stack.namespace.clone(),
             name: stack.name.clone(),
         })
@@ -46,12 +43,12 @@ impl PushQueue {
 
     /// Returns whether the stack needs a task.
     pub fn add(&self, key: &StackKey, origin: PushOrigin) -> bool {
-        self.lock().insert(key.clone(), Some(origin)).is_none()
+        self.0.lock().insert(key.clone(), Some(origin)).is_none()
     }
 
     /// After `None`, the stack's task must end.
     pub fn take(&self, key: &StackKey) -> Option<PushOrigin> {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let next = all.get_mut(key)?.take();
         if next.is_none() {
             all.remove(key);

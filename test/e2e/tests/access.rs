@@ -274,11 +274,7 @@ fn namespaces_are_isolated_and_enforce_quotas() {
             || explanation.contains("cpu 100m of 100m in use"),
         "{explanation}"
     );
-    let namespace = server
-        .api()
-        .get("/api/v1/namespaces/team")
-        .expect(200)
-        .json();
+    let namespace = team_namespace(&server);
     assert!(
         namespace["used"]["instances"].as_u64() <= Some(2),
         "{namespace}"
@@ -303,14 +299,18 @@ fn namespaces_are_isolated_and_enforce_quotas() {
     assert_eq!(server.finished(&id)["status"], "COMPLETED");
     let team = server.api().with_token(Some(&token));
     team.get(&format!("/api/v1/jobs/{own}")).expect(404);
-    let namespace = server
-        .api()
-        .get("/api/v1/namespaces/team")
-        .expect(200)
-        .json();
+    let namespace = team_namespace(&server);
     assert_eq!(namespace["used"]["instances"], 0, "{namespace}");
     server.ctl(&["namespace", "rm", "team"]).expect(1);
     server.ctl(&["namespace", "ls"]).expect(0);
+}
+
+fn team_namespace(server: &Server) -> serde_json::Value {
+    server
+        .api()
+        .get("/api/v1/namespaces/team")
+        .expect(200)
+        .json()
 }
 
 #[test]

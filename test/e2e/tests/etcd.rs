@@ -215,32 +215,7 @@ fn an_etcd_outage_loses_no_work() {
             "paused" => etcd.signal("STOP"),
             _ => etcd.kill(),
         }
-        let unavailable = until("it to say that nobody leads", || {
-            try_get(&server, "/api/v1/jobs").filter(|a| a.status == 503)
-        });
-        let body = until("the words of etcd", || {
-            let body = try_get(&server, "/api/v1/jobs")
-                .filter(|a| a.status == 503)?
-                .json();
-            let text = body["message"].as_str()?.to_owned();
-            (text.contains("etcd") && text.contains("is unavailable")).then_some(body)
-        });
-        assert_eq!(body["outcome"], "not_applied", "{body}");
-        assert_eq!(
-            body["retryable"],
-            true,
-            "{body} after {}",
-            unavailable.text()
-        );
-        let health = server.api().get("/health");
-        assert_eq!(health.status, 503);
-        assert!(health.text().contains("etcd"), "{}", health.text());
-        let rejected = server
-            .api()
-            .post("/api/v1/jobs", &json!({"job": "no", "command": ["true"]}));
-        assert_eq!(rejected.status, 503, "{}", rejected.text());
-        let stale = server.api().get("/api/v1/jobs?stale=true").expect(200);
-        assert!(stale.header("x-prism-stale").is_some());
+        assert_outage_is_reported(&server);
         match outage {
             "paused" => etcd.signal("CONT"),
             _ => etcd.run_until_healthy(),
@@ -268,6 +243,35 @@ fn an_etcd_outage_loses_no_work() {
         "it never ended"
     );
     server.place.assert_no_panic();
+}
+
+fn assert_outage_is_reported(server: &Server) {
+    let unavailable = until("it to say that nobody leads", || {
+        try_get(server, "/api/v1/jobs").filter(|a| a.status == 503)
+    });
+    let body = until("the words of etcd", || {
+        let body = try_get(server, "/api/v1/jobs")
+            .filter(|a| a.status == 503)?
+            .json();
+        let text = body["message"].as_str()?.to_owned();
+        (text.contains("etcd") && text.contains("is unavailable")).then_some(body)
+    });
+    assert_eq!(body["outcome"], "not_applied", "{body}");
+    assert_eq!(
+        body["retryable"],
+        true,
+        "{body} after {}",
+        unavailable.text()
+    );
+    let health = server.api().get("/health");
+    assert_eq!(health.status, 503);
+    assert!(health.text().contains("etcd"), "{}", health.text());
+    let rejected = server
+        .api()
+        .post("/api/v1/jobs", &json!({"job": "no", "command": ["true"]}));
+    assert_eq!(rejected.status, 503, "{}", rejected.text());
+    let stale = server.api().get("/api/v1/jobs?stale=true").expect(200);
+    assert!(stale.header("x-prism-stale").is_some());
 }
 
 #[test]
@@ -364,10 +368,23 @@ fn etcd_tls_and_credentials_are_read_from_the_config_file() {
         &["etcd refused", "check the user and password"],
     );
     assert!(!output.stderr.contains("a-guess"), "{}", output.stderr);
-    // Environment variables override the configuration file.
+    assert_environment_overrides_config(&mut server, &files, &config_arg(&good));
+    server
+        .try_start(&[&config_arg(&good)], &[])
+        .expect("it starts");
+    let recovered = server.api().get(&format!("/api/v1/jobs/{job}")).expect(200);
+    assert_eq!(recovered.json()["status"], "COMPLETED");
+    server.place.assert_no_panic();
+}
+
+fn assert_environment_overrides_config(
+    server: &mut Server,
+    files: &Certificates,
+    config_arg: &str,
+) {
     let other_certs = Certificates::new();
     let output = server.try_start(
-        &[&config_arg(&good)],
+        &[config_arg],
         &[("PRISM_ETCD_CA", &other_certs.path_string("ca.pem"))],
     );
     let output = output.expect_err("not signed by them");
@@ -376,10 +393,7 @@ fn etcd_tls_and_credentials_are_read_from_the_config_file() {
         ("PRISM_ETCD_CERT", files.path_string("named.pem")),
         ("PRISM_ETCD_KEY", files.path_string("named.key")),
     ];
-    let output = server.try_start(
-        &[&config_arg(&good)],
-        &named.each_ref().map(|(k, v)| (*k, &**v)),
-    );
+    let output = server.try_start(&[config_arg], &named.each_ref().map(|(k, v)| (*k, &**v)));
     let output = output.expect_err("etcd takes no common name beside a user");
     assert_error(
         &output,
@@ -387,16 +401,10 @@ fn etcd_tls_and_credentials_are_read_from_the_config_file() {
         &["CommonName", "without a common name"],
     );
     let output = server.try_start(
-        &[&config_arg(&good)],
+        &[config_arg],
         &[("PRISM_ETCD_KEY", &files.path_string("absent.key"))],
     );
     assert_error(&output.expect_err("no key"), "PRISM-C001", &["absent.key"]);
-    server
-        .try_start(&[&config_arg(&good)], &[])
-        .expect("it starts");
-    let recovered = server.api().get(&format!("/api/v1/jobs/{job}")).expect(200);
-    assert_eq!(recovered.json()["status"], "COMPLETED");
-    server.place.assert_no_panic();
 }
 
 /// A joining server must use the same etcd and prefix as the cluster.

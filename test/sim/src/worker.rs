@@ -437,19 +437,7 @@ impl Worker {
                 self.inventory = None;
                 self.on_desired(sim, &tasks.into_iter().collect());
             }
-            ToWorker::Compare(sums) => match self
-                .inventory
-                .as_ref()
-                .map(|inventory| inventory.diff_against(&sums))
-            {
-                Some(Ok(diff)) => {
-                    let diff = ToControl::Held(Box::new(diff));
-                    if let Some(conn) = self.conn {
-                        sim.send_frame(conn, true, Frame::Up(Box::new(diff)));
-                    }
-                }
-                _ => self.disconnect(sim),
-            },
+            ToWorker::Compare(sums) => self.on_compare(sim, &sums),
             ToWorker::Unwanted { tasks, instances } => match self.inventory.take() {
                 Some(inventory) => {
                     let (tasks, instances) = inventory.retained_work(&tasks, &instances);
@@ -506,6 +494,22 @@ impl Worker {
         }
         self.send_reports(sim);
         self.start_tasks(sim);
+    }
+
+    fn on_compare(&mut self, sim: &mut Sim, sums: &[prism_protocol::resume::HashSum]) {
+        match self
+            .inventory
+            .as_ref()
+            .map(|inventory| inventory.diff_against(sums))
+        {
+            Some(Ok(diff)) => {
+                let diff = ToControl::Held(Box::new(diff));
+                if let Some(conn) = self.conn {
+                    sim.send_frame(conn, true, Frame::Up(Box::new(diff)));
+                }
+            }
+            _ => self.disconnect(sim),
+        }
     }
 
     fn on_recall(&mut self, sim: &mut Sim, job: prism_types::JobId) {

@@ -49,17 +49,7 @@ impl Chart<'_> {
         let mut out = format!(
             r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif" font-size="12"><rect width="100%" height="100%" fill="#ffffff"/>"##
         );
-        text(&mut out, (LEFT, 22.0), "start", 15, self.title);
-        text(&mut out, (LEFT, 39.0), "start", 11, &self.note);
-        let middle = (LEFT + WIDTH - RIGHT) / 2.0;
-        text(
-            &mut out,
-            (middle, HEIGHT - 14.0),
-            "middle",
-            12,
-            self.x_label,
-        );
-        text(&mut out, (8.0, TOP - 8.0), "start", 11, self.y_label);
+        self.write_labels(&mut out);
         for step in 0..=4u8 {
             let value = top * f64::from(step) / 4.0;
             line(&mut out, (LEFT, y(value)), (WIDTH - RIGHT, y(value)));
@@ -109,6 +99,14 @@ impl Chart<'_> {
         }
         out.push_str("</svg>\n");
         out
+    }
+
+    fn write_labels(&self, out: &mut String) {
+        text(out, (LEFT, 22.0), "start", 15, self.title);
+        text(out, (LEFT, 39.0), "start", 11, &self.note);
+        let middle = (LEFT + WIDTH - RIGHT) / 2.0;
+        text(out, (middle, HEIGHT - 14.0), "middle", 12, self.x_label);
+        text(out, (8.0, TOP - 8.0), "start", 11, self.y_label);
     }
 }
 

@@ -14,6 +14,8 @@ use prism_worker::WorkerError;
 /// Advice for a server that was removed from its cluster.
 pub const REJOIN_ADVICE: &str = "on a server of the cluster, run: prismctl server join-token --role server; then start this server with an empty data directory and --token-file FILE";
 
+const JOIN_TOKEN_ADVICE: &str =
+    "on a server, run: prismctl server join-token; then start this node with --token-file FILE";
 const FOLLOW_INSTRUCTIONS: &str = "follow the instructions above, then restart prismd";
 
 /// Why a node cannot start.
@@ -286,9 +288,7 @@ impl NodeError {
             }
             Self::TlsFiles(_) => "check that --tls-cert and --tls-key are matching PEM files",
             Self::Vault(_) => "check the --vault-* flags: prismd --help",
-            Self::Member(MemberError::Rejected(why)) if why.reason == Reason::Issuer => {
-                "check Vault, the PKI role and this server's Vault token, then restart prismd"
-            }
+            Self::Member(MemberError::Rejected(why)) => rejection_advice(why.reason),
             Self::StrictJoin(..) => "start that server first, or omit --strict-join",
             Self::Advertise(_) => "set an address that other nodes can reach: --advertise ADDRESS",
             Self::Member(MemberError::Storage(_)) | Self::Foreign(_) => {
@@ -304,14 +304,19 @@ impl NodeError {
                 "set --join to the address on the `members` line of the server's startup banner"
             }
             Self::Renamed(..) => "omit --name; the node name need not match the host name",
-            Self::Member(MemberError::Rejected(why)) if why.reason == Reason::Conflict => {
-                FOLLOW_INSTRUCTIONS
-            }
             Self::OwnCluster(_) | Self::ProxyUnused(_) => FOLLOW_INSTRUCTIONS,
-            Self::Member(_) | Self::NoToken => {
-                "on a server, run: prismctl server join-token; then start this node with --token-file FILE"
-            }
+            Self::Member(_) | Self::NoToken => JOIN_TOKEN_ADVICE,
         }
+    }
+}
+
+fn rejection_advice(reason: Reason) -> &'static str {
+    match reason {
+        Reason::Issuer => {
+            "check Vault, the PKI role and this server's Vault token, then restart prismd"
+        }
+        Reason::Conflict => FOLLOW_INSTRUCTIONS,
+        _ => JOIN_TOKEN_ADVICE,
     }
 }
 

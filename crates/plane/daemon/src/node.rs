@@ -233,19 +233,7 @@ async fn start_on(
         .advertised
         .clone()
         .filter(|_| starting.me.is_some());
-    let (leader_watch, stop) = (
-        &parts.leader_watch,
-        (&parts.stop_serving, &parts.stop_leading),
-    );
-    let opened = starting.start_listener(
-        &mut parts.serving,
-        leader_watch,
-        &store,
-        &gateway,
-        data,
-        stop,
-    );
-    let cluster = opened.await?;
+    let cluster = start_cluster_listener(&mut starting, &mut parts, &store, &gateway, data).await?;
     if let Some(listener) = &cluster {
         dialer.open_unless_copy(listener, &store).await?;
         start_member_tasks(config, listener, (&store, &dialer), proxy, &mut parts)?;
@@ -283,6 +271,20 @@ async fn start_on(
     node._lock = starting.lock;
     node._announced = announced;
     Ok(node)
+}
+
+async fn start_cluster_listener(
+    starting: &mut StartingServer,
+    parts: &mut NodeParts,
+    store: &StoreBackend,
+    gateway: &Gateway,
+    data: &Path,
+) -> Result<Option<Arc<prism_cluster::ClusterListener>>, NodeError> {
+    let stop = (&parts.stop_serving, &parts.stop_leading);
+    let tasks = &mut parts.serving;
+    starting
+        .start_listener(tasks, &parts.leader_watch, store, gateway, data, stop)
+        .await
 }
 
 /// Starts the services of a server that accepts cluster connections.

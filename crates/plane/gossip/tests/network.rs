@@ -519,33 +519,13 @@ fn key_rotation_survives_a_temporary_partition() {
             outcome_of(1, &responses),
             QueryOutcome::Keys(vec![old.id(), new.id()])
         );
-        let responses = query(&mut world, Op::Install(new.clone()));
-        assert!(
-            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{responses:?}"
-        );
-        let responses = query(&mut world, Op::Remove(new.id()));
-        assert!(
-            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{responses:?}"
-        );
-        let responses = query(&mut world, Op::Install(new.clone()));
-        assert!(
-            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{responses:?}"
-        );
-        let responses = query(&mut world, Op::Use(new.id()));
-        assert!(
-            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{responses:?}"
-        );
+        assert_all_done(&query(&mut world, Op::Install(new.clone())));
+        assert_all_done(&query(&mut world, Op::Remove(new.id())));
+        assert_all_done(&query(&mut world, Op::Install(new.clone())));
+        assert_all_done(&query(&mut world, Op::Use(new.id())));
         let refused = world.with(0, |e, now| e.start_query(now, Op::Remove(new.id()), PERIOD));
         assert!(refused.is_err(), "the primary stays");
-        let responses = query(&mut world, Op::Remove(old.id()));
-        assert!(
-            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{responses:?}"
-        );
+        assert_all_done(&query(&mut world, Op::Remove(old.id())));
         world.run(PERIOD * 20);
         for n in 0..4 {
             assert_eq!(world.engine(n).ring().ids(), [new.id()]);
@@ -554,6 +534,17 @@ fn key_rotation_survives_a_temporary_partition() {
             "all see all with the new key alone",
             10,
             World::is_converged,
+        );
+    }
+}
+
+#[track_caller]
+fn assert_all_done(responses: &[prism_gossip::QueryResponse]) {
+    for response in responses {
+        assert_eq!(
+            response.outcome,
+            prism_gossip::QueryOutcome::Done,
+            "{responses:?}"
         );
     }
 }

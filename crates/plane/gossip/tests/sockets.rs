@@ -178,16 +178,7 @@ async fn key_rotation_works_under_traffic_but_needs_all_members() {
     );
     // Generate traffic by changing tags continuously.
     let two = Arc::new(two);
-    let busy = Arc::clone(&two);
-    let traffic = tokio::spawn(async move {
-        for n in 0u32.. {
-            let tags = Tags::new([("n".to_owned(), n.to_string())].into()).unwrap();
-            if busy.set_tags(tags).await.is_err() {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    });
+    let traffic = tokio::spawn(keep_changing_tags(Arc::clone(&two)));
     // Node 3 stops without leaving, so the others still consider it alive.
     three.stop().await;
     let responses = keys
@@ -213,14 +204,7 @@ async fn key_rotation_works_under_traffic_but_needs_all_members() {
         "{refused}"
     );
     let mut ring_changes = three.keyring().changed();
-    let all_done = |responses: &[prism_gossip::QueryResponse]| {
-        assert_eq!(responses.len(), 3);
-        assert!(
-            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{responses:?}"
-        );
-    };
-    all_done(&keys.install(new.clone(), QUERY_TIMEOUT).await.unwrap());
+    assert_three_done(&keys.install(new.clone(), QUERY_TIMEOUT).await.unwrap());
     timeout(TEST_TIMEOUT, ring_changes.changed())
         .await
         .unwrap()
@@ -232,8 +216,8 @@ async fn key_rotation_works_under_traffic_but_needs_all_members() {
         .unwrap_err()
         .to_string();
     assert!(primary.contains("primary key"), "{primary}");
-    all_done(&keys.use_key(new.id(), QUERY_TIMEOUT).await.unwrap());
-    all_done(&keys.remove(old.id(), QUERY_TIMEOUT).await.unwrap());
+    assert_three_done(&keys.use_key(new.id(), QUERY_TIMEOUT).await.unwrap());
+    assert_three_done(&keys.remove(old.id(), QUERY_TIMEOUT).await.unwrap());
     for node in [&one, &*two, &three] {
         assert_eq!(node.keyring().ring().ids(), [new.id()]);
     }
@@ -247,6 +231,25 @@ async fn key_rotation_works_under_traffic_but_needs_all_members() {
         .await;
     }
     assert_ignored(&start(4, "127.0.0.1:0", &[&one]).await, &one).await;
+}
+
+#[track_caller]
+fn assert_three_done(responses: &[prism_gossip::QueryResponse]) {
+    assert_eq!(responses.len(), 3);
+    assert!(
+        responses.iter().all(|a| a.outcome == QueryOutcome::Done),
+        "{responses:?}"
+    );
+}
+
+async fn keep_changing_tags(node: Arc<Gossip>) {
+    for n in 0u32.. {
+        let tags = Tags::new([("n".to_owned(), n.to_string())].into()).unwrap();
+        if node.set_tags(tags).await.is_err() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
 }
 
 /// Asserts that a node with only the old key gets no response and does not join.

@@ -90,7 +90,6 @@ fn replayed_datagrams_are_dropped() {
         left: false,
         tags: Tags::default(),
     };
-    let first = fixture.message_from(1, PeerMsg::Digest(Vec::new()));
     let valid = [
         (
             "a hello",
@@ -147,7 +146,13 @@ fn replayed_datagrams_are_dropped() {
         }
     }
     fixture.assert_all_dropped(cases);
-    // A datagram older than the replay window is dropped even if it was never seen.
+}
+
+#[test]
+fn unseen_datagrams_older_than_the_replay_window_are_dropped() {
+    let mut fixture = Fixture::new();
+    let now = fixture.world.now;
+    let first = fixture.message_from(1, PeerMsg::Digest(Vec::new()));
     for _ in 0..WINDOW {
         fixture.encrypt(&[1]);
     }

@@ -7,15 +7,6 @@ use prism_types::{Bytes, Labels, MilliCpu, Millis, Name, Resources};
 
 use crate::rng::mix;
 
-/// The behaviour of one run of a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RunPlan {
-    /// How long the task runs, or `None` to run until stopped.
-    pub duration: Option<u64>,
-    /// The exit code.
-    pub code: i32,
-}
-
 /// The job name for a request number.
 pub fn name(number: u64) -> Name {
     let text = format!("r{number}");

@@ -134,8 +134,7 @@ impl Driver for FakeDriver {
     }
 
     fn resolve_image<'a>(&'a self, name: &'a str) -> DriverFuture<'a, ResolvedImage> {
-        self.on_host(move |host| {
-            host.check_registry()?;
+        self.on_host(move |_| {
             let reference = match name.contains('@') {
                 true => name.to_owned(),
                 false => format!("{name}@sha256:{:064}", 0),
@@ -153,7 +152,6 @@ impl Driver for FakeDriver {
             if let Some(ImageRef::Named(image)) = &spec.resolved.image
                 && !host.images.contains(image)
             {
-                host.check_registry()?;
                 host.images.insert(image.clone());
             }
             Ok(())

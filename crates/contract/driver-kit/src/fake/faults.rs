@@ -1,4 +1,4 @@
-//! Injects drift, pull failures and outages into a fake host.
+//! Injects drift and outages into a fake host.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,37 +20,20 @@ impl FakeHost {
         }
     }
 
-    /// While set, resolving an image or fetching a missing one fails.
-    pub fn set_pulls_fail(&self, fail: bool) {
-        self.state().pulls_fail = fail;
-    }
-
     /// The pinned references of the images on this host.
     pub fn images(&self) -> BTreeSet<String> {
         self.state().images.clone()
     }
 
-    /// Like `docker rm -f` on a running instance: reports drift and a lost run, and removes the disk.
-    pub fn remove_externally(&self, id: InstanceId) {
-        self.end_with_drift(id, DriftKind::Missing);
-    }
-
     /// Like `docker stop`: reports drift and a lost run.
     pub fn stop_externally(&self, id: InstanceId) {
-        self.end_with_drift(id, DriftKind::WrongState);
-    }
-
-    fn end_with_drift(&self, id: InstanceId, kind: DriftKind) {
         let mut state = self.state();
         if state.running(id).is_none() {
             return;
         }
-        if kind == DriftKind::Missing {
-            state.disks.remove(&id);
-        }
         state.send(DriverEvent::Drift(DriftReport {
             instance: id,
-            kind,
+            kind: DriftKind::WrongState,
             detail: "injected drift".to_owned(),
         }));
         state.finish(id, ExitStatus::Unknown, StopCause::Lost);

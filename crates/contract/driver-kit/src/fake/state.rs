@@ -44,7 +44,6 @@ pub(super) struct HostState {
     pub(super) is_unavailable: bool,
     /// The events of an unavailable runtime.
     pub(super) held_events: Vec<DriverEvent>,
-    pub(super) pulls_fail: bool,
     /// The pinned references of the fetched images.
     pub(super) images: BTreeSet<String>,
     /// The sink of the driver that recovered last.
@@ -63,7 +62,6 @@ impl HostState {
             failures: BTreeSet::new(),
             is_unavailable: false,
             held_events: Vec::new(),
-            pulls_fail: false,
             images: BTreeSet::new(),
             sink: None,
         }
@@ -174,13 +172,6 @@ impl HostState {
         self.runs.remove(&id);
         self.prepared.remove(&id);
         Ok(())
-    }
-
-    pub(super) fn check_registry(&self) -> DriverResult<()> {
-        match self.pulls_fail {
-            true => Err(DriverError::NotFound("injected pull failure".to_owned())),
-            false => Ok(()),
-        }
     }
 
     pub(super) fn send(&mut self, event: DriverEvent) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_lifecycle::Input;
-use prism_protocol::resume::{ReportedInventory, WorkerInventory};
+use prism_protocol::resume::{HashSum, ReportedInventory, WorkerInventory};
 use prism_protocol::{
     Hello, NodeFacts, Resume, StopWhy, TaskOutcome, TaskPhase, ToControl, ToWorker,
 };
@@ -496,7 +496,7 @@ impl Worker {
         self.start_tasks(sim);
     }
 
-    fn on_compare(&mut self, sim: &mut Sim, sums: &[prism_protocol::resume::HashSum]) {
+    fn on_compare(&mut self, sim: &mut Sim, sums: &[HashSum]) {
         match self
             .inventory
             .as_ref()

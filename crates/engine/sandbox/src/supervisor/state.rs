@@ -158,12 +158,13 @@ fn create_init_binaries() -> Option<[OwnedFd; 2]> {
 /// Creates the status table and shares it with the launcher, if there is one.
 fn create_status_table(
     launcher: Option<OwnedFd>,
-) -> std::io::Result<(Option<Launcher>, &'static [Entry])> {
+) -> Result<(Option<Launcher>, &'static [Entry]), String> {
     let count = MAX_RUNS + spawner_pool::MAX_SPAWNERS;
     match launcher {
         Some(socket) => Launcher::new(socket, count).map(|(it, table)| (Some(it), table)),
-        None => Ok((None, table::map(count)?)),
+        None => table::map(count).map(|table| (None, table)),
     }
+    .map_err(|e| format!("map the status table: {e}"))
 }
 
 /// Creates the eventfd with which children wake the supervisor.
@@ -273,8 +274,7 @@ impl Supervisor {
             Journal::open(&home.dir.join("journal")).map_err(|e| err("open the journal", e))?;
         let kind = (no_namespaces.is_none(), args.user.is_some());
         let (slots, template) = init_slots_and_template(proof, &home, kind, seed)?;
-        let (launcher, table) =
-            create_status_table(launcher).map_err(|e| err("map the status table", e))?;
+        let (launcher, table) = create_status_table(launcher)?;
         let mut this = Self {
             proof,
             idle_timeout: args.idle,

@@ -282,7 +282,7 @@ async fn hostile_bodies_are_refused_with_a_field_and_change_nothing() {
         .read(|s| (s.jobs().count(), s.sandboxes().count(), s.tokens().count()))
         .await;
     assert_eq!((jobs, sandboxes, tokens), (0, 0, 1));
-    assert!(server.control.store().status().revision >= before);
+    assert_eq!(server.control.store().status().revision, before);
 }
 
 #[tokio::test]

@@ -611,11 +611,12 @@ async fn a_tls_client_that_stops_reading_is_disconnected() {
     })
     .await;
     let mut stream = s.connect(None).await.unwrap();
-    // Request many responses without reading them.
-    let request = Request::get("/openapi.json").bytes();
+    // Request many responses without reading them. The connection is kept alive, so only the
+    // write timeout can close it.
+    let requests = b"GET /openapi.json HTTP/1.1\r\nhost: x\r\n\r\n".repeat(1_000);
     let flood = async {
         loop {
-            stream.write_all(&request).await?;
+            stream.write_all(&requests).await?;
             stream.flush().await?;
         }
     };

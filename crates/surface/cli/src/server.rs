@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use prism_api::{ApiRequest, ApiTransport, Route, routes};
+use prism_api::{ApiRequest, ApiTransport, ExplainView, Route, routes};
 use prism_client::{Client, ClientError};
 pub use prism_local::units::now;
 use prism_types::{FailureCause, Fault, Outcome, Reason};
@@ -34,7 +34,12 @@ pub struct Server {
 
 impl Server {
     /// Requests an explanation of the subject's state, adjusted for waiting or interrupted local runs.
-    pub async fn explain(&self, subject: &str) -> Result<Value, Failure> {
+    pub async fn explain(&self, subject: &str) -> Result<ExplainView, Failure> {
+        typed(&self.explain_json(subject).await?)
+    }
+
+    /// Like [`Self::explain`], but keeps unknown fields.
+    pub async fn explain_json(&self, subject: &str) -> Result<Value, Failure> {
         let mut response = self.request(routes::Explain.at(subject)).await?;
         let mut why = self
             .wait_file

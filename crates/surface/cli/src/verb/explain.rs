@@ -164,12 +164,11 @@ async fn note_missing_files(job: &str, server: &Server, out: &CliOutput) {
 
 /// Requests an explanation from the server and prints it.
 pub async fn run(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let response = server.explain(&args.subject).await?;
     if out.format != Format::Table {
-        out.doc(&response, Table::fields)?;
+        out.doc(&server.explain_json(&args.subject).await?, Table::fields)?;
         return Ok(Exit::Ok);
     }
-    let e = with_candidate_causes(typed(&response)?);
+    let e = with_candidate_causes(server.explain(&args.subject).await?);
     let mut t = summary_table(&e);
     // A single line is already shown as the reason above.
     let tail = e.details["tail"].as_array().filter(|tail| tail.len() > 1);

@@ -117,9 +117,11 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             show(server, out, routes::NodeList, 1_000_000, watch, top).await?;
         }
         NodeCommand::Info { node } => {
-            let response = server.request(routes::NodeGet.at(node)).await?;
-            print_node(&response, out)?;
-            note_recent_problems(&response, server, out).await;
+            let (node, response) = server.fetch(routes::NodeGet.at(node)).await?;
+            out.doc(&response, || fields(&node, now()))?;
+            if out.format == crate::output::Format::Table {
+                note_recent_problems(&node, server, out).await;
+            }
         }
         NodeCommand::Drain {
             node,
@@ -511,16 +513,8 @@ fn add_readings(t: &mut Table, r: &NodeReadings) {
 }
 
 /// Prints a node's problems of the last hour, which its state does not show.
-async fn note_recent_problems(
-    node: &serde_json::Value,
-    server: &Server,
-    out: &CliOutput,
-) -> Option<()> {
-    let id = node["id"]
-        .as_str()
-        .filter(|_| out.format == crate::output::Format::Table)?;
-    let explanation = server.explain(id).await.ok()?;
-    let view = with_candidate_causes(serde_json::from_value(explanation).ok()?);
+async fn note_recent_problems(node: &NodeView, server: &Server, out: &CliOutput) -> Option<()> {
+    let view = with_candidate_causes(server.explain(&node.id.to_string()).await.ok()?);
     for part in view.details[RECENT_TROUBLE].as_array()? {
         out.note(part.as_str()?);
     }

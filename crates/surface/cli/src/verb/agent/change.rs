@@ -12,7 +12,7 @@ use super::{advice, follow, get, show};
 use crate::exit::Failure;
 use crate::impact::ImpactReport;
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::workload::wait::{STALL_LIMIT, TimeLimit};
 use crate::{bulk, json_arg};
 
@@ -108,14 +108,11 @@ pub(super) async fn resume(
     };
     let agent = get::view(&args.agent, server).await?;
     let request = get::request(routes::AgentResume, &agent).exact_json(&body);
-    let answer = server
-        .request(request)
-        .await
-        .map_err(|e| match e.reason() {
-            Some(Reason::Forbidden | Reason::Unauthenticated) => e,
-            _ => e.or_next(advice::next_step(&agent)),
-        })?;
-    show::confirm(&answer, &advice::status(&typed(&answer)?), out)
+    let (resumed, answer) = server.fetch(request).await.map_err(|e| match e.reason() {
+        Some(Reason::Forbidden | Reason::Unauthenticated) => e,
+        _ => e.or_next(advice::next_step(&agent)),
+    })?;
+    show::confirm(&answer, &advice::status(&resumed), out)
 }
 
 pub(super) async fn remove(

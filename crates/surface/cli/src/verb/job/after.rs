@@ -2,10 +2,8 @@
 
 use prism_api::{JobView, SelectedJobView};
 use prism_spec::after_target;
-use serde_json::Value;
 
 use crate::output::human;
-use crate::server::typed;
 
 /// The `after` entries of a job, with the ID that each name selected.
 pub(super) fn describe(job: &JobView) -> String {
@@ -17,14 +15,6 @@ pub(super) fn describe(job: &JobView) -> String {
         }
     });
     entries.collect::<Vec<_>>().join(", ")
-}
-
-/// Warns about each doubtful selection of a submitted job or sweep.
-pub(super) fn warn_submitted(answer: &Value) {
-    let all: Vec<SelectedJobView> = typed(&answer["after_jobs"]).unwrap_or_default();
-    for selected in &all {
-        warn(selected, answer["owner"].as_str());
-    }
 }
 
 /// Warns if the submitter may have meant another job with the same name.

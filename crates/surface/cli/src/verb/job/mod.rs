@@ -34,8 +34,8 @@ pub use remove::{RemoveArgs, remove, remove_local};
 pub use results::{compact, csv, parse_line, table as task_table};
 pub use submission_args::{SubmissionArgs, command_field, files_field};
 pub use submit::{
-    note_unusable_pools, send, submit_if_schedulable, submitted, unschedulable_warning,
-    warn_unschedulable,
+    SubmittedJob, note_unusable_pools, send, submit_if_schedulable, submitted,
+    unschedulable_warning, warn_unschedulable,
 };
 pub use wait::outcome_unknown;
 pub use wait::{JobFollower, POLL_MIN, best, exact, exit_status, interruptible, scalar};
@@ -271,8 +271,7 @@ async fn note_waiting(job: &JobView, server: &Server, out: &CliOutput) {
     if !job.status.is_final()
         && job.counts.running + job.counts.assigned == 0
         && job.message.is_none()
-        && let Ok(response) = server.explain(&job.id.to_string()).await
-        && let Ok(explained) = typed::<prism_api::ExplainView>(&response)
+        && let Ok(explained) = server.explain(&job.id.to_string()).await
     {
         out.note(&super::explain::one_line(explained));
     }

@@ -117,7 +117,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliRes
 async fn note_unfinished(job: &str, server: &Server, out: &CliOutput) -> Result<u64, Failure> {
     let view = server.client().call(routes::JobGet.at(job)).await?;
     if view.status.is_final() {
-        crate::verb::run::note_unseen(&serde_json::json!(view), false);
+        crate::verb::run::note_unseen(view.id, &view.labels, false);
     }
     let counts = view.counts;
     // A retrying task has no row unless its state is requested.
@@ -151,11 +151,7 @@ async fn empty_message(job: &str, state: Option<&str>, server: &Server) -> Strin
 async fn unfinished_summary(job: &str, server: &Server) -> Option<String> {
     let view = server.client().call(routes::JobGet.at(job)).await.ok();
     let id = view.filter(|view| !view.status.is_final())?.id.to_string();
-    Some(
-        server.explain(&id).await.ok()?["summary"]
-            .as_str()?
-            .to_owned(),
-    )
+    Some(server.explain(&id).await.ok()?.summary)
 }
 
 /// CSV columns that every job has. Columns for results, points and names follow them.

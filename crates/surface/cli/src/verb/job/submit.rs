@@ -1,10 +1,12 @@
 //! `job submit`: submit a job file, script or command.
 
 use clap::Args;
-use prism_api::{ApiRequest, CandidateView, ExplainView, JobView, routes};
+use prism_api::{
+    ApiRequest, CandidateView, ExplainView, JobView, SelectedJobView, TaskCounts, routes,
+};
 use prism_client::with_candidate_causes;
 use prism_spec::Submission;
-use prism_types::{FailureCause, Name};
+use prism_types::{FailureCause, Labels, Name, TimeMs};
 use serde_json::Value;
 
 use super::submission_args::SubmissionArgs;
@@ -103,6 +105,18 @@ fn note_already_finished(job: &JobView, has_key: bool, out: &CliOutput) {
     out.note(&format!("{} is already {}: {why}", job.name, job.status));
 }
 
+/// The fields that the responses to a job and a sweep submission share.
+#[derive(Debug, serde::Deserialize)]
+pub struct SubmittedJob {
+    pub(crate) id: String,
+    pub(crate) labels: Labels,
+    name: String,
+    owner: Option<String>,
+    after_jobs: Option<Vec<SelectedJobView>>,
+    counts: TaskCounts,
+    finished: Option<TimeMs>,
+}
+
 /// Submits a job, sweep or schedule, and returns the server's response.
 pub async fn send(
     server: &Server,
@@ -133,9 +147,13 @@ pub async fn send(
     if let Some(key) = key {
         call = call.key(key);
     }
-    submit_if_schedulable(server, call, queue)
-        .await
-        .inspect(super::after::warn_submitted)
+    let response = submit_if_schedulable(server, call, queue).await?;
+    if let Ok(job) = typed::<SubmittedJob>(&response) {
+        for selected in job.after_jobs.iter().flatten() {
+            super::after::warn(selected, job.owner.as_deref());
+        }
+    }
+    Ok(response)
 }
 
 /// Sends a submission. Unless `queue` is set, the server rejects work that no node could ever run.
@@ -242,7 +260,8 @@ pub async fn submitted(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let id = response["id"].as_str().unwrap_or_default().to_owned();
+    let job: SubmittedJob = typed(response)?;
+    let (id, name) = (job.id, job.name);
     warn_unschedulable(&id, server, out).await;
     if let Some(origin) = wait {
         out.note(&format!("submitted job {id}"));
@@ -261,11 +280,9 @@ pub async fn submitted(
         });
     }
     if out.format == Format::Table {
-        let name = response["name"].as_str().unwrap_or_default();
-        let total = response["counts"]["total"].as_u64().unwrap_or(0);
         out.print(&format!("{id}\n"))?;
-        let tasks = human::plural(total, "task");
-        if response["finished"].is_null() {
+        let tasks = human::plural(job.counts.total, "task");
+        if job.finished.is_none() {
             out.note(&format!(
                 "{name}: {tasks} accepted; wait for it with `prismctl job wait {id}`"
             ));

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use prism_api::{BestBeam, ExplainView, JobKind, ObjectiveView, TaskCounts, routes};
+use prism_api::{BestBeam, JobKind, ObjectiveView, TaskCounts, routes};
 use prism_types::{JobState, Millis, Reason, parse_duration};
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
 use crate::output::live::{LiveProgress, Progress};
 use crate::output::{CliOutput, exact_numbers, human};
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::signals::is_hangup_ignored;
 
 /// Minimum poll interval.
@@ -242,10 +242,9 @@ impl JobFollower {
     async fn poll(&self, server: &Server, id: &str, sweep: &mut bool) -> Result<JobPoll, Failure> {
         if *sweep {
             let request = routes::SweepGet.at(id).query("summary", true);
-            match server.request(request).await {
-                Ok(response) => return typed(&response),
+            match server.call(request.returning::<JobPoll>()).await {
                 Err(e) if e.reason().is_some() => *sweep = false,
-                Err(e) => return Err(e),
+                result => return result,
             }
         }
         server.call(routes::JobGet.at(id).returning()).await
@@ -273,10 +272,8 @@ impl JobFollower {
             Some((at, None)) if at.elapsed() < EXPLAIN_DELAY => None,
             Some((at, text @ Some(_))) if at.elapsed() < EXPLAIN_INTERVAL => text.clone(),
             Some(_) => {
-                let response = server.explain(id).await.ok();
-                let text = response
-                    .and_then(|a| typed::<ExplainView>(&a).ok())
-                    .map(crate::verb::explain::one_line);
+                let explained = server.explain(id).await.ok();
+                let text = explained.map(crate::verb::explain::one_line);
                 self.explanation = Some((Instant::now(), text.clone()));
                 text
             }
@@ -291,10 +288,9 @@ async fn long_poll(server: &Server, id: &str, pause: Duration) -> Option<JobPoll
     let request = routes::JobGet.at(id).extra_timeout(pause);
     let request = request.query("wait", format!("{}ms", pause.as_millis()));
     // Leave waiting for an unreachable or busy server to the next poll.
-    let response = tokio::time::timeout(pause + POLL_MIN, server.request(request)).await;
-    let poll: Option<JobPoll> = response
-        .ok()
-        .and_then(|response| typed(&response.ok()?).ok());
+    let call = server.call(request.returning::<JobPoll>());
+    let response = tokio::time::timeout(pause + POLL_MIN, call).await;
+    let poll = response.ok().and_then(Result::ok);
     if !poll.as_ref().is_some_and(|poll| poll.status.is_final()) {
         timer.await;
     }

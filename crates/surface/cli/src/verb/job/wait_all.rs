@@ -144,7 +144,7 @@ impl JobWaiter<'_> {
     }
 
     fn add(&mut self, view: Value, exit: Option<Exit>, is_local: bool) -> Result<(), Failure> {
-        let id = typed(&view["id"])?;
+        let id = typed::<JobView>(&view)?.id.to_string();
         self.jobs.push(AwaitedJob {
             id,
             view,
@@ -278,13 +278,14 @@ impl JobWaiter<'_> {
         if self.server.is_none() || self.jobs.len() < 2 {
             return Ok(());
         }
+        let finished = |view: &Value| typed::<JobView>(view).map(|job| job.finished);
         for job in self
             .jobs
             .iter_mut()
             .filter(|job| job.exit != Some(Exit::Ok))
         {
             match fetch_job(&job.id, self.server).await {
-                Ok(latest) if latest["finished"] != job.view["finished"] => job.exit = None,
+                Ok(latest) if finished(&latest)? != finished(&job.view)? => job.exit = None,
                 Err(e) if e.reason() != Some(Reason::NotFound) => return Err(e),
                 _ => {}
             }

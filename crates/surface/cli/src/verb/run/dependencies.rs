@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::{JobView, SelectedJobView, routes};
+use prism_api::{JobKind, JobView, SelectedJobView, routes};
 use prism_local::directory::RunDir;
 use prism_local::group::{Group, INTERRUPTED};
 use prism_local::{failed_dependency, limits};
@@ -28,12 +28,12 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    fn with(self, job: &Value) -> Self {
-        // What counts of a sweep that went on is whether its best is the same.
-        let ended = job["finished"].as_u64().filter(|_| job["kind"] != "sweep");
+    fn with(self, job: &JobView) -> Self {
+        // An extended sweep matters only if its best result changed.
+        let ended = job.finished.filter(|_| job.kind != JobKind::Sweep);
         Self {
-            newest: self.newest.max(id_in(job)),
-            ended: self.ended.max(ended.map(TimeMs)),
+            newest: self.newest.max(Some(job.id)),
+            ended: self.ended.max(ended),
         }
     }
 
@@ -52,8 +52,8 @@ pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, F
     if !new
         && after.iter().any(is_own)
         && RunDir::of_job(name.as_str())
-            .and_then(|home| home.view())
-            .is_some_and(|last| is_to_mend(&last, file))
+            .and_then(|home| typed::<JobView>(&home.view()?).ok())
+            .is_some_and(|last| is_resumable(&last, file))
     {
         after.retain(|text| !is_own(text));
     }
@@ -68,10 +68,10 @@ pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, F
 }
 
 /// Whether a run is of this file, perhaps with other limits, and did not complete.
-fn is_to_mend(run: &Value, file: &Submission) -> bool {
-    let is_same = run["labels"][RUN_LABEL] == super::digest(file)
-        || limits::work_digest(file).is_some_and(|work| run["labels"][WORK_LABEL] == work);
-    is_same && run["status"] != JobState::Completed.as_str()
+fn is_resumable(run: &JobView, file: &Submission) -> bool {
+    let is_same = run.labels.get(RUN_LABEL) == Some(&super::digest(file))
+        || limits::work_digest(file).is_some_and(|work| run.labels.get(WORK_LABEL) == Some(&work));
+    is_same && run.status != JobState::Completed
 }
 
 /// Settles `after` by what ran here before, and puts the best of those in.
@@ -82,14 +82,13 @@ pub fn settle_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
     let (wanted, mut values) = (spec.best_refs(), BTreeMap::new());
     let has_after = !spec.after.is_empty();
     let (before, groups) = take_after(spec)?;
+    let mut upstream = Upstream::default();
     for (view, home) in &before {
+        let job: JobView = typed(view)?;
+        upstream = upstream.with(&job);
         let (best, sweep) = (row(&view["best"]), home.sweep().map(|(_, sweep)| sweep));
-        let checkpoint = || {
-            sweep
-                .as_ref()?
-                .checkpoint(view["id"].as_str()?.parse().ok()?, best.as_ref()?.index)
-        };
-        for of in wanted.iter().filter(|of| view["name"] == of.sweep) {
+        let checkpoint = || sweep.as_ref()?.checkpoint(job.id, best.as_ref()?.index);
+        for of in wanted.iter().filter(|of| job.name == of.sweep) {
             let hint = |why| {
                 sweep
                     .as_ref()
@@ -113,12 +112,7 @@ pub fn settle_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
         spec.fill_best(&values);
     }
     groups.into_iter().try_for_each(Group::note_followed)?;
-    let views = before.iter().map(|(view, _)| view);
-    Ok(views.fold(Upstream::default(), Upstream::with))
-}
-
-fn id_in(view: &Value) -> Option<JobId> {
-    view["id"].as_str()?.parse().ok()
+    Ok(upstream)
 }
 
 /// The same of the jobs of a server that `after` names, by themselves or by their group.
@@ -136,14 +130,11 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
             let ask = routes::JobList
                 .query(field, name)
                 .query("namespace", &spec.namespace);
-            let list = crate::listing::fetch_json(server, &ask.untyped(), NEWEST).await?;
-            let jobs = list["items"].as_array().into_iter().flatten();
-            let others = jobs.filter(|job| job["name"] != spec.name.as_str());
-            let is_later_step = |job: &Value| {
-                let entries = job["after"].as_array().into_iter().flatten();
-                entries
-                    .filter_map(Value::as_str)
-                    .any(|entry| required_target(entry) == Some(spec.name.as_str()))
+            let jobs = crate::listing::fetch_all(server, ask, NEWEST).await?;
+            let others = jobs.iter().filter(|job| job.name != spec.name.as_str());
+            let is_later_step = |job: &JobView| {
+                let mut entries = job.after.iter();
+                entries.any(|entry| required_target(entry) == Some(spec.name.as_str()))
             };
             let others = others.filter(|job| field == "name" || !is_later_step(job));
             // Of a name only the newest counts.
@@ -181,10 +172,12 @@ fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure
             continue;
         }
         for (view, _) in &jobs {
-            if view["finished"].is_null() {
-                open.get_or_insert_with(|| refusal(name, view));
-            } else if !condition.accepts(typed(&view["status"])?) {
-                failed.get_or_insert_with(|| refusal(name, view));
+            let job: JobView = typed(view)?;
+            let refusal = || refusal(name, &job, view[INTERRUPTED].as_str());
+            if job.finished.is_none() {
+                open.get_or_insert_with(refusal);
+            } else if !condition.accepts(job.status) {
+                failed.get_or_insert_with(refusal);
             }
         }
         before.extend(jobs);
@@ -198,34 +191,40 @@ fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure
 
 /// Describes the local run that a name selected.
 fn selection(name: &str, view: &Value) -> Option<SelectedJobView> {
+    let id = typed::<JobView>(view).ok()?.id;
     let others = RunDir::all_of_job(name)
         .into_iter()
         .filter_map(|home| Some(home.interrupted_as_cancelled(home.view_of(name)?)))
-        .filter(|other| other["id"] != view["id"] && other["finished"].is_null());
+        .filter_map(|other| typed::<JobView>(&other).ok())
+        .filter(|other| other.id != id && other.finished.is_none());
     Some(SelectedJobView {
         name: name.to_owned(),
-        id: id_in(view)?,
+        id,
         owner: None,
         other_active: others.count().try_into().ok()?,
     })
 }
 
-fn refusal(named: &str, view: &Value) -> Failure {
-    let [id, name, state] = ["id", "name", "status"].map(|f| view[f].as_str().unwrap_or_default());
+fn refusal(named: &str, view: &JobView, interrupted: Option<&str>) -> Failure {
+    let (id, name, state) = (
+        view.id.to_string(),
+        view.name.as_str(),
+        view.status.as_str(),
+    );
     let job = match named == name || named == id {
         true => named.to_owned(),
         false => format!("{name} ({id}) in group {named}"),
     };
-    let state = match view[INTERRUPTED].as_str() {
+    let state = match interrupted {
         Some(words) => format!("was interrupted (prismctl run {words})"),
-        None if view["reason"] == Reason::DependencyFailed.as_str() => {
+        None if view.reason == Some(Reason::DependencyFailed) => {
             "was itself blocked by a failed dependency".to_owned()
         }
         None => format!("is {state}"),
     };
-    let next = match view["finished"].is_null() {
+    let next = match view.finished.is_none() {
         true => format!("wait for it first: prismctl job wait {id}"),
-        false if view["status"] == JobState::PartiallyCompleted.as_str() => format!(
+        false if view.status == JobState::PartiallyCompleted => format!(
             "run {name} to completion first, or use `after: [some:{named}]` to accept partial results"
         ),
         false => format!(

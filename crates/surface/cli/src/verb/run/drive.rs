@@ -14,7 +14,7 @@ use crate::exit::{Exit, Failure};
 use crate::listing::fetch_all;
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, human};
-use crate::server::Server;
+use crate::server::{Server, typed};
 use crate::verb::job::{self, JobFollower, RUN_LABEL as LABEL, WORK_LABEL};
 
 /// Maximum number of active runs to list.
@@ -418,16 +418,14 @@ impl RunDriver<'_> {
 
     async fn submit(&self, key: Option<String>) -> Result<String, Failure> {
         let (submission, has_key) = (self.labelled(), key.is_some());
-        let mut response = job::send(self.server, &submission, key, self.queue).await?;
+        let response = job::send(self.server, &submission, key, self.queue).await?;
+        let mut submitted: job::SubmittedJob = typed(&response)?;
         // The key belongs to a job that has since been continued with a different file.
-        if has_key
-            && response["labels"][LABEL]
-                .as_str()
-                .is_some_and(|recorded| recorded != self.digest)
-        {
-            response = job::send(self.server, &submission, None, self.queue).await?;
+        let recorded = submitted.labels.get(LABEL).map(String::as_str);
+        if has_key && recorded.is_some_and(|recorded| recorded != self.digest) {
+            submitted = typed(&job::send(self.server, &submission, None, self.queue).await?)?;
         }
-        let id = response["id"].as_str().unwrap_or_default().to_owned();
+        let id = submitted.id;
         let unit = if self.noun() == "sweep" {
             "beam"
         } else {

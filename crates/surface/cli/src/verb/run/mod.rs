@@ -213,17 +213,14 @@ async fn resumes_locally(
 
 /// Records whether the result of a job or sweep on a server is yet to be shown. If so, the next
 /// `run` of its file shows it instead of starting over.
-pub fn note_unseen(sweep: &serde_json::Value, is_unseen: bool) {
-    let digest = sweep["labels"][job::RUN_LABEL].as_str();
+pub fn note_unseen(id: prism_types::JobId, labels: &prism_types::Labels, is_unseen: bool) {
+    let digest = labels.get(job::RUN_LABEL).map(String::as_str);
     let digest =
         digest.filter(|text| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit()));
-    match (
-        digest.and_then(|digest| RunDir::of(digest).ok()),
-        sweep["id"].as_str(),
-    ) {
-        (Some(run_dir), Some(id)) if is_unseen => run_dir.watch(id),
-        (Some(run_dir), Some(id)) => run_dir.unwatch(id),
-        _ => {}
+    match digest.and_then(|digest| RunDir::of(digest).ok()) {
+        Some(run_dir) if is_unseen => run_dir.watch(&id.to_string()),
+        Some(run_dir) => run_dir.unwatch(&id.to_string()),
+        None => {}
     }
 }
 

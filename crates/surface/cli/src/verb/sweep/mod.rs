@@ -15,8 +15,7 @@ use clap::{Args, Subcommand};
 pub use compare::compare;
 use prism_api::{ApiRequest, SweepView, Untyped, routes};
 use prism_spec::Submission;
-use prism_types::FailureCause;
-use serde_json::Value;
+use prism_types::{FailureCause, JobId};
 pub use show::{exit_status, listing, print_sweep};
 pub use warnings::all as doubts;
 
@@ -161,8 +160,8 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
             return report::run(&sweep, file, server, out).await;
         }
         SweepCommand::Finish { sweep } => {
-            let response = server.request(routes::SweepFinish.at(sweep)).await?;
-            return wait_and_print(&response, false, server, out).await;
+            let sweep = server.call(routes::SweepFinish.at(sweep)).await?;
+            return wait_and_print(sweep.id, false, server, out).await;
         }
         SweepCommand::Compare { sweeps } => return compare(&sweeps, Some(server), out).await,
         SweepCommand::Extend {
@@ -172,18 +171,18 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
             detach,
         } => {
             let request = routes::SweepExtend.at(sweep).maybe("points", points);
-            let response = match file {
+            let sweep = match file {
                 Some(file) => extend_with_file(request, &read(&file, server, out)?, server).await?,
-                None => server.request(request).await?,
+                None => server.call(request).await?,
             };
-            out.note(&extension_summary(&typed(&response)?));
+            out.note(&extension_summary(&sweep));
             if points.is_some() {
                 out.note("the new points use the originally submitted script and files");
             }
-            super::run::note_unseen(&response, !server.is_embedded);
-            let exit = wait_and_print(&response, detach, server, out).await?;
+            super::run::note_unseen(sweep.id, &sweep.labels, !server.is_embedded);
+            let exit = wait_and_print(sweep.id, detach, server, out).await?;
             if !detach && exit != Exit::Interrupted {
-                super::run::note_unseen(&response, false);
+                super::run::note_unseen(sweep.id, &sweep.labels, false);
             }
             return Ok(exit);
         }
@@ -231,9 +230,9 @@ async fn extend_with_file(
     request: ApiRequest<Untyped, SweepView>,
     file: &prism_spec::Submission,
     server: &Server,
-) -> Result<serde_json::Value, Failure> {
+) -> Result<SweepView, Failure> {
     let response = server
-        .request(request.spec(&crate::project::upload::body(server, file).await?))
+        .call(request.spec(&crate::project::upload::body(server, file).await?))
         .await;
     response.inspect_err(|e| {
         crate::project::version::note_newest(file, e.has_cause(FailureCause::ProjectChanged))
@@ -272,17 +271,12 @@ async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliRes
     }
     sweep.message.iter().for_each(|message| out.note(message));
     job::warn_unschedulable(&sweep.id.to_string(), server, out).await;
-    wait_and_print(&response, args.detach, server, out).await
+    wait_and_print(sweep.id, args.detach, server, out).await
 }
 
 /// Waits for a sweep and prints it. With `detach`, only prints its ID.
-async fn wait_and_print(
-    sweep: &Value,
-    detach: bool,
-    server: &Server,
-    out: &CliOutput,
-) -> CliResult {
-    let id = sweep["id"].as_str().unwrap_or_default().to_owned();
+async fn wait_and_print(id: JobId, detach: bool, server: &Server, out: &CliOutput) -> CliResult {
+    let id = id.to_string();
     if detach {
         out.print(&format!("{id}\n"))?;
         return Ok(Exit::Ok);

@@ -43,6 +43,24 @@ impl Control {
     /// The first `limit` of [`Self::data_nodes`], without visiting the rest. With an `image` digest,
     /// only nodes that report that image count.
     pub async fn first_data_nodes(&self, limit: usize, image: Option<&str>) -> Vec<DataNode> {
+        self.select_data_nodes(None, limit, image).await
+    }
+
+    /// Like [`Self::first_data_nodes`], but starts with `preferred` if it is a data node.
+    pub async fn data_nodes_preferring(
+        &self,
+        preferred: Option<NodeId>,
+        limit: usize,
+    ) -> Vec<DataNode> {
+        self.select_data_nodes(preferred, limit, None).await
+    }
+
+    async fn select_data_nodes(
+        &self,
+        preferred: Option<NodeId>,
+        limit: usize,
+        image: Option<&str>,
+    ) -> Vec<DataNode> {
         self.read(|state| {
             let sessions = self.sessions();
             let is_server = |id: NodeId| state.server(id).is_some_and(|server| !server.gone);
@@ -63,8 +81,10 @@ impl Control {
                 .iter()
                 .copied()
                 .chain(servers().filter(|(_, s)| s.is_remote))
-                .chain(workers);
-            let usable = ordered.filter(|(id, s)| {
+                .chain(workers)
+                .filter(|(id, _)| Some(**id) != preferred);
+            let first = preferred.and_then(|id| sessions.get_key_value(&id));
+            let usable = first.into_iter().chain(ordered).filter(|(id, s)| {
                 let facts = &s.live.facts;
                 s.link.service.supports_staging()
                     && !facts.borrowed

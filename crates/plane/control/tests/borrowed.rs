@@ -113,6 +113,22 @@ async fn it_is_not_chosen_to_hold_data() {
 }
 
 #[tokio::test]
+async fn a_preferred_data_node_comes_first_unless_it_is_borrowed() {
+    let (control, _own) = cluster().await;
+    let _borrowed = borrow(&control).await;
+    let _third = FakeWorker::connect(&control, hello(3)).await;
+    let _fourth = FakeWorker::connect(&control, hello(4)).await;
+    for (preferred, expected) in [(4, [4, 1]), (1, [1, 3]), (2, [1, 3])] {
+        let preferred = Some(hello(preferred).node);
+        let nodes = control.data_nodes_preferring(preferred, 2).await;
+        assert_eq!(
+            Vec::from_iter(nodes.iter().map(|node| node.id)),
+            expected.map(|number| hello(number).node)
+        );
+    }
+}
+
+#[tokio::test]
 async fn it_does_not_count_toward_a_limit_on_data_nodes() {
     let (control, _own) = cluster().await;
     let _borrowed = borrow(&control).await;

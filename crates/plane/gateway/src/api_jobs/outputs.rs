@@ -71,18 +71,14 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
     if let Some(own) = own {
         app.await_node(own).await;
     }
-    let (mut nodes, task) = (
-        app.control.data_nodes().await,
-        TaskRef {
-            job,
-            index: row.task.index,
-            attempt: row.task.attempt,
-        },
-    );
-    nodes.sort_by_key(|node| Some(node.id) != own);
+    let task = TaskRef {
+        job,
+        index: row.task.index,
+        attempt: row.task.attempt,
+    };
     let mut why = "the files are not in a bucket".to_owned();
     let mut none_were_kept = false;
-    for node in nodes.into_iter().take(ASKED_MAX) {
+    for node in app.control.data_nodes_preferring(own, ASKED_MAX).await {
         match node.service.call(rpc::OutputManifest(task)).await {
             Ok(manifest) => {
                 return Ok(Some((

@@ -15,7 +15,6 @@ fn operation<'a>(document: &'a Value, route: &Route) -> &'a Value {
 fn every_operation_has_exactly_one_route() {
     let ops: BTreeSet<Op> = ROUTES.iter().map(|r| r.op).collect();
     assert_eq!(ops.len(), ROUTES.len());
-    assert_eq!(ops.len(), ROUTES.len());
     let endpoints: BTreeSet<(Method, &str)> = ROUTES.iter().map(|r| (r.method, r.path)).collect();
     assert_eq!(endpoints.len(), ROUTES.len());
 }

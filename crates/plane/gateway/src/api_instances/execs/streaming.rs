@@ -41,22 +41,33 @@ pub(super) async fn streamed(
     delivery.splice.bulk_lines = bulk;
     delivery.splice.prefix = start.as_ref().map_or(0, |(events, _)| events.len());
     let request_id = request.request_id;
-    delivery.respond(app, "application/x-ndjson", |mut delivery, sink| async move {
-let run = async {
-let (events, output) = start?;
-let _ = sink.send(events).await;
-delivery.copy(exec.instance.node.clone(), output, &sink).await?;
-exec.exit_event().await
-};
+    delivery.respond(
+        app,
+        "application/x-ndjson",
+        |mut delivery, sink| async move {
+            let run = async {
+                let (events, output) = start?;
+                let _ = sink.send(events).await;
+                delivery
+                    .copy(exec.instance.node.clone(), output, &sink)
+                    .await?;
+                exec.exit_event().await
+            };
             let result = tokio::select! {
-                () = exec.app.stop.cancelled() => return sink.abort("the server is shutting down").await,
+                () = exec.app.stop.cancelled() => {
+                    return sink.abort("the server is shutting down").await;
+                }
                 () = sink.closed() => return,
                 result = run => result,
             };
-let last = result.unwrap_or_else(|error| ExecEvent { error: Some(ErrorBody::new(&error, &request_id)), ..ExecEvent::empty() });
-// The client may have disconnected.
-let _ = sink.send(response::line(&last)).await;
-})
+            let last = result.unwrap_or_else(|error| ExecEvent {
+                error: Some(ErrorBody::new(&error, &request_id)),
+                ..ExecEvent::empty()
+            });
+            // The client may have disconnected.
+            let _ = sink.send(response::line(&last)).await;
+        },
+    )
 }
 
 struct StreamedExec {

@@ -28,6 +28,8 @@ const IDLE_CHECK: Duration = Duration::from_secs(1);
 const CLOSE_WAIT: Duration = Duration::from_secs(50);
 /// How long unread data is kept for a channel that is not closed.
 const DRAIN_WAIT: Duration = Duration::from_secs(3600);
+/// Pipelines per worker, each of which can hold 4 MiB there. Further channels use calls.
+const PIPELINES_MAX: usize = 32;
 
 type ChannelKey = (InstanceId, u64);
 pub(super) type ChannelPipelines = parking_lot::Mutex<HashMap<ChannelKey, Arc<Mutex<Pipeline>>>>;
@@ -37,6 +39,13 @@ pub(super) struct Pipeline {
     /// `None` once finished.
     stream: Option<TunnelStream>,
     is_active: bool,
+    /// Whether the channel failed before it had taken all data.
+    was_refused: bool,
+}
+
+fn unread_data() -> NodeError {
+    let message = "the channel was closed before the sandbox had read all of its data";
+    Rejection::unknown(Reason::WrongState, message)
 }
 
 impl RemoteNode {
@@ -54,7 +63,9 @@ impl RemoteNode {
                 sandbox,
                 call: ChannelCall::Close(channel),
             } => {
-                self.close_channel((sandbox, channel)).await?;
+                // The channel must close even if the caller stops waiting.
+                let closed = prism_spawn::task(self.clone().close_channel((sandbox, channel)));
+                closed.await.map_err(|_| connection_lost())??;
                 ChannelAnswer::End
             }
             request => return self.exchange(request).await,
@@ -86,7 +97,7 @@ impl RemoteNode {
             && let Ok(mut state) = timeout_at(deadline, pipeline.lock()).await
         {
             if state.stream.as_mut().is_some_and(has_ended) {
-                self.finish_pipeline(key, &mut state).await;
+                self.finish_pipeline(key, &mut state).await?;
             }
             state.is_active = true;
             let Some(stream) = &mut state.stream else {
@@ -100,7 +111,11 @@ impl RemoteNode {
             // The end follows the pipelined data, however long the sandbox takes to read that.
             let node = self.clone();
             let end = prism_spawn::task(async move {
-                node.finish_pipeline(key, &mut *pipeline.lock().await).await;
+                let mut state = pipeline.lock().await;
+                node.finish_pipeline(key, &mut state).await?;
+                if state.was_refused {
+                    return Err(unread_data());
+                }
                 node.write_by_call(key, Bytes::new(), true).await
             });
             if let Ok(Ok(result)) = timeout_at(deadline, end).await {
@@ -111,35 +126,30 @@ impl RemoteNode {
     }
 
     /// Closes a channel after its pipelined data.
-    async fn close_channel(&self, key: ChannelKey) -> Result<(), NodeError> {
+    async fn close_channel(self, key: ChannelKey) -> Result<(), NodeError> {
         let Some(pipeline) = self.pipeline(key) else {
             return self.close_by_call(key).await;
         };
         let node = self.clone();
         let drained = prism_spawn::task(async move {
-            node.finish_pipeline(key, &mut *pipeline.lock().await).await;
+            node.finish_pipeline(key, &mut *pipeline.lock().await).await
         });
         let drained = timeout(CLOSE_WAIT, drained).await;
-        self.close_by_call(key).await?;
-        let message = "the channel was closed before the sandbox had read all of its data";
-        drained
-            .map(drop)
-            .map_err(|_| Rejection::unknown(Reason::WrongState, message))
+        let closed = self.close_by_call(key).await;
+        match drained {
+            Ok(Ok(drained)) => drained.and(closed),
+            _ => closed.and(Err(unread_data())),
+        }
     }
 
     async fn start_pipeline(&self, key: ChannelKey) {
         let pipeline = Arc::new(Mutex::new(Pipeline::default()));
         let mut state = pipeline.clone().lock_owned().await;
-        let registered = self
-            .streams
-            .pipelines
-            .lock()
-            .entry(key)
-            .or_insert(pipeline.clone())
-            .clone();
-        if !Arc::ptr_eq(&registered, &pipeline) {
+        let mut pipelines = self.streams.pipelines.lock();
+        if pipelines.len() >= PIPELINES_MAX || pipelines.contains_key(&key) {
             return;
         }
+        pipelines.insert(key, pipeline.clone());
         let node = self.clone();
         prism_spawn::task(async move {
             let opened = node.open(StreamPurpose::WriteChannel(key.0, key.1)).await;
@@ -153,27 +163,45 @@ impl RemoteNode {
                 sleep(IDLE_CHECK).await;
                 let mut state = pipeline.lock().await;
                 if !std::mem::take(&mut state.is_active) {
-                    return node.finish_pipeline(key, &mut state).await;
+                    // The next call on the channel reports a failure.
+                    let _ = node.finish_pipeline(key, &mut state).await;
+                    return;
                 }
             }
         });
     }
 
     /// Waits until the worker has handled all pipelined data. Safe to cancel.
-    async fn finish_pipeline(&self, key: ChannelKey, state: &mut Pipeline) {
+    async fn finish_pipeline(
+        &self,
+        key: ChannelKey,
+        state: &mut Pipeline,
+    ) -> Result<(), NodeError> {
         let Some(stream) = &mut state.stream else {
-            return;
+            return Ok(());
         };
         let drain = async {
             stream.shutdown().await?;
             stream.read(&mut [0]).await
         };
-        if !matches!(timeout(DRAIN_WAIT, drain).await, Ok(Ok(0))) {
-            // The worker also closes it, but may not have noticed the failure yet.
-            let _ = self.close_by_call(key).await;
-        }
+        let drained = timeout(DRAIN_WAIT, drain).await;
+        let result = if let Ok(Ok(length)) = drained {
+            state.was_refused = length > 0;
+            Ok(())
+        } else {
+            stream.reset();
+            // The worker may not have noticed the failure yet. Until the channel is closed, the
+            // broken pipeline remains, so that no write can follow the gap.
+            match self.close_by_call(key).await {
+                Err(error) if matches!(error.reason, Reason::Lost | Reason::Overloaded) => {
+                    return Err(error);
+                }
+                _ => Err(unread_data()),
+            }
+        };
         state.stream = None;
         self.streams.pipelines.lock().remove(&key);
+        result
     }
 
     async fn write_by_call(

@@ -59,8 +59,7 @@ impl LinkPool {
         ticket: StreamTicket,
     ) -> Option<(Arc<BulkLink>, TunnelStream)> {
         let (link, mut stream) = self.open(address, ticket).await?;
-        timeout(DIAL_TIMEOUT, stream.read_u8()).await.ok()?.ok()?;
-        Some((link, stream))
+        accepted(&mut stream).await.then_some((link, stream))
     }
 
     async fn link(&self, address: &str) -> Option<Arc<BulkLink>> {
@@ -93,6 +92,11 @@ impl LinkPool {
         let socket = timeout(DIAL_TIMEOUT, (self.dialer)(address.to_owned())).await??;
         Box::pin(BulkLink::connect(socket)).await.map(Arc::new)
     }
+}
+
+/// Waits for the server's reply to a ticket.
+pub(super) async fn accepted(stream: &mut TunnelStream) -> bool {
+    matches!(timeout(DIAL_TIMEOUT, stream.read_u8()).await, Ok(Ok(_)))
 }
 
 async fn hold_while_used(link: Arc<BulkLink>) {

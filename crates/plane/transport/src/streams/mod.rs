@@ -36,7 +36,8 @@ struct OpenStream {
 enum StreamPurpose {
     /// Framed items from the worker, which the server acknowledges.
     Read(Box<StreamRequest>, Option<DirectTarget>),
-    /// Raw bytes for a channel. The worker closes its half when all are written or the channel fails.
+    /// Raw bytes for a channel. The worker closes its half when all are written. If the channel
+    /// fails, it sends one byte and closes its half early.
     WriteChannel(InstanceId, u64),
     /// Framed calls and responses, one at a time.
     Calls,

@@ -1,22 +1,23 @@
 //! The worker's side: opens the streams that the leader asks for, and serves them.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::BytesMut;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use prism_protocol::{
     DirectTarget, NodeError, NodeRpc, NodeStream, ObjectReader, PeerLinks, StreamItem,
     StreamRequest, StreamTicket, open_stream, rpc,
 };
-use prism_tunnel::TunnelStream;
+use prism_tunnel::{BulkLink, TunnelStream};
 use prism_types::{InstanceId, Reason, Rejection, named};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::frames::{DATA, SHARED_UNITS, read_frame, receive_items, send_items, write_frame};
-use super::links::LinkPool;
+use super::links::{LinkPool, accepted};
 use super::{OpenStream, StreamDialer, StreamPurpose, StreamTickets};
 use crate::calls::connection_lost;
 use crate::limits;
@@ -30,6 +31,8 @@ pub(crate) struct WorkerStreams {
     version: u16,
     leader: String,
     links: LinkPool,
+    /// The last link on which the leader accepted a ticket.
+    confirmed: Mutex<Weak<BulkLink>>,
     /// The tickets of this node's own listener, if it has one.
     listener: Option<StreamTickets>,
     runtime: tokio::runtime::Handle,
@@ -53,6 +56,7 @@ impl WorkerStreams {
             version,
             leader,
             links: LinkPool::new(dialer),
+            confirmed: Mutex::default(),
             budget: Semaphore::new(SHARED_UNITS),
             closed: CancellationToken::new(),
         });
@@ -67,14 +71,23 @@ impl WorkerStreams {
         let Ok(OpenStream { ticket, purpose }) = named::decode(call) else {
             return false;
         };
-        let Some((link, stream)) = self.links.open(&self.leader, ticket).await else {
+        let Some((link, mut stream)) = self.links.open(&self.leader, ticket).await else {
             return false;
         };
+        // A new link may still be rejected, or lead to another server behind a load balancer.
+        // Later streams save this round trip.
+        let is_reply_pending = self.confirmed.lock().ptr_eq(&Arc::downgrade(&link));
+        if !is_reply_pending {
+            if !accepted(&mut stream).await {
+                return false;
+            }
+            *self.confirmed.lock() = Arc::downgrade(&link);
+        }
         let closed = self.closed.clone();
         prism_spawn::task(
             closed.run_until_cancelled_owned(prism_spawn::boxed(async move {
                 // The server sees a failure as a reset.
-                let _ = self.serve(stream, purpose).await;
+                let _ = self.serve(stream, purpose, is_reply_pending).await;
                 drop(link);
             })),
         );
@@ -83,9 +96,12 @@ impl WorkerStreams {
 
     async fn serve(
         self: Arc<Self>,
-        stream: TunnelStream,
+        mut stream: TunnelStream,
         purpose: StreamPurpose,
+        is_reply_pending: bool,
     ) -> io::Result<()> {
+        let reply = &mut [0; 1];
+        let reply = &mut reply[..usize::from(is_reply_pending)];
         match purpose {
             StreamPurpose::Read(request, direct) => {
                 let mut items = open_stream(self.service.clone(), *request, None);
@@ -104,9 +120,13 @@ impl WorkerStreams {
                     channel,
                     is_intact: false,
                 };
+                stream.read_exact(reply).await?;
                 Box::pin(sink.copy_from(stream)).await
             }
-            StreamPurpose::Calls => Box::pin(self.serve_calls(stream)).await,
+            StreamPurpose::Calls => {
+                stream.read_exact(reply).await?;
+                Box::pin(self.serve_calls(stream)).await
+            }
         }
     }
 
@@ -120,7 +140,6 @@ impl WorkerStreams {
     }
 
     async fn serve_calls(&self, mut stream: TunnelStream) -> io::Result<()> {
-        let _accepted = stream.read_u8().await?;
         loop {
             let (_, _, body) = read_frame(&mut stream, limits::TO_WORKER.message).await?;
             let request = named::decode(&body).map_err(io::Error::other)?;
@@ -174,12 +193,13 @@ struct ChannelSink {
 
 impl ChannelSink {
     async fn copy_from(mut self, mut stream: TunnelStream) -> io::Result<()> {
-        let _accepted = stream.read_u8().await?;
         loop {
             let mut data = BytesMut::with_capacity(WRITE_BYTES);
-            if stream.read_buf(&mut data).await? == 0
-                || self.write_all(data.freeze()).await.is_err()
-            {
+            if stream.read_buf(&mut data).await? == 0 {
+                break;
+            }
+            if self.write_all(data.freeze()).await.is_err() {
+                stream.write_u8(0).await?;
                 break;
             }
         }

@@ -26,10 +26,14 @@ const CHUNKS: usize = 80;
 const FINITE: u64 = 1;
 const ENDLESS: u64 = 2;
 const MISSING: u64 = 3;
+/// Channels from this number on take whole chunks, block on `STALL` and refuse other data.
+const SELECTIVE: u64 = 4;
+const STALL: &[u8] = b"stall";
 
 #[derive(Default)]
 struct ChannelNode {
     reads: AtomicUsize,
+    endless_reads: AtomicUsize,
     written: Mutex<Vec<u8>>,
     /// The bytes that had been written at the end of input or the close.
     ended_at: AtomicUsize,
@@ -47,7 +51,10 @@ impl ChannelNode {
         };
         Ok(match call {
             ChannelCall::Read(_, 0) => ChannelAnswer::NotYet,
-            ChannelCall::Read(ENDLESS, _) => ChannelAnswer::Data(vec![0; CHUNK].into()),
+            ChannelCall::Read(ENDLESS, _) => {
+                self.endless_reads.fetch_add(1, Ordering::SeqCst);
+                ChannelAnswer::Data(vec![0; CHUNK].into())
+            }
             ChannelCall::Read(FINITE, _) => match self.reads.fetch_add(1, Ordering::SeqCst) {
                 CHUNKS.. => ChannelAnswer::End,
                 n => ChannelAnswer::Data(vec![n as u8; CHUNK].into()),
@@ -57,6 +64,9 @@ impl ChannelNode {
             {
                 self.written.lock().extend_from_slice(&data);
                 eof.then(end);
+                ChannelAnswer::Taken(data.len() as u64)
+            }
+            ChannelCall::Write(SELECTIVE.., data, _) if matches!(data.len(), 0 | CHUNK) => {
                 ChannelAnswer::Taken(data.len() as u64)
             }
             ChannelCall::Close(_) => {
@@ -73,6 +83,9 @@ impl NodeRpc for ChannelNode {
         let NodeRequest::Channel { call, .. } = request else {
             panic!("unexpected call");
         };
+        if matches!(&call, ChannelCall::Write(_, data, _) if data[..] == *STALL) {
+            return Box::pin(std::future::pending());
+        }
         Box::pin(async { self.respond(call).map(NodeResponse::Channel) })
     }
 }
@@ -87,6 +100,10 @@ struct Cluster {
 
 impl Cluster {
     async fn start(reachable: &'static [&str]) -> Self {
+        Self::with_leader_address("leader", reachable).await
+    }
+
+    async fn with_leader_address(leader_address: &'static str, reachable: &'static [&str]) -> Self {
         let (leader, follower) = (StreamTickets::default(), StreamTickets::default());
         let dialled = Arc::new(Mutex::new(Vec::new()));
         let (servers, log) = ([leader.clone(), follower.clone()], dialled.clone());
@@ -108,7 +125,12 @@ impl Cluster {
         let session = tokio::spawn(async move {
             let (end, _worker) = pair();
             let greeted = handshake_with_control(near).await.unwrap();
-            relay_negotiated(greeted.with_streams("leader".into(), dialer), end, served).await
+            relay_negotiated(
+                greeted.with_streams(leader_address.into(), dialer),
+                end,
+                served,
+            )
+            .await
         });
         let (control, end) = pair();
         let (link, running) = relay_control(far, end).await.unwrap();
@@ -140,6 +162,19 @@ impl Cluster {
             }),
             items,
         )
+    }
+
+    /// Writes one chunk, which starts a pipeline, and then `data`.
+    async fn write_second(
+        &self,
+        channel: u64,
+        data: &'static [u8],
+        eof: bool,
+    ) -> Result<u64, NodeError> {
+        let first = rpc::WriteChannel(sandbox(), channel, vec![0; CHUNK].into(), false);
+        self.node.call(first).await.unwrap();
+        let second = rpc::WriteChannel(sandbox(), channel, data.into(), eof);
+        with_timeout(self.node.call(second)).await
     }
 
     async fn write(&self, mut data: Bytes) -> Result<(), NodeError> {
@@ -257,4 +292,51 @@ async fn a_later_write_reports_a_pipelined_failure() {
     let cluster = Cluster::start(&["leader"]).await;
     let result = with_timeout(cluster.write(content().repeat(4).into())).await;
     assert_eq!(result, Err(not_found("closed")));
+}
+
+#[tokio::test]
+async fn the_last_write_reports_that_its_data_was_refused() {
+    let cluster = Cluster::start(&["leader"]).await;
+    assert!(cluster.write_second(SELECTIVE, b"x", true).await.is_err());
+}
+
+#[tokio::test]
+async fn stalled_pipelines_are_limited() {
+    let cluster = Cluster::start(&["leader"]).await;
+    for n in 1..=32 {
+        cluster
+            .write_second(SELECTIVE + n, STALL, false)
+            .await
+            .unwrap();
+    }
+    // A pipeline would have accepted this write.
+    let result = cluster.write_second(SELECTIVE, b"x", false).await;
+    assert_eq!(result, Err(not_found("closed")));
+}
+
+#[tokio::test]
+async fn a_link_to_the_wrong_server_falls_back_to_calls() {
+    let cluster = Cluster::with_leader_address("follower", &["follower"]).await;
+    assert!(collect(cluster.read(FINITE, None)).await.unwrap() == content());
+}
+
+#[tokio::test]
+async fn a_stream_finishes_after_stalled_readers_exhaust_the_budget() {
+    const READERS: usize = 64;
+    const BUDGET_CHUNKS: usize = (128 << 20) / CHUNK;
+    let cluster = Cluster::start(&["leader"]).await;
+    let mut stalled = Vec::from_iter((0..READERS).map(|_| cluster.read(ENDLESS, None)));
+    for items in &mut stalled {
+        with_timeout(items.try_next()).await.unwrap();
+    }
+    // Beyond the budget, each stream sends one or two chunks and its producer holds two.
+    let reads = || cluster.service.endless_reads.load(Ordering::SeqCst);
+    with_timeout(async {
+        while reads() < BUDGET_CHUNKS + 3 * READERS {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    assert!(collect(cluster.read(FINITE, None)).await.unwrap() == content());
+    assert!(reads() <= BUDGET_CHUNKS + 4 * READERS, "{} reads", reads());
 }

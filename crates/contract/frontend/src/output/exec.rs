@@ -2,6 +2,8 @@
 
 use axum::body::Body;
 use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::BytesMut;
 use futures::future::BoxFuture;
 use prism_api::{ApiRequest, BULK_LINES, ExecEvent, Stream, routes};
@@ -16,6 +18,19 @@ pub struct ExecChunk {
     pub event: ExecEvent,
     /// Bytes before this output that the node discarded unread.
     pub dropped: u64,
+}
+
+impl ExecChunk {
+    /// Returns the event's output, if any. Large chunks arrive as Base64 even if they are text.
+    ///
+    /// # Errors
+    /// Fails if the Base64 is invalid.
+    pub fn output(&self) -> Result<Vec<u8>, ApiError> {
+        match &self.event.base64 {
+            Some(data) => STANDARD.decode(data).map_err(ApiError::unreadable),
+            None => Ok(self.event.text.clone().unwrap_or_default().into_bytes()),
+        }
+    }
 }
 
 /// A position in a command's events. The gateway bounds the length of their lines.

@@ -100,3 +100,12 @@ async fn a_stream_that_keeps_breaking_ends_the_read() {
     let (seen, _) = read(None, vec![(200, START.to_owned())]).await;
     assert_eq!(seen, ["e"]);
 }
+
+#[test]
+fn output_is_the_same_in_both_encodings() {
+    for event in [json!({"text": "abc"}), json!({"base64": "YWJj"})] {
+        let event = serde_json::from_value(event).unwrap();
+        let chunk = super::ExecChunk { event, dropped: 0 };
+        assert_eq!(chunk.output().unwrap(), b"abc");
+    }
+}

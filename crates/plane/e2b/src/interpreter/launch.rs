@@ -64,7 +64,9 @@ async fn run(sandbox: &Sandbox) -> Result<()> {
     let mut events = OutputReader::open(&sandbox.api, request.untyped()).await?;
     let mut cause = String::new();
     while cause.len() < OUTPUT_BYTES_MAX {
-        let event = events.chunk().await?.event;
+        let chunk = events.chunk().await?;
+        cause.push_str(&String::from_utf8_lossy(&chunk.output()?));
+        let event = chunk.event;
         if event.stream == Some(prism_api::Stream::Stdout) {
             return Ok(());
         }
@@ -75,7 +77,6 @@ async fn run(sandbox: &Sandbox) -> Result<()> {
         {
             return Err(error);
         }
-        cause.extend(event.text);
         if let Some(exit) = event.exit {
             cause.extend(exit.message);
             break;

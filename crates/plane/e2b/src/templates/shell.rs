@@ -1,7 +1,5 @@
 //! Runs a template's commands in a sandbox.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use prism_api::{ExecBody, routes};
 use prism_frontend::OutputReader;
 
@@ -57,13 +55,11 @@ impl<'a> ShellCommand<'a> {
         let mut events = OutputReader::open(self.api, request.untyped()).await?;
         let mut output = Vec::new();
         let exit = loop {
-            let event = events.chunk().await?.event;
-            let chunk = match (event.exit, event.base64, event.text) {
-                (Some(exit), ..) => break exit,
-                (_, Some(data), _) => STANDARD.decode(data).map_err(Error::internal)?,
-                (.., Some(text)) => text.into_bytes(),
-                _ => continue,
-            };
+            let chunk = events.chunk().await?;
+            if let Some(exit) = chunk.event.exit {
+                break exit;
+            }
+            let chunk = chunk.output()?;
             on_output(&chunk);
             output.extend_from_slice(&chunk);
             output.drain(..output.len().saturating_sub(OUTPUT_MAX));

@@ -58,17 +58,11 @@ pub(crate) fn grpc(
     text.parse().map(Some).map_err(invalid)
 }
 
-/// The address on which a server accepts cluster members.
-pub(crate) fn serf(given: Option<&str>, mode: Mode) -> Result<Option<SocketAddr>, String> {
+/// The address on which a node accepts cluster members.
+pub(crate) fn serf(given: Option<&str>) -> Result<Option<SocketAddr>, String> {
     let Some(text) = given else {
         return Ok(None);
     };
-    if mode == Mode::Worker {
-        return Err(
-            "--serf is for servers: a worker only makes outgoing connections and opens no port"
-                .to_owned(),
-        );
-    }
     let invalid = |_| {
         format!(
             "--serf: {text:?} is not an address: expected IP:PORT, such as 0.0.0.0:4200 or [::]:4200"

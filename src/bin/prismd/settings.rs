@@ -98,7 +98,7 @@ impl Settings {
         let vault = issuer::read(args.issuer, file.issuer, mode)?;
         Ok(Self {
             mode,
-            serf: serf(args.serf.or(serf_of_file).as_deref(), mode)?,
+            serf: serf(args.serf.or(serf_of_file).as_deref())?,
             advertise: args.advertise.or(file.advertise),
             join,
             absent_token_file: token_file.filter(|path| !path.exists()),

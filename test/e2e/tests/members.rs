@@ -285,8 +285,8 @@ fn invalid_worker_arguments_are_rejected() {
     assert_usage_error(&["--role=worker", "--join=host"], "is not HOST:PORT");
     assert_usage_error(&["--role=worker", "--join=:1"], "is not HOST:PORT");
     assert_usage_error(
-        &["--role=worker", "--join=h:1", "--serf=[::]:1"],
-        "opens no port",
+        &["--role=worker", "--join=h:1", "--serf=4200"],
+        "is not an address",
     );
     assert_usage_error(
         &["--role=worker", "--join=h:1", "--bootstrap"],

@@ -33,7 +33,7 @@ use crate::vault::ClusterBackends;
 pub const PENDING_HANDSHAKES_MAX: usize = 1_024;
 
 /// Delay before retrying after `accept` fails.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+pub(crate) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How long a removed server still receives API responses. It may have forwarded the request for its own removal.
 const REMOVED_SERVER_GRACE: Duration = Duration::from_secs(1);

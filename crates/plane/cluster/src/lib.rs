@@ -39,6 +39,7 @@ mod streams;
 mod tls;
 mod vault;
 mod vault_root;
+mod worker_listener;
 
 pub use accept::{PENDING_HANDSHAKES_MAX, serve};
 pub use authority::Authority;
@@ -52,6 +53,7 @@ pub use revocable_connection::RevocableConnection;
 pub use server_addresses::register_admin_token;
 pub use streams::dial_streams;
 pub use vault::VaultMembership;
+pub use worker_listener::WorkerListener;
 
 /// ALPN protocol names.
 pub(crate) mod alpn {

@@ -3,13 +3,15 @@
 use std::io;
 use std::sync::Arc;
 
-use prism_pki::TrustStore;
+use prism_pki::{TrustStore, connect_worker};
 use prism_protocol::{BoxFuture, DirectTarget, NodeStream};
 use prism_transport::{LinkSocket, StreamDialer};
+use prism_types::NodeId;
 
+use crate::dial::{connect_tls, dial};
 use crate::{ClusterListener, Membership, StreamHandler, alpn};
 
-/// Connects to a server (`HOST:PORT`) for streams.
+/// Connects to the address of a [`DirectTarget`] for streams.
 pub fn dial_streams(
     address: String,
     me: &Membership,
@@ -18,10 +20,30 @@ pub fn dial_streams(
     let me = me.copy().map_err(io::Error::other);
     Box::pin(async move {
         let me = me?;
+        let (worker, address) = match address.split_once('@') {
+            Some((id, rest)) => (
+                Some(
+                    id.parse::<NodeId>()
+                        .map_err(|_| io::ErrorKind::InvalidInput)?,
+                ),
+                rest,
+            ),
+            None => (None, address.as_str()),
+        };
         let mut error = io::Error::other("the host name resolves to no address");
-        for address in tokio::net::lookup_host(address).await? {
-            match crate::dial::dial(address, &me, trust.clone(), alpn::STREAMS).await {
-                Ok(dialled) => return Ok(Box::new(dialled.stream) as Box<dyn LinkSocket>),
+        for address in tokio::net::lookup_host(address.to_owned()).await? {
+            let connected = match worker {
+                Some(id) => {
+                    let config = connect_worker(trust.clone(), id, (&me.key, &me.chain[..]))
+                        .map_err(io::Error::other)?;
+                    connect_tls(address, config, alpn::STREAMS).await
+                }
+                None => dial(address, &me, trust.clone(), alpn::STREAMS)
+                    .await
+                    .map(|dialled| dialled.stream),
+            };
+            match connected {
+                Ok(stream) => return Ok(Box::new(stream) as Box<dyn LinkSocket>),
                 Err(why) => error = io::Error::other(why),
             }
         }
@@ -35,9 +57,9 @@ impl ClusterListener {
         Arc::new(move |address| dial_streams(address, &self.me(), self.trust.clone()))
     }
 
-    /// The tickets that admit streams to this server.
-    pub fn stream_tickets(&self) -> prism_transport::StreamTickets {
-        self.tickets.clone()
+    /// This server's address, and the tickets that admit streams to it.
+    pub fn stream_endpoint(&self) -> (String, prism_transport::StreamTickets) {
+        (self.deps.address.clone(), self.tickets.clone())
     }
 
     /// Prepares to receive one stream directly from a worker.

@@ -2,8 +2,7 @@
 
 use futures::{StreamExt, stream};
 use prism_protocol::{
-    ContentQuery, DataAnswer, DirectTarget, FetchHistory, ObjectSet, StreamRequest, StreamRoute,
-    open_stream, rpc,
+    ContentQuery, DataAnswer, FetchHistory, ObjectSet, StreamRequest, StreamRoute, open_stream, rpc,
 };
 use prism_spec::ContentRange;
 use prism_types::NodeId;
@@ -69,14 +68,25 @@ impl Control {
             .node(holder)
             .filter(|_| !history.failed.contains(&holder))?;
         let is_remote = |id: NodeId| self.sessions().get(&id).is_some_and(|s| s.is_remote);
+        // Only relayed streams count against a node's permits, so a borrowed node gets no others.
         if !history.needs_relay
             && is_remote(holder)
             && is_remote(to)
-            && let Some(address) = self.read(|s| Some(s.server(holder)?.address.clone())).await
+            && self
+                .read(|s| s.pool_of(to).is_none() && s.pool_of(holder).is_none())
+                .await
         {
             let stream = Box::new(request.clone());
-            if let Ok(Some(ticket)) = source.call(rpc::OfferStream { stream }).await {
-                return Some(StreamRoute::Direct(DirectTarget { address, ticket }));
+            if let Ok(Some(mut target)) = source.call(rpc::OfferStream { stream }).await {
+                let server = self
+                    .read(|s| {
+                        s.server(holder)
+                            .filter(|it| !it.gone)
+                            .map(|it| it.address.clone())
+                    })
+                    .await;
+                target.address = server.unwrap_or_else(|| format!("{holder}@{}", target.address));
+                return Some(StreamRoute::Direct(target));
             }
         }
         let permit = self.stream_permit(to)?;

@@ -35,6 +35,7 @@ mod leadership;
 mod members;
 mod mount_check;
 mod node;
+mod object_port;
 mod on_etcd;
 mod open_files;
 mod own_token;

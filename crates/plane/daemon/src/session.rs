@@ -156,10 +156,11 @@ async fn remote_session(
         greeted = dialling => greeted,
         () = stop.cancelled() => return,
     };
+    let (address, tickets) = listener.stream_endpoint();
     let greeted = match greeted {
         Ok(greeted) => greeted
             .with_streams(leader.to_owned(), listener.clone().stream_dialer())
-            .with_listener(listener.stream_tickets()),
+            .with_listener(address, tickets),
         Err(why) => return tracing::debug!(why, "no session with the leader yet"),
     };
     let (transport_end, end) = prism_protocol::pair();

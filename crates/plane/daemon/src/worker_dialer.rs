@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use crate::error::NodeError;
 use crate::identity::Identity;
 use crate::joining::{JoinConfig, join_cluster, resolve};
+use crate::object_port::ObjectPort;
 use crate::saved_addresses::SavedAddresses;
 
 /// A server list longer than this must contain stale entries.
@@ -28,8 +29,9 @@ pub(crate) struct Dialer {
     identity: Identity,
     /// The cluster's server addresses, as last reported.
     known: parking_lot::Mutex<Vec<String>>,
-    me: Mutex<Membership>,
-    trust: Arc<TrustStore>,
+    pub(crate) object_port: Option<ObjectPort>,
+    pub(crate) me: Arc<Mutex<Membership>>,
+    pub(crate) trust: Arc<TrustStore>,
     rejoins: AtomicUsize,
     is_unsaved: AtomicBool,
     pub(crate) data: PathBuf,
@@ -88,7 +90,8 @@ impl Dialer {
             identity,
             known: parking_lot::Mutex::new(before.servers),
             trust: me.trust().map_err(NodeError::Member)?,
-            me: Mutex::new(me),
+            me: Arc::new(Mutex::new(me)),
+            object_port: None,
             rejoins: AtomicUsize::new(0),
             is_unsaved: AtomicBool::new(false),
             data,

@@ -1,4 +1,4 @@
-//! A worker-only node. It joins with a token, reconnects to the servers as needed and opens no cluster port. Its work
+//! A worker-only node. It joins with a token and reconnects to the servers as needed. Its work
 //! continues while no server is reachable.
 
 use std::fs::{self, File};
@@ -26,6 +26,7 @@ use crate::error::NodeError;
 use crate::identity::{self, Identity};
 use crate::joining::{JoinConfig, fresh_id, join_cluster, joining_key, lock, resolve};
 use crate::node::{PanicGuard, STOP_TIMEOUT, open_worker_async};
+use crate::object_port::ObjectPort;
 use crate::saved_addresses::SavedAddresses;
 use crate::services::{self, ClusterExposure, CredentialSource};
 use crate::worker_dialer::{Dialer, is_removed};
@@ -105,7 +106,9 @@ pub fn start_worker(
         crate::worker_status::write(data, &runtime.capabilities());
         let stop = CancellationToken::new();
         let cluster = me.cluster;
-        let dialer = Arc::new(Dialer::new(data.clone(), joining, own.clone(), me)?);
+        let mut dialer = Dialer::new(data.clone(), joining, own.clone(), me)?;
+        dialer.object_port = ObjectPort::open(&config, &dialer).await;
+        let dialer = Arc::new(dialer);
         // The session's first dial holds the identity, possibly for seconds, so it is read first.
         let source = CredentialSource::Worker(dialer.clone());
         let follow = proxy
@@ -295,10 +298,15 @@ async fn serve(
         greeted = handshake_with_control(dialled.stream) => greeted,
         () = stop.cancelled() => return None,
     };
-    let greeted = match greeted {
+    let mut greeted = match greeted {
         Ok(greeted) => greeted.with_streams(dialled.address.to_string(), dialer.stream_dialer()),
         Err(why) => return Some(why),
     };
+    if let Some(port) = &dialer.object_port
+        && let Some((address, tickets)) = port.endpoint(dialled.address)
+    {
+        greeted = greeted.with_listener(address, tickets);
+    }
     let (transport_end, end) = prism_protocol::pair();
     let transport = prism_spawn::task(relay_negotiated(greeted, transport_end, service));
     worker.run(end, stop.clone()).await;

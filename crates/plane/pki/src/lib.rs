@@ -32,7 +32,7 @@ pub use join::{JoinSecret, JoinToken, Pin};
 pub use key::Key;
 pub use lifetime::{Lifetime, renew_at, renewal_retry_secs};
 pub use peek::connect_unverified;
-pub use peers::{Peer, RejectionHook, accept, accept_returning, connect};
+pub use peers::{Peer, RejectionHook, accept, accept_returning, connect, connect_worker};
 pub use pinned::{accept_joining, connect_pinned};
 pub use renewal::no_renewal;
 pub use subject::{CertSubject, ClusterId, Role};

@@ -287,3 +287,62 @@ pub fn connect(
     config.resumption = Resumption::disabled();
     Ok(config)
 }
+
+/// Like [`connect`], but accepts only the given worker.
+///
+/// # Errors
+/// Fails if the chain does not match the key.
+pub fn connect_worker(
+    trust: Arc<TrustStore>,
+    worker: NodeId,
+    identity: (&Key, &[Vec<u8>]),
+) -> Result<ClientConfig, IdentityError> {
+    let verifier = PeerVerifier {
+        trust: trust.clone(),
+        roles: &[Role::Worker],
+        on_rejected: Arc::new(|_: &NotTrusted| ()),
+        mandatory: true,
+        ignore_validity: false,
+    };
+    let mut config = connect(
+        trust,
+        verifier.roles,
+        identity,
+        verifier.on_rejected.clone(),
+    )?;
+    config
+        .dangerous()
+        .set_certificate_verifier(Arc::new(WorkerVerifier(verifier, worker)));
+    Ok(config)
+}
+
+#[derive(Debug)]
+struct WorkerVerifier(PeerVerifier, NodeId);
+
+impl std::ops::Deref for WorkerVerifier {
+    type Target = PeerVerifier;
+
+    fn deref(&self) -> &PeerVerifier {
+        &self.0
+    }
+}
+
+impl ServerCertVerifier for WorkerVerifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        // Workers have only client certificates, so that they cannot pose as servers.
+        self.verify(ConnectionSide::Client, (leaf, intermediates), now)?;
+        if !certificate_subject(leaf).is_ok_and(|subject| subject.id == self.1) {
+            return Err(CertificateError::NotValidForName.into());
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    signatures!();
+}

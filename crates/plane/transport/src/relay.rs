@@ -44,7 +44,7 @@ pub struct NegotiatedStream<S> {
     stream: S,
     version: u16,
     streams: Option<(String, StreamDialer)>,
-    listener: Option<StreamTickets>,
+    listener: Option<(String, StreamTickets)>,
 }
 
 impl<S> NegotiatedStream<S> {
@@ -57,8 +57,8 @@ impl<S> NegotiatedStream<S> {
 
     /// Lets other nodes fetch objects from this node's listener.
     #[must_use]
-    pub fn with_listener(mut self, tickets: StreamTickets) -> Self {
-        self.listener = Some(tickets);
+    pub fn with_listener(mut self, address: String, tickets: StreamTickets) -> Self {
+        self.listener = Some((address, tickets));
         self
     }
 }

@@ -182,3 +182,30 @@ on s1 sandbox create --snapshot base --name twin; on s1 sandbox exec twin -- sha
 says zst ls w1/data/worker/snapshots
 on s1 sandbox snapshot rm base; soon lacks zst ls {s1,w1}/data/worker/snapshots"#);
 }
+
+/// Copies a snapshot from a worker that has the given flags to another worker.
+fn copy_between_workers(flags: &str, is_direct: bool) {
+    run(&format!(
+        r#"first; on s1 node cordon s1; worker s1 w1; halt w1; start w1 {flags}; healthy s1 w1
+on s1 sandbox create --name box
+on s1 sandbox exec box -- sh -c 'head -c 5M /dev/urandom > f; sha256sum f > sum'; on s1 sandbox snapshot box --name base
+PRISM_LOG_LEVEL=debug worker s1 w2; on s1 node cordon w1
+on s1 sandbox create --snapshot base --name twin; on s1 sandbox exec twin -- sha256sum -c sum
+soon grep -E 'is_direct\W+{is_direct}' w2.log"#
+    ));
+}
+
+#[test]
+fn a_worker_fetches_directly_from_a_worker_that_listens() {
+    copy_between_workers("--serf=127.0.0.1:0", true);
+}
+
+#[test]
+fn the_leader_relays_for_a_worker_whose_port_is_taken() {
+    copy_between_workers("--serf=$(door s1)", false);
+}
+
+#[test]
+fn the_leader_relays_if_another_node_is_at_a_workers_address() {
+    copy_between_workers("--serf=127.0.0.1:0 --advertise=$(door s1)", false);
+}

@@ -67,7 +67,7 @@ node_calls! {
     /// The group of calls that only some drivers support.
     Instance { id: InstanceId, call: InstanceCall } -> InstanceAnswer, since NAMED;
     /// Lets another node collect a stream from this one. Returns `None` without a listener.
-    OfferStream { stream: Box<crate::StreamRequest> } -> Option<crate::StreamTicket>, since STREAMS;
+    OfferStream { stream: Box<crate::StreamRequest> } -> Option<crate::DirectTarget>, since STREAMS;
 }
 
 impl NodeRequest {

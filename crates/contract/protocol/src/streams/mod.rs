@@ -83,10 +83,10 @@ impl std::fmt::Debug for StreamTicket {
     }
 }
 
-/// A follower that is ready to send or receive a stream in place of the leader.
+/// A node that is ready to send or receive a stream in place of the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectTarget {
-    /// The follower's cluster address.
+    /// `HOST:PORT` for a server, or `ID@HOST:PORT` for a worker, which must prove that ID.
     pub address: String,
     /// The ticket that it expects.
     pub ticket: StreamTicket,

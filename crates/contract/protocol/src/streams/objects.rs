@@ -40,7 +40,7 @@ pub struct FetchHistory {
 /// Where a node collects a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamRoute {
-    /// From the follower that has the objects.
+    /// From the node that has the objects.
     Direct(DirectTarget),
     /// From the leader, which has the objects or relays them.
     Leader(StreamTicket),
@@ -51,12 +51,12 @@ pub enum StreamRoute {
 
 /// A node's stream connections during one session.
 pub trait PeerLinks: Send + Sync {
-    /// Redeems a ticket at a server, by default the leader. If that is not possible, reading fails
+    /// Redeems a ticket at a node, by default the leader. If that is not possible, reading fails
     /// with [`ErrorKind::Unsupported`].
     fn collect(self: Arc<Self>, address: Option<String>, ticket: StreamTicket) -> ObjectReader;
 
     /// Lets another node collect a stream from this one. Returns `None` without a listener.
-    fn offer(&self, request: StreamRequest) -> Option<StreamTicket>;
+    fn offer(&self, request: StreamRequest) -> Option<DirectTarget>;
 }
 
 /// Reads a stream on a blocking thread. Clones share one position.

@@ -1,4 +1,4 @@
-//! A worker's pool of links, one for each server.
+//! A worker's pool of links, one for each node that it dials.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,7 +17,7 @@ const REDIAL_DELAY: Duration = Duration::from_secs(60);
 /// How often to close a link that has no streams.
 const IDLE_CHECK: Duration = Duration::from_secs(60);
 
-/// Connects to the server at `HOST:PORT` with mutual TLS.
+/// Connects to the address of a [`prism_protocol::DirectTarget`] with mutual TLS.
 pub type StreamDialer =
     Arc<dyn Fn(String) -> BoxFuture<'static, io::Result<Box<dyn LinkSocket>>> + Send + Sync>;
 
@@ -81,7 +81,7 @@ impl LinkPool {
                 Some(link)
             }
             Err(error) => {
-                tracing::info!(address, %error, "cannot open streams to a server; using a slower path");
+                tracing::info!(address, %error, "cannot open streams to a node; using a slower path");
                 pooled.failed = Some(Instant::now());
                 None
             }

@@ -33,8 +33,8 @@ pub(crate) struct WorkerStreams {
     links: LinkPool,
     /// The last link on which the leader accepted a ticket.
     confirmed: Mutex<Weak<BulkLink>>,
-    /// The tickets of this node's own listener, if it has one.
-    listener: Option<StreamTickets>,
+    /// The address and tickets of this node's own listener, if it has one.
+    listener: Option<(String, StreamTickets)>,
     runtime: tokio::runtime::Handle,
     budget: Semaphore,
     /// Cancelled when the session ends, because the leader can then no longer revoke access.
@@ -47,7 +47,7 @@ impl WorkerStreams {
         version: u16,
         leader: String,
         dialer: StreamDialer,
-        listener: Option<StreamTickets>,
+        listener: Option<(String, StreamTickets)>,
     ) -> Arc<Self> {
         let streams = Arc::new(Self {
             listener,
@@ -176,10 +176,12 @@ impl PeerLinks for WorkerStreams {
         ObjectReader::spawn(open.try_flatten_stream().boxed())
     }
 
-    fn offer(&self, request: StreamRequest) -> Option<StreamTicket> {
+    fn offer(&self, request: StreamRequest) -> Option<DirectTarget> {
+        let (address, tickets) = self.listener.clone()?;
         let service = self.service.clone();
         let items = stream::once(async move { open_stream(service, request, None) });
-        self.listener.as_ref()?.offer(items.flatten().boxed())
+        let ticket = tickets.offer(items.flatten().boxed())?;
+        Some(DirectTarget { address, ticket })
     }
 }
 

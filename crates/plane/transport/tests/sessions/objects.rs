@@ -73,7 +73,7 @@ impl Servers {
             let (end, _worker) = pair();
             let mut greeted = handshake_with_control(near).await.unwrap();
             if is_follower {
-                greeted = greeted.with_listener(servers.follower.clone());
+                greeted = greeted.with_listener("follower".into(), servers.follower.clone());
             }
             relay_negotiated(
                 greeted.with_streams("leader".into(), servers.dialer()),
@@ -103,7 +103,8 @@ fn request() -> StreamRequest {
 
 async fn offer(holder: &Arc<dyn NodeRpc>) -> Option<StreamTicket> {
     let stream = Box::new(request());
-    holder.call(rpc::OfferStream { stream }).await.unwrap()
+    let target = holder.call(rpc::OfferStream { stream }).await.unwrap()?;
+    Some(target.ticket)
 }
 
 async fn length(mut reader: ObjectReader) -> Result<usize, ErrorKind> {

@@ -50,6 +50,7 @@ impl DataRequester {
                 break;
             };
             let Err(error) = store(position, reader) else {
+                tracing::debug!(node = %holder, is_direct, "fetched objects");
                 return Ok(true);
             };
             match error.kind() {

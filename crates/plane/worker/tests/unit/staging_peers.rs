@@ -33,7 +33,7 @@ impl PeerLinks for Unreachable {
         ObjectReader::spawn(stream::iter([Err(too_old())]).boxed())
     }
 
-    fn offer(&self, _: StreamRequest) -> Option<StreamTicket> {
+    fn offer(&self, _: StreamRequest) -> Option<DirectTarget> {
         None
     }
 }

@@ -17,11 +17,11 @@ pub fn run(scale: Scale) -> Result<Value> {
     let (shell, mut parallel, mut prism) = (Shell::new()?, Vec::new(), Vec::new());
     shell.time(PREPARE)?;
     for turn in 0..scale.pick(8, 1) {
-        // Each is first as often: the speed of a shared machine drifts.
+        // Alternate which tool runs first, because the speed of a shared machine drifts.
         let mut sides = [(PARALLEL, &mut parallel), (PRISM, &mut prism)];
         sides.rotate_left(turn % 2);
-        for (lines, times) in sides {
-            times.push(shell.time(lines)?.as_secs_f64());
+        for (script, times) in sides {
+            times.push(shell.time(script)?.as_secs_f64());
         }
     }
     eprintln!("parallel {parallel:.1?}, Prism {prism:.1?}");

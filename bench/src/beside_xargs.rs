@@ -15,10 +15,10 @@ use crate::host::cpus;
 use crate::node::BenchNode;
 use crate::stats::{block_on, round};
 
-/// The sides are measured in turn, so many times: what else the machine does meets both.
+/// Number of rounds. The tools alternate so that background load affects both.
 const ROUNDS: u32 = 15;
 
-const LOOP: &str = "#include <stdio.h>
+const LOOP_SOURCE: &str = "#include <stdio.h>
 int main(void) {
     double sum = 0;
     #pragma omp parallel for reduction(+ : sum)
@@ -27,36 +27,36 @@ int main(void) {
 }
 ";
 
-const PART: &str = "#include <stdio.h>
+const PART_SOURCE: &str = "#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 int part(const char *text) { return printf(\"%d %zu\\n\", N, strlen(text)); }
 ";
 
-/// A program that runs `count` times; `{index}` in its arguments is the number.
-struct Kind {
+/// A program that runs `count` times. `{index}` in its arguments is replaced by the run's index.
+struct Workload {
     name: &'static str,
     count: u32,
     command: Vec<&'static str>,
-    /// Files that it needs, which are in the directory of the other side too.
+    /// Input files, uploaded from the directory in which `xargs` runs.
     files: &'static [&'static str],
 }
 
-fn kinds(scale: Scale) -> [Kind; 3] {
+fn workloads(scale: Scale) -> [Workload; 3] {
     [
-        Kind {
+        Workload {
             name: "python",
             count: scale.pick(400, 8),
             command: vec!["python3", "-c", "print(sum(range({index} * 100)))"],
             files: &[],
         },
-        Kind {
+        Workload {
             name: "openmp",
             count: scale.pick(8, 2),
             command: vec!["./loop"],
             files: &["loop"],
         },
-        Kind {
+        Workload {
             name: "compile",
             count: scale.pick(100, 4),
             command: vec![
@@ -75,65 +75,65 @@ fn kinds(scale: Scale) -> [Kind; 3] {
 
 pub fn run(scale: Scale) -> Result<Value> {
     let dir = tempfile::tempdir()?;
-    std::fs::write(dir.path().join("loop.c"), LOOP)?;
-    std::fs::write(dir.path().join("part.c"), PART)?;
+    std::fs::write(dir.path().join("loop.c"), LOOP_SOURCE)?;
+    std::fs::write(dir.path().join("part.c"), PART_SOURCE)?;
     let mut cc = Command::new("cc");
     cc.args(["-O1", "-fopenmp", "loop.c", "-o", "loop"]);
-    let made = cc.current_dir(dir.path()).status();
-    let made = made.context("cc does not start")?;
-    ensure!(made.success(), "cc ended with {made}");
+    let status = cc.current_dir(dir.path()).status();
+    let status = status.context("cc does not start")?;
+    ensure!(status.success(), "cc ended with {status}");
     block_on(async {
-        let bed = BenchNode::start(None).await?;
-        let measured = measure(&bed, dir.path(), scale).await;
-        bed.stop().await;
+        let node = BenchNode::start(None).await?;
+        let measured = measure(&node, dir.path(), scale).await;
+        node.stop().await;
         measured
     })
 }
 
-async fn measure(bed: &BenchNode, dir: &Path, scale: Scale) -> Result<Value> {
+async fn measure(node: &BenchNode, dir: &Path, scale: Scale) -> Result<Value> {
     let mut metrics = json!({"at_once": cpus(), "quick": scale.quick});
-    for kind in kinds(scale) {
-        let job = job(&kind, dir)?;
-        let (mut by_hand, mut by_prism) = (Duration::ZERO, Duration::ZERO);
+    for workload in workloads(scale) {
+        let job = job(&workload, dir)?;
+        let (mut xargs_time, mut prism_time) = (Duration::ZERO, Duration::ZERO);
         for _ in 0..scale.pick(ROUNDS, 1) {
-            by_hand += xargs(&kind, dir)?;
-            by_prism += bed.run_job(&job).await?;
+            xargs_time += xargs(&workload, dir)?;
+            prism_time += node.run_job(&job).await?;
         }
         let seconds = |took: Duration| round(took.as_secs_f64() / f64::from(scale.pick(ROUNDS, 1)));
-        let (xargs, prism) = (seconds(by_hand), seconds(by_prism));
-        let ratio = round(by_prism.as_secs_f64() / by_hand.as_secs_f64());
-        eprintln!("{}: xargs {xargs} s, Prism {prism} s", kind.name);
-        for (what, value) in [("xargs_s", xargs), ("prism_s", prism), ("ratio", ratio)] {
-            metrics[format!("{}_{what}", kind.name)] = json!(value);
+        let (xargs, prism) = (seconds(xargs_time), seconds(prism_time));
+        let ratio = round(prism_time.as_secs_f64() / xargs_time.as_secs_f64());
+        eprintln!("{}: xargs {xargs} s, Prism {prism} s", workload.name);
+        for (metric, value) in [("xargs_s", xargs), ("prism_s", prism), ("ratio", ratio)] {
+            metrics[format!("{}_{metric}", workload.name)] = json!(value);
         }
     }
     Ok(metrics)
 }
 
-fn job(kind: &Kind, dir: &Path) -> Result<Value> {
-    let files = kind.files.iter().map(|name| {
+fn job(workload: &Workload, dir: &Path) -> Result<Value> {
+    let files = workload.files.iter().map(|name| {
         let content = STANDARD.encode(std::fs::read(dir.join(name))?);
         Ok(json!({"path": name, "mode": "0755", "content_base64": content}))
     });
     Ok(json!({
-        "job": kind.name, "command": kind.command, "array": kind.count,
+        "job": workload.name, "command": workload.command, "array": workload.count,
         "files": files.collect::<Result<Vec<Value>>>()?,
         "resources": {"cpu": "1", "memory": "256Mi"},
     }))
 }
 
-/// The same by hand, with as many threads in all.
-fn xargs(kind: &Kind, dir: &Path) -> Result<Duration> {
+/// Times the workload under `xargs`, with the same total number of threads as Prism.
+fn xargs(workload: &Workload, dir: &Path) -> Result<Duration> {
     let start = Instant::now();
     let mut list = Command::new("seq");
-    let last = (kind.count - 1).to_string();
+    let last = (workload.count - 1).to_string();
     let mut list = list.args(["0", &last]).stdout(Stdio::piped()).spawn()?;
     let numbers = list.stdout.take().context("seq has no output")?;
     let status = Command::new("xargs")
         .args(["-P", &cpus().to_string(), "-I", "{index}"])
-        .args(&kind.command)
+        .args(&workload.command)
         .env("OMP_NUM_THREADS", "1")
-        // The same programs as a task finds.
+        // Resolve programs as a Prism task does.
         .env("PATH", TASK_PATH)
         .current_dir(dir)
         .stdin(numbers)

@@ -12,33 +12,33 @@ use crate::stats::{median, round};
 
 const DOCKER: &str =
     "dockerd -H $DOCKER_HOST --data-root ~/docker --exec-root ~/exec --pidfile ~/pid";
-/// About what a slim image of Python has.
-const FILES: &str = "tar -ch --ignore-failed-read /bin/true $(ldd /bin/true | grep -o '/[^ ]*') /usr/lib/python3.* /usr/share/perl";
+/// Archives roughly the contents of a slim Python image.
+const ARCHIVE_COMMAND: &str = "tar -ch --ignore-failed-read /bin/true $(ldd /bin/true | grep -o '/[^ ]*') /usr/lib/python3.* /usr/share/perl";
 
 pub fn run(scale: Scale) -> Result<Value> {
     let mut shell = Shell::new()?;
-    // Docker makes its bridge and its rules in a network of this bench's own.
+    // Keep Docker's bridge and firewall rules in a private network namespace.
     shell.isolate_network()?;
-    let at = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-    let settings = json!({"version": 0.1, "http": {"addr": at}, "storage": {"filesystem": {"rootdirectory": shell.home().join("registry")}}});
+    let address = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let settings = json!({"version": 0.1, "http": {"addr": address}, "storage": {"filesystem": {"rootdirectory": shell.home().join("registry")}}});
     std::fs::write(shell.home().join("registry.yml"), settings.to_string())?;
     shell.daemon(
         "docker-registry serve registry.yml",
-        &format!("curl -f {at}/v2/"),
+        &format!("curl -f {address}/v2/"),
     )?;
     shell.daemon(DOCKER, "docker info")?;
     shell.daemon(
         "prismd dev --data-dir data --api 127.0.0.1:0",
         "prismctl info",
     )?;
-    let image = format!("{at}/bench");
-    shell.time(&format!("{FILES} > files.tar; docker import files.tar {image}; docker push {image}; docker rmi {image}"))?;
+    let image = format!("{address}/bench");
+    shell.time(&format!("{ARCHIVE_COMMAND} > files.tar; docker import files.tar {image}; docker push {image}; docker rmi {image}"))?;
     let mut sides = [shell.command("docker")?, shell.command("prismctl")?];
     sides[0].args(["run", "--rm", &image, "/bin/true"]);
     sides[1].args(["run", "--image", &image, "--", "/bin/true"]);
     let (mut cold, mut warm) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
-    let (mut closed, mut without_network) = (shell.command("docker")?, Vec::new());
-    closed.args(["run", "--rm", "--network=none", &image, "/bin/true"]);
+    let (mut docker_no_network, mut without_network) = (shell.command("docker")?, Vec::new());
+    docker_no_network.args(["run", "--rm", "--network=none", &image, "/bin/true"]);
     for _ in 0..scale.pick(5, 1) {
         for (n, side) in sides.iter_mut().enumerate() {
             shell.time("sync")?;
@@ -47,7 +47,7 @@ pub fn run(scale: Scale) -> Result<Value> {
                 warm[n].push(timed(side)?);
             }
         }
-        without_network.push(timed(&mut closed)?);
+        without_network.push(timed(&mut docker_no_network)?);
         shell.time(&format!("docker rmi {image}; prismctl image rm {image}"))?;
     }
     let [cold, warm] =

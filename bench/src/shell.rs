@@ -26,7 +26,7 @@ impl Shell {
         self.home.path()
     }
 
-    /// A program that sees only this home, and the Docker engine that is started in it.
+    /// Builds a command with a clean environment that points to this home directory and its Docker daemon.
     pub fn command(&self, program: &str) -> Result<Command> {
         let mut command = Command::new(program);
         command
@@ -50,9 +50,9 @@ impl Shell {
         Ok(command)
     }
 
-    /// How long some lines take.
-    pub fn time(&self, lines: &str) -> Result<Duration> {
-        timed(self.command("sh")?.args(["-ec", lines]))
+    /// Runs a shell script and returns its duration.
+    pub fn time(&self, script: &str) -> Result<Duration> {
+        timed(self.command("sh")?.args(["-ec", script]))
     }
 
     /// Writes `image.tar` from programs of this host and files of the home directory, each separated by spaces.
@@ -117,7 +117,7 @@ impl Shell {
         Ok(self.daemons.last().context("no daemon was started")?.id())
     }
 
-    /// Starts what runs until this is dropped, and waits for `ready` to succeed.
+    /// Starts a daemon that runs until the shell is dropped, and waits for the `ready` command to succeed.
     pub fn daemon(&mut self, line: &str, ready: &str) -> Result<()> {
         self.daemons.push(
             self.command("sh")?
@@ -128,16 +128,16 @@ impl Shell {
     }
 }
 
-/// How long a program takes to succeed.
+/// Runs a command and returns its duration. Fails if the command fails.
 pub fn timed(command: &mut Command) -> Result<Duration> {
-    let began = Instant::now();
-    let ended = command.output()?;
+    let start = Instant::now();
+    let output = command.output()?;
     ensure!(
-        ended.status.success(),
+        output.status.success(),
         "{}(scripts/setup-test-host installs what benches need)",
-        String::from_utf8_lossy(&ended.stderr)
+        String::from_utf8_lossy(&output.stderr)
     );
-    Ok(began.elapsed())
+    Ok(start.elapsed())
 }
 
 impl Drop for Shell {

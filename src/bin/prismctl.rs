@@ -12,7 +12,7 @@ fn main() -> ExitCode {
     prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
     prism_daemon::maybe_helper_process();
-    prism_sys::init::stand_in_front();
+    prism_sys::init::fork_if_pid_one();
     // On failure, the previous limit still applies.
     let _ = prism_sys::creds::raise_open_files();
     match armed {

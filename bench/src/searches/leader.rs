@@ -11,7 +11,7 @@ use prism_state::{
 use prism_types::{ExitStatus, JobId, Labels, NodeId, RunReport, StopCause, TaskRef, TimeMs};
 use serde_json::{Value, json};
 
-/// A beam that was placed.
+/// A scheduled beam (one trial of the sweep).
 pub struct Beam {
     pub task: TaskRef,
     pub point: Value,
@@ -66,7 +66,7 @@ impl Sweep {
         self.state.job(self.id).expect("it was submitted")
     }
 
-    fn reported(&self, beam: &Beam) -> Option<&BeamRecord> {
+    fn beam_record(&self, beam: &Beam) -> Option<&BeamRecord> {
         self.job().sweep()?.beam(beam.task.index)
     }
 
@@ -77,7 +77,7 @@ impl Sweep {
         let placements = vec![Placement {
             job: self.id,
             node: self.node,
-            lanes: 1,
+            slots: 1,
             tasks: vec![index],
         }];
         self.run(&Command::Job(JobCommand::Assign(Plan {
@@ -101,9 +101,9 @@ impl Sweep {
         }))
     }
 
-    /// Whether the beam is to go on.
+    /// Reports an objective value and returns whether the beam should continue.
     pub fn report(&mut self, beam: &Beam, value: f64) -> Result<bool> {
-        let step = self.reported(beam).map_or(0, |record| record.step) + 1;
+        let step = self.beam_record(beam).map_or(0, |record| record.step) + 1;
         let line = json!({"error": value}).to_string().into();
         let metrics = vec![Metric {
             task: beam.task,
@@ -127,7 +127,7 @@ impl Sweep {
                 ..RunReport::not_started(TimeMs(1), "")
             },
             result: Some(
-                self.reported(beam)
+                self.beam_record(beam)
                     .context("a beam reported nothing")?
                     .line
                     .clone(),

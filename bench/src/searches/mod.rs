@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::Scale;
 
 /// Epochs of one generation.
-const GENERATION: u32 = 3;
+const EPOCHS_PER_GENERATION: u32 = 3;
 const SEARCHES: [&str; 5] = [
     "random",
     "bayes",
@@ -21,7 +21,7 @@ const SEARCHES: [&str; 5] = [
     "population",
 ];
 
-/// So many whole trainings of so many epochs.
+/// A search budget: the number of full training runs and the epochs in each.
 #[derive(Clone, Copy)]
 struct Budget {
     trainings: u32,
@@ -52,62 +52,64 @@ pub fn run(scale: Scale) -> Result<Value> {
     Ok(metrics)
 }
 
-/// For each search the mean error of its best, and the part of the budget with which it was as good as random search in the end.
+/// Returns each algorithm's mean best error, and the fraction of the budget it needed to match the
+/// final error of random search.
 fn compare(problem: &mut dyn Problem, budget: Budget, seeds: u32) -> Result<Value> {
-    let (mut all, mut by_chance) = (json!({}), None);
+    let (mut all, mut random_error) = (json!({}), None);
     for search in SEARCHES {
         let mut mean = vec![0.0; (budget.trainings * budget.epochs) as usize];
         for seed in 0..seeds {
-            let sweep = Sweep::submit(&file(problem, search, budget, seed))?;
+            let sweep = Sweep::submit(&spec(problem, search, budget, seed))?;
             let errors = errors(problem, sweep, mean.len())?;
             mean.iter_mut()
                 .zip(errors)
                 .for_each(|(sum, error)| *sum += error / f64::from(seeds));
         }
         let error = mean.last().copied().unwrap_or_default();
-        let goal = *by_chance.get_or_insert(error);
+        let goal = *random_error.get_or_insert(error);
         let needed = mean.iter().position(|error| *error <= goal);
-        let part =
+        let fraction =
             needed.map(|epochs| crate::stats::round((epochs + 1) as f64 / mean.len() as f64));
-        all[search] = json!({"error": (error * 1e4).round() / 1e4, "budget_to_match_random": part});
+        all[search] =
+            json!({"error": (error * 1e4).round() / 1e4, "budget_to_match_random": fraction});
     }
     Ok(all)
 }
 
-/// No model is trained for longer in one search than in another.
-fn file(
+/// Builds the sweep spec. All algorithms get the same maximum number of epochs per model.
+fn spec(
     problem: &dyn Problem,
     search: &str,
     Budget { trainings, epochs }: Budget,
     seed: u32,
 ) -> Value {
-    let mut file = json!({
+    let mut spec = json!({
         "sweep": "bench", "command": ["train"], "space": problem.space(), "objective": {"minimize": "error"},
         "volumes": ["/saved"], "checkpoints": "saved",
     });
-    file["search"] = match search {
+    spec["search"] = match search {
         "hyperband" => {
             json!({"hyperband": {"resource": "epochs", "max": epochs, "passes": trainings}})
         }
         "population" => {
-            json!({"population": {"size": trainings, "generations": epochs / GENERATION}})
+            json!({"population": {"size": trainings, "generations": epochs / EPOCHS_PER_GENERATION}})
         }
         "async_hyperband" => {
-            file["early_stop"] = json!({"hyperband": {"rounds": epochs.ilog(3), "factor": 3}});
+            spec["early_stop"] = json!({"hyperband": {"rounds": epochs.ilog(3), "factor": 3}});
             json!({"random": trainings * epochs})
         }
         other => json!({other: trainings}),
     };
-    file["search"]["seed"] = json!(seed);
+    spec["search"]["seed"] = json!(seed);
     match search {
         "hyperband" => {}
-        "population" => file["space"]["epochs"] = json!(GENERATION),
-        _ => file["space"]["epochs"] = json!(epochs),
+        "population" => spec["space"]["epochs"] = json!(EPOCHS_PER_GENERATION),
+        _ => spec["space"]["epochs"] = json!(epochs),
     }
-    file
+    spec
 }
 
-/// The error of the sweep's best after each of so many epochs.
+/// Runs the sweep for `epochs` epochs and returns the best error after each.
 fn errors(problem: &mut dyn Problem, mut sweep: Sweep, epochs: usize) -> Result<Vec<f64>> {
     let mut errors = Vec::new();
     while errors.len() < epochs

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::leader::Beam;
 
-/// Is told the error after each epoch, and answers whether to go on.
+/// Receives the error after each epoch and returns whether to continue training.
 type Report<'a> = &'a mut dyn FnMut(f64) -> Result<bool>;
 
 pub trait Problem {
@@ -19,7 +19,7 @@ pub trait Problem {
     fn train(&mut self, beam: &Beam, report: Report<'_>) -> Result<()>;
 }
 
-/// A function less its minimum.
+/// A test function, shifted so that its minimum is zero.
 #[derive(Clone, Copy)]
 pub struct Function {
     bounds: &'static [(f64, f64)],
@@ -78,8 +78,9 @@ fn rosenbrock(x: &[f64]) -> f64 {
         .sum()
 }
 
-/// The error of a model begins above the function, by its value at some other place, and each epoch takes a third of the way to it. So early
-/// epochs say something of the end, and may mislead.
+/// A simulated learning curve. The error starts at the function's value plus its value at a
+/// pseudo-random point, and each epoch closes a third of the gap. Early epochs therefore predict
+/// the final error, but can mislead.
 pub struct Curve {
     function: Function,
     /// Error and epochs of each beam.
@@ -109,12 +110,12 @@ impl Problem for Curve {
             .map(|i| beam.point[format!("x{i}")].as_f64())
             .collect();
         let x = x.context("a point lacks a parameter")?;
-        let elsewhere = x.iter().zip(bounds).map(|(x, (low, high))| {
+        let random_point = x.iter().zip(bounds).map(|(x, (low, high))| {
             let mut hash = DefaultHasher::new();
             x.to_bits().hash(&mut hash);
             low + (high - low) * (hash.finish() as f64 / u64::MAX as f64)
         });
-        let fresh = (value(&x) + value(&elsewhere.collect::<Vec<_>>()), 0);
+        let fresh = (value(&x) + value(&random_point.collect::<Vec<_>>()), 0);
         let (mut error, done) = beam
             .parent
             .map_or(fresh, |parent| self.checkpoints[&parent]);
@@ -131,7 +132,7 @@ impl Problem for Curve {
     }
 }
 
-/// The part of the held-out digits that `train.py` reads wrongly, over the space of `bayes.yaml`.
+/// Minimises the held-out error rate of `train.py` over the search space of `bayes.yaml`.
 pub struct Digits(tempfile::TempDir);
 
 impl Digits {

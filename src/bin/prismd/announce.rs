@@ -53,7 +53,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         }
         _ => {
             let name = settings.name.as_ref();
-            let chosen = prism_cli::kept_context::merged(name, own.clone()).await;
+            let chosen = prism_cli::context_merge::merged(name, own.clone()).await;
             (
                 context::save_started(name, chosen, !notify::is_service()),
                 None,
@@ -103,7 +103,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
     let grpc = node.grpc.map_or_else(String::new, |address| {
         format!("\n  grpc     {address} (get a certificate: prismctl{flag} ca issue NAME)")
     });
-    output::greet(&format!(
+    output::print_banner(&format!(
         "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}{grpc}\n  try      prismctl{flag} info\n  {footer}"
     ));
     Ok(previous)
@@ -114,7 +114,7 @@ pub(crate) fn worker(settings: &Settings, node: &WorkerNode) {
     prism_telemetry::trace::set_node_name(node.name.as_str());
     notify::ready();
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
-    output::greet(&format!(
+    output::print_banner(&format!(
         "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  {}",
         caveats(settings, node.unsandboxed_tasks())
     ));

@@ -4,8 +4,8 @@ use prism_daemon::UnsandboxedFallback;
 
 use crate::settings::{Mode, Settings};
 
-pub fn caveats(settings: &Settings, lacking: UnsandboxedFallback) -> String {
-    let cannot = match lacking {
+pub fn caveats(settings: &Settings, fallback: UnsandboxedFallback) -> String {
+    let sandbox_warning = match fallback {
         UnsandboxedFallback::All => Some(
             "warning: this node cannot create sandboxes, so sandboxed work will wait for another node; see: prismctl doctor",
         ),
@@ -18,25 +18,25 @@ pub fn caveats(settings: &Settings, lacking: UnsandboxedFallback) -> String {
         UnsandboxedFallback::None => None,
     };
     let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: prismd and its work will be killed at this user's last logout; to prevent that, run: sudo loginctl enable-linger $(id -un)");
-    let nameless = (settings.mode != Mode::Dev && prism_sandbox::goes_with_container(&settings.data_dir))
+    let unnamed_volume = (settings.mode != Mode::Dev && prism_sandbox::is_ephemeral_in_container(&settings.data_dir))
         .then_some("warning: the data directory is not on a named volume and will be lost when this container is replaced");
     let plain = settings.allow_plain.then_some(
         "with --allow-plain, a server's own token and tokens from `token create --allow-plain` have full access to this user account, including its tokens",
     );
-    let private = (settings.allow_plain && has_private_tmp()).then_some(
+    let private_tmp = (settings.allow_plain && has_private_tmp()).then_some(
         "warning: with PrivateTmp=, restarting this service removes /tmp for current and future unsandboxed tasks; remove that setting, stop the service and run prismd end",
     );
     let score = prism_sandbox::oom_score_warning().filter(|_| prism_sandbox::in_container());
-    let score = score.map(|said| format!("warning: {said}"));
-    let end = after_stop(settings);
+    let score = score.map(|warning| format!("warning: {warning}"));
+    let on_stop = describe_stop(settings);
     let lines: Vec<&str> = [
-        cannot,
+        sandbox_warning,
         logout,
-        nameless,
+        unnamed_volume,
         plain,
-        private,
+        private_tmp,
         score.as_deref(),
-        Some(&end),
+        Some(&on_stop),
     ]
     .into_iter()
     .flatten()
@@ -44,7 +44,8 @@ pub fn caveats(settings: &Settings, lacking: UnsandboxedFallback) -> String {
     lines.join("\n  ")
 }
 
-/// Whether systemd has given this service a `/tmp` that it removes at the stop, which the supervisor outlives.
+/// Whether systemd gave this service a private `/tmp`. systemd removes it when the service stops,
+/// although the supervisor keeps running.
 fn has_private_tmp() -> bool {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     mounts.lines().any(|line| {
@@ -54,8 +55,8 @@ fn has_private_tmp() -> bool {
     })
 }
 
-/// What becomes of its work when it is stopped.
-fn after_stop(settings: &Settings) -> String {
+/// Describes what happens to running work when `prismd` stops.
+fn describe_stop(settings: &Settings) -> String {
     if settings.mode == Mode::Dev {
         return "Ctrl-C stops this node and everything it runs".to_owned();
     }
@@ -63,12 +64,12 @@ fn after_stop(settings: &Settings) -> String {
         return "this node is borrowed; its tasks stop with prismd and run again elsewhere"
             .to_owned();
     }
-    let ends_all = crate::container_init::ends_all();
-    let contained = ends_all || prism_sandbox::in_container();
-    if ends_all && settings.drivers.docker_host.is_some() {
+    let is_main_process = crate::container_init::is_main_process();
+    let contained = is_main_process || prism_sandbox::in_container();
+    if is_main_process && settings.drivers.docker_host.is_some() {
         return "Docker workloads continue after this container stops; all other work stops with it".to_owned();
     }
-    if ends_all {
+    if is_main_process {
         return "running work stops with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
     }
     match prism_sandbox::shared_service(&settings.data_dir.join("supervisor")) {

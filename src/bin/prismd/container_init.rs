@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Small programs that are a container's first process in place of its command, and end when that does.
+/// Minimal init programs that run as a container's PID 1 and exit when its command does.
 const INITS: [&str; 5] = [
     "docker-init",
     "tini",
@@ -11,30 +11,32 @@ const INITS: [&str; 5] = [
     "podman-init",
 ];
 
-static ENDS_ALL: AtomicBool = AtomicBool::new(false);
+static IS_MAIN_PROCESS: AtomicBool = AtomicBool::new(false);
 
-/// Whether the kernel kills all that runs when this server ends.
-pub(crate) fn ends_all() -> bool {
-    ENDS_ALL.load(Ordering::Relaxed)
+/// Whether this server's exit makes the kernel kill every process in the container.
+pub(crate) fn is_main_process() -> bool {
+    IS_MAIN_PROCESS.load(Ordering::Relaxed)
 }
 
-/// As with `docker run --init`. Its later children are those that others have left behind.
-fn is_what_init_waits_for() -> bool {
+/// Whether this process is the first child of a minimal init, as with `docker run --init`. Later
+/// children are adopted orphans.
+fn is_main_child_of_init() -> bool {
     let read = |name| std::fs::read_to_string(format!("/proc/1/{name}")).unwrap_or_default();
     let (name, children) = (read("comm"), read("task/1/children"));
     let first = children.split(' ').next().and_then(|pid| pid.parse().ok());
     first == Some(std::process::id()) && INITS.iter().any(|init| name.starts_with(init))
 }
 
-/// Comes back in the server's process.
-pub(crate) fn stand_in_front() {
-    // In a pod whose containers share their processes only the image can tell.
-    let is_named = std::env::var("PRISM_CONTAINER_MAIN")
+/// Detects whether this is the container's main process, and acts as its init if needed. Returns
+/// only in the server's process.
+pub(crate) fn set_up() {
+    // In a pod with a shared PID namespace, only the image can identify the main process.
+    let is_declared_main = std::env::var("PRISM_CONTAINER_MAIN")
         .is_ok_and(|pid| pid == std::process::id().to_string());
-    let is_first = std::process::id() == 1;
-    ENDS_ALL.store(
-        is_first || is_named || is_what_init_waits_for(),
+    let is_pid_1 = std::process::id() == 1;
+    IS_MAIN_PROCESS.store(
+        is_pid_1 || is_declared_main || is_main_child_of_init(),
         Ordering::Relaxed,
     );
-    prism_sys::init::stand_in_front();
+    prism_sys::init::fork_if_pid_one();
 }

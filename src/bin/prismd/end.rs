@@ -10,36 +10,37 @@ use prism_runtime::Runtime;
 use prism_sandbox::{Config, FileOp, Helpers, ProcessRuntime};
 use prism_server::EndOptions;
 
-/// What a running server or worker holds in its directory.
+/// Lock files that a running server or worker holds in its data directory.
 const LOCKS: [&str; 2] = ["store/lock", "node.lock"];
 
-/// Why not, for people.
-pub(crate) enum NotEnded {
-    Served(String),
+/// The reason that work was not stopped, with a message for the user.
+pub(crate) enum EndError {
+    DaemonRunning(String),
     Failed(String),
 }
 
-impl From<String> for NotEnded {
+impl From<String> for EndError {
     fn from(why: String) -> Self {
         Self::Failed(why)
     }
 }
 
-/// Ends all runs of these data directories; answers how many there were. Where a server or worker is running it is left alone, which is
-/// an error if there is nothing else or if the directory was `named`.
+/// Stops all work in these data directories and returns the number of runs stopped. Skips
+/// directories with a running server or worker, which is an error if nothing else was stopped. If
+/// the directories are `explicit`, each must be a data directory.
 pub(crate) fn end(
-    (directories, named): &(Vec<PathBuf>, bool),
-    removes: bool,
-) -> Result<usize, NotEnded> {
-    if removes {
+    (directories, explicit): &(Vec<PathBuf>, bool),
+    remove: bool,
+) -> Result<usize, EndError> {
+    if remove {
         check_disk_owners(directories)?;
     }
-    let mut ended = None;
+    let mut stopped = None;
     let mut running = None;
     for data in directories {
         let supervisor = data.join("supervisor");
         if !supervisor.join("supervisor.lock").exists() {
-            if *named {
+            if *explicit {
                 return Err(format!(
                     "{} is not the data directory of a server or worker; nothing was stopped",
                     data.display()
@@ -48,41 +49,42 @@ pub(crate) fn end(
             }
             continue;
         }
-        if is_served(data) {
+        if has_running_daemon(data) {
             running = Some(data.display());
             continue;
         }
-        let _locks = keep_daemon_out(data);
-        let runtime = only_to_end(data)?;
+        let _locks = lock_out_daemon(data);
+        let runtime = open_for_shutdown(data)?;
         let known = runtime.observe().map_err(|e| e.to_string())?;
         let live = known.iter().filter(|run| run.exited.is_none()).count();
-        let users = runtime.user_namespace();
+        let user_namespace = runtime.user_namespace();
         let files = Helpers::default();
-        if removes {
-            // Begins the helper, which has to come into the supervisor's namespace of users while there is one.
-            let nothing = FileOp::Discard(data.join("worker/scratch/none"));
-            let _ = files.run(users.as_deref(), &nothing);
+        if remove {
+            // Start the helper now, because it must join the supervisor's user namespace while that still exists.
+            let no_op = FileOp::Discard(data.join("worker/scratch/none"));
+            let _ = files.run(user_namespace.as_deref(), &no_op);
         }
         let report = |line: &str| {
-            let _nobody_reads = writeln!(std::io::stderr(), "{line}");
+            // Standard error may be closed.
+            let _ = writeln!(std::io::stderr(), "{line}");
         };
-        let external = stop_all(data, Some(&*runtime), removes, &report)?;
-        if removes {
-            discard_files(data, &files, users.as_deref())?;
+        let external = stop_all(data, Some(&*runtime), remove, &report)?;
+        if remove {
+            discard_files(data, &files, user_namespace.as_deref())?;
         }
-        ended = Some(ended.unwrap_or(0) + live + external);
+        stopped = Some(stopped.unwrap_or(0) + live + external);
     }
-    match (ended, running) {
-        (None | Some(0), Some(data)) => Err(NotEnded::Served(format!(
+    match (stopped, running) {
+        (None | Some(0), Some(data)) => Err(EndError::DaemonRunning(format!(
             "the server or worker using {data} is running and would restart its work: stop it first; its work was not stopped"
         ))),
-        _ => Ok(ended.unwrap_or(0)),
+        _ => Ok(stopped.unwrap_or(0)),
     }
 }
 
 /// Stops the work of a server that was removed from its cluster. Its files stay.
 pub(crate) fn after_removal(data: &Path) {
-    let runtime = only_to_end(data);
+    let runtime = open_for_shutdown(data);
     let supervisor = runtime
         .as_ref()
         .ok()
@@ -120,7 +122,7 @@ fn stop_all(
 
 /// A daemon that started during a long stop would restart the work and then lose its supervisor.
 /// The locks are shared, so that a second `prismd end` can wait for the same work.
-fn keep_daemon_out(data: &Path) -> Vec<File> {
+fn lock_out_daemon(data: &Path) -> Vec<File> {
     LOCKS
         .iter()
         .filter_map(|lock| File::open(data.join(lock)).ok())
@@ -149,18 +151,22 @@ fn check_disk_owners(directories: &[PathBuf]) -> Result<(), String> {
     Ok(())
 }
 
-fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
+fn open_for_shutdown(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
     let mut config = Config::new(data.join("supervisor"), Box::new(|_| {}));
     config.shutdown_only = true;
     ProcessRuntime::open(config).map_err(|e| e.to_string())
 }
 
-/// Removes what the runs had for files. Some belong to other numbers than this account's, which could not remove them without Prism.
-fn discard_files(data: &Path, files: &Helpers, users: Option<&Path>) -> Result<(), String> {
+/// Deletes the runs' files. Some are owned by other UIDs, so this user could not delete them without Prism.
+fn discard_files(
+    data: &Path,
+    files: &Helpers,
+    user_namespace: Option<&Path>,
+) -> Result<(), String> {
     prism_daemon::remove_all_disks(&data.join("worker"))
         .map_err(|e| format!("the work was stopped, but a VM disk could not be removed: {e}"))?;
-    for place in ["worker", "images"].map(|name| data.join(name)) {
-        let removed = files.run(users, &FileOp::Discard(place));
+    for dir in ["worker", "images"].map(|name| data.join(name)) {
+        let removed = files.run(user_namespace, &FileOp::Discard(dir));
         removed.map_err(|e| {
             format!("the work was stopped, but some of its files could not be removed: {e}")
         })?;
@@ -168,11 +174,14 @@ fn discard_files(data: &Path, files: &Helpers, users: Option<&Path>) -> Result<(
     Ok(())
 }
 
-/// Tells of work that servers and workers of this account at its usual places have left running, other than the one at `own`: this node does
-/// not know of it, and takes the machine for free.
-pub(crate) fn warn_of_others(own: &Path, usual: &[PathBuf]) {
-    for data in usual.iter().filter(|data| *data != own && !is_served(data)) {
-        if prism_sandbox::still_runs(&data.join("supervisor")) {
+/// Warns about work left running in this user's default data directories, other than `own`. This
+/// node does not account for that work and assumes that the machine is idle.
+pub(crate) fn warn_of_abandoned_work(own: &Path, default_dirs: &[PathBuf]) {
+    for data in default_dirs
+        .iter()
+        .filter(|data| *data != own && !has_running_daemon(data))
+    {
+        if prism_sandbox::has_running_work(&data.join("supervisor")) {
             tracing::warn!(
                 "a previous server or worker on this machine left work running, which this node does not account for; stop it with: prismd end --data-dir={}",
                 data.display()
@@ -181,15 +190,16 @@ pub(crate) fn warn_of_others(own: &Path, usual: &[PathBuf]) {
     }
 }
 
-/// Adds the data directories, wherever they are, in which work of this account runs without its server or worker.
+/// Adds every data directory in which this user's work is running without its server or worker.
 pub(crate) fn add_abandoned(known: &mut Vec<PathBuf>) {
     for supervisor in prism_sandbox::supervised_directories() {
         let data = supervisor
             .parent()
             .filter(|_| supervisor.ends_with("supervisor"));
         match data.filter(|data| !known.iter().any(|k| k == data)) {
-            Some(data) if is_served(data) => {
-                let _nobody_reads = writeln!(
+            Some(data) if has_running_daemon(data) => {
+                // Standard error may be closed.
+                let _ = writeln!(
                     std::io::stderr(),
                     "skipping {}: its server or worker is running",
                     data.display()
@@ -200,8 +210,8 @@ pub(crate) fn add_abandoned(known: &mut Vec<PathBuf>) {
     }
 }
 
-/// Whether a server or worker runs there.
-pub(crate) fn is_served(data: &Path) -> bool {
+/// Whether a server or worker is running in this data directory.
+pub(crate) fn has_running_daemon(data: &Path) -> bool {
     LOCKS
         .iter()
         .any(|lock| prism_fs::is_locked(&data.join(lock)))

@@ -111,7 +111,7 @@ fn checked_path(
 fn pools(given: &[String]) -> Result<BTreeMap<Name, PathBuf>, String> {
     let mut pools = BTreeMap::new();
     for text in given {
-        let (name, path, found) = offers::named("--storage-pool", text)?;
+        let (name, path, found) = offers::parse_named_path("--storage-pool", text)?;
         if found.is_some_and(|kind| !kind.is_dir()) {
             return Err(format!("--storage-pool {text}: expected a directory"));
         }

@@ -9,35 +9,35 @@ use std::time::Duration;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::output::{self, PATIENCE};
+use crate::output::{self, WRITE_TIMEOUT};
 
-/// Makes writers to standard error.
+/// Creates log writers for standard error.
 #[derive(Debug)]
 pub(crate) struct Stderr {
     journal: bool,
     json: bool,
-    gap: Mutex<DroppedLines>,
+    dropped: Mutex<DroppedLines>,
 }
 
-/// What is missing since the last whole line.
+/// Lines dropped since the last complete write.
 #[derive(Debug, Default)]
 struct DroppedLines {
     lines: u64,
-    /// Whether a part of one was written.
-    is_open: bool,
+    /// Whether a line was partly written and still needs its newline.
+    has_partial_line: bool,
 }
 
 impl Stderr {
-    /// Looks who reads it.
+    /// Creates the writer factory, detecting whether standard error goes to journald.
     pub(crate) fn new(json: bool) -> Self {
         Self {
             journal: prism_cli::is_journal(),
             json,
-            gap: Mutex::default(),
+            dropped: Mutex::default(),
         }
     }
 
-    fn mark(&self, level: Level) -> &'static str {
+    fn prefix(&self, level: Level) -> &'static str {
         match level {
             _ if !self.journal => "",
             Level::ERROR => "<3>",
@@ -47,44 +47,49 @@ impl Stderr {
         }
     }
 
-    /// The line that stands for those that are missing.
-    fn notice(&self, gap: &DroppedLines) -> String {
-        let (end, mark) = (if gap.is_open { "\n" } else { "" }, self.mark(Level::WARN));
-        let text = format!("log lines that could not be written: {}", gap.lines);
+    /// Formats the warning that reports dropped lines. Empty if none were dropped.
+    fn notice(&self, dropped: &DroppedLines) -> String {
+        let (end, prefix) = (
+            if dropped.has_partial_line { "\n" } else { "" },
+            self.prefix(Level::WARN),
+        );
+        let text = format!("log lines that could not be written: {}", dropped.lines);
         match self.json {
-            _ if gap.lines == 0 => String::new(),
+            _ if dropped.lines == 0 => String::new(),
             true => {
-                format!("{end}{mark}{{\"level\":\"WARN\",\"fields\":{{\"message\":\"{text}\"}}}}\n")
+                format!(
+                    "{end}{prefix}{{\"level\":\"WARN\",\"fields\":{{\"message\":\"{text}\"}}}}\n"
+                )
             }
-            false => format!("{end}{mark}WARN {text}\n"),
+            false => format!("{end}{prefix}WARN {text}\n"),
         }
     }
 }
 
-/// A writer of one line.
+/// Writes one log line.
 #[derive(Debug)]
 pub(crate) struct Line<'a>(&'a Stderr, Level);
 
 impl Write for Line<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let Self(log, level) = self;
-        let mut gap = log.gap.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut dropped = log.dropped.lock().unwrap_or_else(PoisonError::into_inner);
         let text = [
-            log.notice(&gap).as_bytes(),
-            log.mark(*level).as_bytes(),
+            log.notice(&dropped).as_bytes(),
+            log.prefix(*level).as_bytes(),
             line,
         ]
         .concat();
-        let patience = if gap.lines == 0 {
-            PATIENCE
+        let timeout = if dropped.lines == 0 {
+            WRITE_TIMEOUT
         } else {
             Duration::ZERO
         };
-        match output::write(io::stderr().as_fd(), &text, patience) {
-            all if all == text.len() => *gap = DroppedLines::default(),
+        match output::write(io::stderr().as_fd(), &text, timeout) {
+            all if all == text.len() => *dropped = DroppedLines::default(),
             part => {
-                gap.lines += 1;
-                gap.is_open |= part > 0;
+                dropped.lines += 1;
+                dropped.has_partial_line |= part > 0;
             }
         }
         Ok(line.len())

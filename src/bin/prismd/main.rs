@@ -5,6 +5,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+mod address_change;
 mod addresses;
 mod announce;
 mod args;
@@ -21,13 +22,12 @@ mod history;
 mod issuer;
 mod journal;
 mod keep;
-mod moved;
+mod local_runs;
 mod notify;
 mod offers;
 mod output;
 mod places;
 mod purge;
-mod runs_beside;
 mod services;
 mod settings;
 mod signals;
@@ -56,7 +56,7 @@ fn main() -> ExitCode {
     prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
     prism_server::maybe_service_process();
-    container_init::stand_in_front();
+    container_init::set_up();
     prism_sys::memory::tune_allocator();
     // On failure, the previous limit still applies.
     let _ = prism_sys::creds::raise_open_files();
@@ -127,7 +127,7 @@ fn run(settings: Settings) -> ExitCode {
             if stops_proxy && let Err(why) = prism_daemon::end_proxy(&data) {
                 tracing::warn!("{why}");
             }
-            runs_beside::wait();
+            local_runs::wait();
             ExitCode::SUCCESS
         }
         Err(failed)
@@ -203,10 +203,10 @@ fn run_offline_command(args: &Args) -> Option<ExitCode> {
             let _ = writeln!(std::io::stdout(), "{summary}");
             ExitCode::SUCCESS
         }
-        Err(end::NotEnded::Served(why)) => {
+        Err(end::EndError::DaemonRunning(why)) => {
             prism_cli::fail(Fault::DataInUse.as_code(), 1, &why, None)
         }
-        Err(end::NotEnded::Failed(why)) => prism_cli::fail(Fault::DataDir.as_code(), 1, &why, None),
+        Err(end::EndError::Failed(why)) => prism_cli::fail(Fault::DataDir.as_code(), 1, &why, None),
     })
 }
 
@@ -286,15 +286,15 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.forget_workers_after = settings.forget_workers_after;
     config.sandboxes_in_memory = settings.mode == Mode::Dev;
     config.remove_gone_after = settings.remove_gone_after;
-    config.is_container_main = container_init::ends_all();
-    config.runs_end_with_node = settings.mode == Mode::Dev || container_init::ends_all();
+    config.is_container_main = container_init::is_main_process();
+    config.runs_end_with_node = settings.mode == Mode::Dev || container_init::is_main_process();
     config
 }
 
 /// Warns about other Prism data on this machine, and records where a service stores its data.
 fn check_other_data(settings: &Settings) {
     if let Ok(defaults) = places::default_data_dirs() {
-        end::warn_of_others(&settings.data_dir, &defaults);
+        end::warn_of_abandoned_work(&settings.data_dir, &defaults);
     }
     if notify::is_service() {
         places::link_service_data(&settings.data_dir);
@@ -351,7 +351,7 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
     let address = node.guessed_address;
     let failed = tokio::select! {
         outcome = node.failed() => Some(outcome),
-        why = moved::watch(address) => {
+        why = address_change::watch(address) => {
             node.stop().await;
             return Err(address_moved(why));
         }

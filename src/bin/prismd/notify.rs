@@ -6,36 +6,37 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Names the socket that is told.
-const VARIABLE: &str = "NOTIFY_SOCKET";
+/// Environment variable that holds the address of systemd's notification socket.
+const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 
 /// Whether systemd has started this server.
 pub(crate) fn is_service() -> bool {
-    std::env::var_os(VARIABLE).is_some()
+    std::env::var_os(SOCKET_VARIABLE).is_some()
 }
 
-/// Ready for work. Without the variable nobody wants to know.
+/// Reports that the server is ready. Does nothing if `NOTIFY_SOCKET` is unset.
 pub(crate) fn ready() {
-    if let Some(socket) = std::env::var_os(VARIABLE)
-        && let Err(e) = tell(&socket, b"READY=1")
+    if let Some(socket) = std::env::var_os(SOCKET_VARIABLE)
+        && let Err(e) = send(&socket, b"READY=1")
     {
         tracing::warn!(error = %e, ?socket, "cannot notify systemd that this server is ready");
     }
 }
 
-/// What `systemctl status` and `prismctl doctor` show until the next start.
+/// Sets the status that `systemctl status` and `prismctl doctor` show until the next start.
 pub(crate) fn status(text: &str) {
-    if let Some(socket) = std::env::var_os(VARIABLE) {
+    if let Some(socket) = std::env::var_os(SOCKET_VARIABLE) {
         // systemd takes one line, and 4 KiB at most.
         let words: Vec<&str> = text[..text.floor_char_boundary(2_000)]
             .split_whitespace()
             .collect();
-        let _it_is_in_the_log_too = tell(&socket, format!("STATUS={}", words.join(" ")).as_bytes());
+        // The status is also in the log.
+        let _ = send(&socket, format!("STATUS={}", words.join(" ")).as_bytes());
     }
 }
 
-fn tell(socket: &OsStr, state: &[u8]) -> io::Result<()> {
-    // `@` stands for the zero byte that names without a file begin with.
+fn send(socket: &OsStr, state: &[u8]) -> io::Result<()> {
+    // `@` stands for the leading NUL byte of an abstract socket name.
     let address = match socket.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,
         None => SocketAddr::from_pathname(socket)?,
@@ -50,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_socket_is_told_by_its_path_and_by_its_name() {
+    fn notifies_path_and_abstract_sockets() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let name = format!("prism-notify-{}", std::process::id());
@@ -60,11 +61,11 @@ mod tests {
             (format!("@{name}").into(), UnixDatagram::bind_addr(&named)),
         ];
         for (address, socket) in sockets {
-            tell(&address, b"READY=1").unwrap();
-            let mut said = [0; 16];
-            let n = socket.unwrap().recv(&mut said).unwrap();
-            assert_eq!(&said[..n], b"READY=1");
+            send(&address, b"READY=1").unwrap();
+            let mut buffer = [0; 16];
+            let n = socket.unwrap().recv(&mut buffer).unwrap();
+            assert_eq!(&buffer[..n], b"READY=1");
         }
-        assert!(tell(dir.path().join("none").as_os_str(), b"READY=1").is_err());
+        assert!(send(dir.path().join("none").as_os_str(), b"READY=1").is_err());
     }
 }

@@ -23,7 +23,7 @@ pub(crate) const FILE_KEYS: [&str; 11] = [
     "bucket_credentials_url",
 ];
 
-// As flags, and as keys of the file.
+// Each field is both a flag and a key in the configuration file.
 #[derive(Debug, Default, clap::Args, serde::Deserialize)]
 #[serde(default)]
 pub(crate) struct OfferArgs {
@@ -107,36 +107,42 @@ pub(crate) struct OfferArgs {
     max_image_size: Option<Bytes>,
 }
 
-pub(crate) fn named(
+pub(crate) fn parse_named_path(
     flag: &str,
     text: &str,
 ) -> Result<(Name, PathBuf, Option<std::fs::FileType>), String> {
-    let wrong = |why: &dyn std::fmt::Display| format!("{flag} {text}: {why}");
+    let invalid = |why: &dyn std::fmt::Display| format!("{flag} {text}: {why}");
     let (name, path) = text
         .split_once('=')
-        .ok_or_else(|| wrong(&"expected NAME=PATH"))?;
-    let path = std::path::absolute(path).map_err(|e| wrong(&e))?;
-    // After a boot a disk may be late, or a device unplugged.
-    let found = path
+        .ok_or_else(|| invalid(&"expected NAME=PATH"))?;
+    let path = std::path::absolute(path).map_err(|e| invalid(&e))?;
+    // A missing path is not fatal: after boot, a disk may mount late or a device may be unplugged.
+    let file_type = path
         .metadata()
         .inspect_err(|e| {
             eprintln!(
                 "prismd: {}; it will be offered once the path exists",
-                wrong(e)
+                invalid(e)
             )
         })
         .ok()
         .map(|meta| meta.file_type());
-    Ok((name.parse().map_err(|e| wrong(&e))?, path, found))
+    Ok((name.parse().map_err(|e| invalid(&e))?, path, file_type))
 }
 
 pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, String> {
-    let or = |given: Vec<String>, of_file| if given.is_empty() { of_file } else { given };
+    let or_file = |from_flags: Vec<String>, from_file| {
+        if from_flags.is_empty() {
+            from_file
+        } else {
+            from_flags
+        }
+    };
     let mut offers = OfferConfig::default()
         .with_egress_proxy(&args.egress_proxy.or(file.egress_proxy).unwrap_or_default())
         .map_err(|why| format!("--egress-proxy: {why}"))?;
-    for text in or(args.volume, file.volume) {
-        let (name, path, _) = named(
+    for text in or_file(args.volume, file.volume) {
+        let (name, path, _) = parse_named_path(
             "--volume",
             text.trim_end_matches(":ro").trim_end_matches(":rw"),
         )?;
@@ -148,10 +154,10 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, Stri
             return Err(format!("--volume {text}: duplicate volume name"));
         }
     }
-    for text in or(args.device, file.device) {
-        let (name, path, found) = named("--device", &text)?;
+    for text in or_file(args.device, file.device) {
+        let (name, path, file_type) = parse_named_path("--device", &text)?;
         if !path.starts_with("/dev")
-            || found.is_some_and(|kind| !kind.is_char_device() && !kind.is_block_device())
+            || file_type.is_some_and(|kind| !kind.is_char_device() && !kind.is_block_device())
         {
             return Err(format!(
                 "--device {text}: expected a device file under /dev"
@@ -160,8 +166,8 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, Stri
         offers.devices.entry(name).or_default().push(path);
     }
     offers.registries = Registries::new(
-        &or(args.registries, file.registries),
-        &or(args.registry_mirror, file.registry_mirror),
+        &or_file(args.registries, file.registries),
+        &or_file(args.registry_mirror, file.registry_mirror),
     )
     .map_err(|why| format!("--registry-mirror: {why}"))?;
     offers.image_cache = args

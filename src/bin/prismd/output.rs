@@ -8,31 +8,32 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::pipe::PIPE_BUF;
 
-/// So long a reader may hold up a thread, well below the time after which servers choose another leader.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(500);
+/// Maximum time that a stalled reader may block a thread. This is well below the leader election timeout.
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Answers how much was written; it stops where no room came in time, or nobody is there.
-pub(crate) fn write(to: BorrowedFd<'_>, text: &[u8], patience: Duration) -> usize {
-    let patience = Timespec::try_from(patience).ok();
-    let mut done = 0;
-    while done < text.len() {
-        // What has room at all has it for so much.
-        let part = &text[done..text.len().min(done + PIPE_BUF)];
-        let ready = poll(&mut [PollFd::new(&to, PollFlags::OUT)], patience.as_ref());
-        match ready.and_then(|n| (n > 0).then(|| rustix::io::write(to, part)).transpose()) {
-            Ok(Some(n)) if n > 0 => done += n,
+/// Writes `text` and returns the number of bytes written. Stops early if the descriptor stays
+/// unwritable for `timeout` or the reader is gone.
+pub(crate) fn write(fd: BorrowedFd<'_>, text: &[u8], timeout: Duration) -> usize {
+    let timeout = Timespec::try_from(timeout).ok();
+    let mut written = 0;
+    while written < text.len() {
+        // A writable pipe accepts `PIPE_BUF` bytes without blocking.
+        let part = &text[written..text.len().min(written + PIPE_BUF)];
+        let ready = poll(&mut [PollFd::new(&fd, PollFlags::OUT)], timeout.as_ref());
+        match ready.and_then(|n| (n > 0).then(|| rustix::io::write(fd, part)).transpose()) {
+            Ok(Some(n)) if n > 0 => written += n,
             Err(Errno::INTR) => {}
             _ => break,
         }
     }
-    done
+    written
 }
 
-/// Says on standard output that the daemon is ready. That nobody listens is no reason to end.
-pub(crate) fn greet(text: &str) {
+/// Prints the startup banner to standard output. Write failures are ignored so that they cannot stop the daemon.
+pub(crate) fn print_banner(text: &str) {
     write(
         std::io::stdout().as_fd(),
         format!("{text}\n").as_bytes(),
-        PATIENCE,
+        WRITE_TIMEOUT,
     );
 }

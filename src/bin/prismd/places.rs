@@ -118,7 +118,7 @@ pub(crate) fn unread_config_warning(args: &Args) -> Option<String> {
 pub(crate) fn warn_of_worker_data(data: &Path) {
     let worker = data.with_file_name("worker");
     if !prism_daemon::is_running(&worker)
-        && prism_daemon::started_as(&worker) == Some(prism_daemon::StartedAs::Worker)
+        && prism_daemon::saved_role(&worker) == Some(prism_daemon::SavedRole::Worker)
     {
         tracing::warn!(
             "starting as the server of a separate cluster, although {} belongs to a worker of another cluster; to resume that worker, set role = \"worker\" in the configuration file or PRISM_ROLE=worker; otherwise remove that directory",

@@ -28,14 +28,14 @@ use values::{
 pub(crate) use mode::Mode;
 pub(crate) use values::one_of;
 
-/// Checked settings.
+/// The daemon's validated settings.
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) mode: Mode,
     pub(crate) serf: Option<SocketAddr>,
     pub(crate) advertise: Option<String>,
     pub(crate) join: JoinConfig,
-    /// The token file that was named, if it is not there. A member needs none.
+    /// The configured token file, if it does not exist. A node that has already joined does not need it.
     pub(crate) absent_token_file: Option<PathBuf>,
     pub(crate) etcd: Option<EtcdConfig>,
     pub(crate) vault: issuer::VaultSettings,
@@ -70,7 +70,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Merges and checks.
+    /// Merges the arguments with the configuration file and validates the result.
     pub(crate) fn read(args: Args) -> Result<Self, String> {
         let file = args.config.as_deref().map(read_file).transpose()?;
         let file = file.unwrap_or_default();
@@ -92,13 +92,13 @@ impl Settings {
         let forget = forget.as_deref().unwrap_or("180d");
         let gone = args.remove_gone_after.or(file.remove_gone_after);
         let gone = gone.as_deref().unwrap_or("24h");
-        // The file may be that of a server, as the image's is.
-        let is_made_worker = mode == Mode::Worker && file.role.is_none();
-        let serf_of_file = file.serf.filter(|_| !is_made_worker);
+        // A worker may be reading a server's configuration file, such as the one in the container image.
+        let is_worker_by_flag = mode == Mode::Worker && file.role.is_none();
+        let file_serf = file.serf.filter(|_| !is_worker_by_flag);
         let vault = issuer::read(args.issuer, file.issuer, mode)?;
         Ok(Self {
             mode,
-            serf: serf(args.serf.or(serf_of_file).as_deref())?,
+            serf: serf(args.serf.or(file_serf).as_deref())?,
             advertise: args.advertise.or(file.advertise),
             join,
             absent_token_file: token_file.filter(|path| !path.exists()),

@@ -69,6 +69,6 @@ impl ShutdownSignals {
             () = receive(hangup) => {}
         }
         tokio::spawn(hurry_on_interrupt());
-        crate::runs_beside::signal();
+        crate::local_runs::signal();
     }
 }

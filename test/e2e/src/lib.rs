@@ -26,7 +26,7 @@ pub use oracle::{Acknowledged, ExpectedSandboxes, Oracle};
 pub use procs::{Process, alive, descendants, kill, kill_group, supervisor};
 pub use program::{Output, Running};
 pub use server::{Server, SharedServer};
-pub use shell::SHELL_WORDS;
+pub use shell::SHELL_PRELUDE;
 pub use test_env::TestEnv;
 pub use wait::{TIMEOUT, until, until_within};
 

@@ -7,11 +7,11 @@ use prism_test_kit::{Requirement, report_skip};
 
 use crate::{Server, TestEnv};
 
-/// Stops at the first line that fails, and has a few words for what is expected.
+/// Bash prelude that exits on the first failure and defines assertion helpers.
 ///
 /// Every command of a pipeline must succeed, so write an expected failure as `ends 1 a | b`. Avoid
 /// readers that exit early, such as `grep -q` and `head`, or wrap the writer in `may_be_cut`.
-pub const SHELL_WORDS: &str = r#"set -Eeuo pipefail
+pub const SHELL_PRELUDE: &str = r#"set -Eeuo pipefail
 trap 'echo "failed with ${PIPESTATUS[*]}: $BASH_COMMAND" >&2' ERR
 trap 'kill $(jobs -p) 2> /dev/null || true' EXIT
 sb() { prismctl sandbox "$@"; }
@@ -26,27 +26,27 @@ soon() { for _ in $(seq 600); do "$@" > /dev/null 2>&1 && return; sleep 0.1; don
 "#;
 
 impl Server {
-    /// Runs lines in which `prismctl` talks to this server.
+    /// Runs a bash script in which `prismctl` connects to this server.
     ///
     /// # Panics
-    /// When one of them fails.
-    pub fn bash(&self, lines: &str) {
-        self.place.bash(lines);
+    /// Panics if a command fails.
+    pub fn bash(&self, script: &str) {
+        self.place.bash(script);
     }
 }
 
 impl TestEnv {
-    /// Runs lines that see only this place.
+    /// Runs a bash script with only this test environment's variables and directories.
     ///
     /// # Panics
-    /// When one of them fails.
-    pub fn bash(&self, lines: &str) {
+    /// Panics if a command fails.
+    pub fn bash(&self, script: &str) {
         let prismctl = self.command("prismctl");
-        let note = self.path().join("skipped");
+        let skip_note = self.path().join("skipped");
         let mut bash = Command::new("bash");
         bash.env_clear()
             .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
-            .env("SKIP_NOTE", &note)
+            .env("SKIP_NOTE", &skip_note)
             .envs(
                 prismctl
                     .get_envs()
@@ -54,14 +54,17 @@ impl TestEnv {
             )
             .current_dir(self.work())
             .stdin(std::process::Stdio::null())
-            .args(["-c", &format!("PATH=${{0%/*}}:$PATH\n{SHELL_WORDS}{lines}")])
+            .args([
+                "-c",
+                &format!("PATH=${{0%/*}}:$PATH\n{SHELL_PRELUDE}{script}"),
+            ])
             .arg(prismctl.get_program());
         self.launch(bash).wait(Duration::from_secs(900)).expect(0);
         for (extension, requirement) in [
             ("required", Requirement::Required),
             ("optional", Requirement::Optional),
         ] {
-            if let Ok(reason) = std::fs::read_to_string(note.with_extension(extension)) {
+            if let Ok(reason) = std::fs::read_to_string(skip_note.with_extension(extension)) {
                 report_skip(requirement, reason);
             }
         }

@@ -7,7 +7,7 @@ mod replay;
 
 use prism_e2e::{TestEnv, is_long};
 
-use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
+use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 
 /// Runs a script of `agents/shell`, given with its arguments.
 fn run(account: &str, script: &str) {
@@ -25,7 +25,7 @@ fn a_kill_restores_files_and_database_to_the_last_step() {
 
 #[test]
 fn an_ordinary_accounts_directory_is_restored_after_a_kill() {
-    run(AS_ACCOUNT, "kill.sh");
+    run(AS_USER, "kill.sh");
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn the_directory_is_restored_on_another_node_after_node_loss() {
 
 #[test]
 fn an_ordinary_accounts_directory_survives_node_loss() {
-    run(AS_ACCOUNT, "node-loss.sh");
+    run(AS_USER, "node-loss.sh");
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_commands_edits_in_its_default_directory_survive_idle_stops() {
 
 #[test]
 fn an_ordinary_accounts_working_directory_survives_idle_stops() {
-    run(AS_ACCOUNT, "workdir.sh");
+    run(AS_USER, "workdir.sh");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn a_shell_agent_keeps_its_container_image() {
 #[test]
 fn an_ordinary_accounts_agent_runs_as_the_images_user() {
     let subordinate_ids = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid";
-    run(&format!("{subordinate_ids}\n{AS_ACCOUNT}"), "image.sh");
+    run(&format!("{subordinate_ids}\n{AS_USER}"), "image.sh");
 }
 
 #[test]

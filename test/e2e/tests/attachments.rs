@@ -8,10 +8,10 @@ mod network;
 mod rule_changes;
 mod workloads;
 
-use prism_e2e::{SHELL_WORDS, TestEnv};
+use prism_e2e::{SHELL_PRELUDE, TestEnv};
 
-/// A `/dev` as distributions have it, to which stand-ins can be added.
-const MACHINE: &str = r#"ip link set lo up
+/// Sets up a private `/dev` like a distribution's, to which tests can add mock devices.
+const MACHINE_SETUP: &str = r#"ip link set lo up
 mkdir ../dev; mount -t tmpfs -o mode=755 none ../dev
 cp -a /dev/{null,zero,full,random,urandom,tty,ptmx,fd,std*} ../dev; mkdir ../dev/{net,pts}; mkdir -m 1777 ../dev/shm
 mount --bind /dev/pts ../dev/pts; mknod -m 666 ../dev/net/tun c 10 200; mount --move ../dev /dev
@@ -19,27 +19,28 @@ mount --bind /dev/pts ../dev/pts; mknod -m 666 ../dev/net/tun c 10 200; mount --
 
 pub(crate) const AS_ROOT: &str = "";
 
-/// The programs may lie where only root gets.
-pub(crate) const AS_ACCOUNT: &str = r#"mkdir ../bin; cp $(which prismctl prismd prism-vm) ../bin; chown -R prism-test: ..
+/// Switches to an unprivileged user. Copies the binaries first, because their directory may be
+/// accessible only to root.
+pub(crate) const AS_USER: &str = r#"mkdir ../bin; cp $(which prismctl prismd prism-vm) ../bin; chown -R prism-test: ..
 PATH=${PWD%/*}/bin:/usr/bin setpriv --reuid prism-test --regid prism-test --clear-groups "#;
 
-/// Root prepares the machine; the lines are run by root, and on another such machine by an ordinary account.
-fn on_machine(prepare: &str, lines: &str) {
-    on_machine_as(AS_ROOT, prepare, lines);
-    on_machine_as(AS_ACCOUNT, prepare, lines);
+/// Runs `script` twice in fresh namespaces: as root, and as an unprivileged user. `prepare` runs as root before each.
+fn on_machine(prepare: &str, script: &str) {
+    on_machine_as(AS_ROOT, prepare, script);
+    on_machine_as(AS_USER, prepare, script);
 }
 
-/// Runs the lines once. `who` is [`AS_ROOT`] or [`AS_ACCOUNT`].
-pub(crate) fn on_machine_as(who: &str, prepare: &str, lines: &str) {
-    let place = TestEnv::new();
-    place.write("world.py", include_str!("attachments/world.py"));
-    place.write(
+/// Runs `script` once. `run_as` is [`AS_ROOT`] or [`AS_USER`].
+pub(crate) fn on_machine_as(run_as: &str, prepare: &str, script: &str) {
+    let env = TestEnv::new();
+    env.write("world.py", include_str!("attachments/world.py"));
+    env.write(
         "lines.sh",
-        [SHELL_WORDS, include_str!("projects/words.sh"), lines].concat(),
+        [SHELL_PRELUDE, include_str!("projects/words.sh"), script].concat(),
     );
-    place.write(
+    env.write(
         "machine.sh",
-        format!("{SHELL_WORDS}{MACHINE}{prepare}\n{who}bash lines.sh"),
+        format!("{SHELL_PRELUDE}{MACHINE_SETUP}{prepare}\n{run_as}bash lines.sh"),
     );
-    place.bash("unshare --net --mount bash machine.sh");
+    env.bash("unshare --net --mount bash machine.sh");
 }

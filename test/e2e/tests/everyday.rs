@@ -26,15 +26,15 @@ use serde_json::Value;
 
 const SMALL: &str = "resources: {cpu: 100m, memory: 32Mi}\n";
 
-/// A job file of the place, submitted and waited for; how that ended.
-fn submitted(server: &Server, text: &str) -> prism_e2e::Output {
+/// Writes a job file, submits it and waits for the job. Returns the output of `prismctl`.
+fn submit_and_wait(server: &Server, text: &str) -> prism_e2e::Output {
     let file = server
         .place
         .write("everyday.yaml", format!("{text}\n{SMALL}"));
     server.ctl(&["job", "submit", &file, "--wait"])
 }
 
-/// More than a log keeps, for somebody who is busy with something else first.
+/// The output exceeds the log size limit, and the reader starts late.
 #[test]
 fn a_slow_reader_gets_all_that_a_command_prints() {
     let server = Server::start();
@@ -47,7 +47,7 @@ fn a_slow_reader_gets_all_that_a_command_prints() {
         .stdout(Stdio::piped())
         .spawn()
         .expect("prismctl starts");
-    // The test's input: a reader that takes its time.
+    // Simulate a slow reader.
     std::thread::sleep(Duration::from_secs(3));
     let mut got = String::new();
     let mut stdout = child.stdout.take().expect("a pipe");
@@ -59,71 +59,69 @@ fn a_slow_reader_gets_all_that_a_command_prints() {
 }
 
 #[test]
-fn the_same_run_again_runs_what_failed_and_can_be_read_afterwards() {
-    let place = TestEnv::new();
+fn a_rerun_retries_only_failed_tasks_and_stays_readable() {
+    let env = TestEnv::new();
     let fails = "[ $PRISM_TASK_INDEX != 3 ] || [ $PRISM_TASK_ATTEMPT != 1 ]";
     let text = format!("job: five\narray: 5\ncommand: 'echo said {{index}}; {fails}'\n{SMALL}");
-    let file = place.write("five.yaml", text);
-    place.ctl(&["run", &file]).expect(3);
-    let again = place.ctl(&["run", &file]).expect(0);
+    let file = env.write("five.yaml", text);
+    env.ctl(&["run", &file]).expect(3);
+    let again = env.ctl(&["run", &file]).expect(0);
     assert!(again.stderr.contains("1 of 5"), "{}", again.stderr);
-    let printed = place.ctl(&["job", "logs", "five", "--task", "3"]).expect(0);
+    let printed = env.ctl(&["job", "logs", "five", "--task", "3"]).expect(0);
     assert_eq!(printed.stdout, "said 3\n");
-    let results = place
+    let results = env
         .ctl(&["job", "results", "five", "-o", "ndjson"])
         .expect(0);
-    let tries = results.stdout.lines().map(|line| {
+    let attempts = results.stdout.lines().map(|line| {
         let result: Value = serde_json::from_str(line).expect("JSON");
         result["attempt"].as_u64().expect("a number")
     });
-    assert_eq!(tries.collect::<Vec<_>>(), [1, 1, 1, 2, 1]);
-    place.ctl(&["job", "logs", "six"]).expect(4);
+    assert_eq!(attempts.collect::<Vec<_>>(), [1, 1, 1, 2, 1]);
+    env.ctl(&["job", "logs", "six"]).expect(4);
 }
 
 #[test]
-fn why_a_task_failed_is_told_wherever_one_looks() {
+fn every_view_shows_why_a_task_failed() {
     let server = Server::start();
     let fails =
         "printf \"Traceback (most recent call last):\\n  File x\\nValueError: bad\\n\" >&2; exit 1";
-    submitted(&server, &format!("job: bad\ncommand: '{fails}'\n")).expect(1);
-    for look in [
+    submit_and_wait(&server, &format!("job: bad\ncommand: '{fails}'\n")).expect(1);
+    for args in [
         &["job", "get", "bad"][..],
         &["job", "results", "bad"],
         &["explain", "bad"],
         &["explain", "bad.0"],
         &["events", "--subject", "bad"],
     ] {
-        let told = server.ctl(look).expect(0).stdout;
-        assert!(told.contains("ValueError: bad"), "{look:?}: {told}");
-        let reason = told.split("last output").next().unwrap_or_default();
-        assert!(!reason.contains("Traceback"), "{look:?}: {told}");
+        let stdout = server.ctl(args).expect(0).stdout;
+        assert!(stdout.contains("ValueError: bad"), "{args:?}: {stdout}");
+        let reason = stdout.split("last output").next().unwrap_or_default();
+        assert!(!reason.contains("Traceback"), "{args:?}: {stdout}");
     }
     let wrong = server.ctl(&["events", "--subject", "bed"]).expect(1);
     assert!(wrong.stderr.contains("did you mean"), "{}", wrong.stderr);
 }
 
 #[test]
-fn files_keep_their_order_in_time_and_who_may_read_them() {
-    let place = TestEnv::new();
-    let folder = place.work().join("src");
-    std::fs::create_dir(&folder).expect("a folder");
+fn uploads_preserve_mtime_order_and_permissions() {
+    let env = TestEnv::new();
+    let dir = env.work().join("src");
+    std::fs::create_dir(&dir).expect("a folder");
     for (name, age) in [("b.c", 2), ("a.o", 1)] {
-        let file = std::fs::File::create(folder.join(name)).expect("a file");
+        let file = std::fs::File::create(dir.join(name)).expect("a file");
         let at = std::time::SystemTime::now() - Duration::from_secs(age * 3_600);
         file.set_modified(at).expect("its time");
     }
-    let look = "stat -c %a key; [ src/a.o -nt src/b.c ] && echo newer";
+    let command = "stat -c %a key; [ src/a.o -nt src/b.c ] && echo newer";
     let files = "files: [src, {path: key, mode: \"0600\", content: secret}]";
-    let text = format!("job: look\ncommand: '{look}'\n{files}\n{SMALL}");
-    place
-        .ctl(&["run", &place.write("look.yaml", text)])
-        .expect(0);
-    let printed = place.ctl(&["job", "logs", "look"]).expect(0);
+    let text = format!("job: look\ncommand: '{command}'\n{files}\n{SMALL}");
+    env.ctl(&["run", &env.write("look.yaml", text)]).expect(0);
+    let printed = env.ctl(&["job", "logs", "look"]).expect(0);
     assert_eq!(printed.stdout, "600\nnewer\n");
 }
 
 #[test]
-fn a_list_comes_from_anywhere_and_may_be_empty() {
+fn map_input_can_come_from_stdin_and_be_empty() {
     let server = Server::start();
     let map = |input: &[u8], more: &[&str]| {
         let submit = [
@@ -149,31 +147,31 @@ fn a_list_comes_from_anywhere_and_may_be_empty() {
 }
 
 #[test]
-fn a_bad_night_ends_with_it() {
+fn a_group_failure_does_not_block_the_next_round() {
     let server = Server::start();
     for (load, report) in [("true", 0), ("false", 1), ("true", 0)] {
         let text = format!("job: load\ngroup: nightly\ncommand: [\"{load}\"]\n");
-        submitted(&server, &text).expect(i32::from(load == "false"));
+        submit_and_wait(&server, &text).expect(i32::from(load == "false"));
         let text = "job: report\nafter: [nightly]\ncommand: echo done\n";
-        submitted(&server, text).expect(report);
-        // Once more, without new loads: it is the same night.
-        submitted(&server, text).expect(report);
+        submit_and_wait(&server, text).expect(report);
+        // Without a new load job, repeating the report gives the same outcome.
+        submit_and_wait(&server, text).expect(report);
     }
 }
 
 #[test]
-fn what_runs_once_at_a_time_waits_for_the_one_before() {
+fn a_single_instance_job_waits_for_its_predecessor() {
     let server = Server::start();
     let text = format!(
         "job: import\nsingle_instance: true\ncommand: 'sleep 2; echo \"{{\\\"fence\\\": $PRISM_FENCE}}\"'\n{SMALL}"
     );
     let file = server.place.write("import.yaml", text);
-    let night = || server.ctl(&["job", "submit", &file]).expect(0).stdout;
-    let (first, second) = (night(), night());
+    let submit = || server.ctl(&["job", "submit", &file]).expect(0).stdout;
+    let (first, second) = (submit(), submit());
     let wait = ["job", "wait", first.trim(), second.trim()];
     server.ctl(&wait).expect(0);
-    let of = |id: &str| server.results(id.trim())[0].clone();
-    let (first, second) = (of(&first), of(&second));
+    let result_of = |id: &str| server.results(id.trim())[0].clone();
+    let (first, second) = (result_of(&first), result_of(&second));
     let number = |result: &Value, name: &str| result[name].as_u64().expect("a number");
     let ended = number(&first, "started") + number(&first, "wall_ms");
     assert!(number(&second, "started") >= ended, "{first} {second}");
@@ -181,13 +179,13 @@ fn what_runs_once_at_a_time_waits_for_the_one_before() {
 }
 
 #[test]
-fn what_cannot_run_is_warned_of_and_waiting_has_an_end() {
+fn an_unschedulable_job_warns_and_job_wait_times_out() {
     let server = Server::start();
     let args = [
         "job", "submit", "--queue", "--name", "far", "--image", "none:1", "--", "true",
     ];
-    let said = server.ctl(&args).expect(0).stderr;
-    assert!(said.contains("lacks the image none:1"), "{said}");
+    let stderr = server.ctl(&args).expect(0).stderr;
+    assert!(stderr.contains("lacks the image none:1"), "{stderr}");
     server
         .ctl(&["job", "wait", "far", "--time-limit", "1s"])
         .expect(124);

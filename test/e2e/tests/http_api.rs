@@ -8,24 +8,31 @@ mod streams;
 mod subjects;
 mod webhooks;
 
-/// Starts a server at `$api`; the programs of the folder `http_api` are in `$here`.
-const WORDS: &str = concat!(
+/// Bash prelude that starts a server at `$api`. `$here` is the `http_api` directory, which holds the helper programs.
+const PRELUDE: &str = concat!(
     "here='",
     env!("CARGO_MANIFEST_DIR"),
     "/tests/http_api'\n",
     include_str!("http_api/words.sh")
 );
 
-fn bash(lines: &str) {
-    prism_e2e::TestEnv::new().bash(&[WORDS, lines].concat());
+fn bash(script: &str) {
+    prism_e2e::TestEnv::new().bash(&[PRELUDE, script].concat());
 }
 
-/// For requests that name any host: there is only a loopback of their own. Needs root.
-fn without_network(lines: &str) {
-    let place = prism_e2e::TestEnv::new();
-    place.write(
+/// Runs a script in a network namespace with only a loopback, for requests that may name arbitrary
+/// hosts. Requires root.
+fn without_network(script: &str) {
+    let env = prism_e2e::TestEnv::new();
+    env.write(
         "../home/lines",
-        [prism_e2e::SHELL_WORDS, "ip link set lo up\n", WORDS, lines].concat(),
+        [
+            prism_e2e::SHELL_PRELUDE,
+            "ip link set lo up\n",
+            PRELUDE,
+            script,
+        ]
+        .concat(),
     );
-    place.bash("unshare --net bash ~/lines");
+    env.bash("unshare --net bash ~/lines");
 }

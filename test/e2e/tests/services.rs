@@ -8,7 +8,7 @@ mod traffic;
 
 use prism_e2e::TestEnv;
 
-use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
+use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 use crate::workloads::script;
 
 pub(crate) const HELPERS: &str = include_str!("services/helpers.sh");
@@ -37,5 +37,5 @@ pub(crate) fn run_as(account: &str, lines: &str) {
 
 fn run_as_both(lines: &str) {
     run_as(AS_ROOT, lines);
-    run_as(AS_ACCOUNT, lines);
+    run_as(AS_USER, lines);
 }

@@ -2,7 +2,7 @@
 
 use prism_driver_kit::docker::DockerEngine;
 
-use crate::attachments::{AS_ACCOUNT, AS_ROOT};
+use crate::attachments::{AS_ROOT, AS_USER};
 use crate::services::run_as;
 use crate::stacks::run_with_docker;
 
@@ -55,7 +55,7 @@ stack two up -p second; inside true"#);
 #[test]
 fn postgres_keeps_its_bind_on_prisms_engine() {
     let subordinate_ids = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid\n";
-    for account in [AS_ROOT.to_owned(), [subordinate_ids, AS_ACCOUNT].concat()] {
+    for account in [AS_ROOT.to_owned(), [subordinate_ids, AS_USER].concat()] {
         run_as(
             &account,
             &["engine=prism; start_server\n", POSTGRES].concat(),

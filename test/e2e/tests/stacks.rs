@@ -3,7 +3,7 @@
 use prism_driver_kit::docker::DockerEngine;
 use prism_e2e::TestEnv;
 
-use crate::attachments::{AS_ACCOUNT, AS_ROOT};
+use crate::attachments::{AS_ROOT, AS_USER};
 use crate::docker::{NO_DOCKER_LEFTOVERS, bash_beside, engine_with_registry};
 use crate::services::{HELPERS, SHUTDOWN, THREE_NODES, run_as};
 
@@ -29,7 +29,7 @@ fn the_example_keeps_its_data_on_prisms_engine() {
 #[test]
 fn an_ordinary_accounts_stack_keeps_its_data() {
     run_as(
-        AS_ACCOUNT,
+        AS_USER,
         r#"start_server; stack/build-images.sh; prismctl image load images/redis.tar --timeout 2m
 cat > compose.yaml << 'END'
 services:

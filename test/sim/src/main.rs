@@ -19,7 +19,7 @@ const USAGE: &str =
        prism-sim (--year | --pools) [--seeds N] [--first S] [--seed S] [--bugs]";
 
 #[derive(Default)]
-struct Wanted {
+struct Options {
     seeds: u64,
     first: u64,
     steps: u64,
@@ -35,7 +35,7 @@ struct Wanted {
 }
 
 fn main() -> ExitCode {
-    match wanted().and_then(|w| carry_out(&w)) {
+    match options().and_then(|w| execute(&w)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("prism-sim: {e:#}");
@@ -44,23 +44,23 @@ fn main() -> ExitCode {
     }
 }
 
-fn wanted() -> Result<Wanted> {
-    let mut wanted = Wanted {
+fn options() -> Result<Options> {
+    let mut options = Options {
         seeds: runner::COVERAGE_SEEDS_MIN,
         first: 1,
         steps: STEPS_MAX,
-        ..Wanted::default()
+        ..Options::default()
     };
     let mut args = std::env::args().skip(1);
     while let Some(name) = args.next() {
         match name.as_str() {
-            "--trace" => wanted.trace = true,
-            "--year" => wanted.year = true,
-            "--pools" => wanted.pools = true,
-            "--bugs" => wanted.bugs = true,
-            "--instances" => wanted.scenario = Scenario::Instances,
-            "--agents" => wanted.scenario = Scenario::Agents,
-            "--counts" => wanted.counts = true,
+            "--trace" => options.trace = true,
+            "--year" => options.year = true,
+            "--pools" => options.pools = true,
+            "--bugs" => options.bugs = true,
+            "--instances" => options.scenario = Scenario::Instances,
+            "--agents" => options.scenario = Scenario::Agents,
+            "--counts" => options.counts = true,
             "--help" => {
                 println!("{USAGE}");
                 std::process::exit(0);
@@ -70,80 +70,80 @@ fn wanted() -> Result<Wanted> {
                 let value = value.with_context(|| format!("{name} needs a value\n{USAGE}"))?;
                 let number = || value.parse::<u64>().context("expected a number");
                 match name.as_str() {
-                    "--seeds" => wanted.seeds = number()?,
-                    "--first" => wanted.first = number()?,
-                    "--steps" => wanted.steps = number()?,
-                    "--seed" => wanted.seed = Some(number()?),
-                    "--minutes" => wanted.minutes = Some(value.parse()?),
-                    "--bug" => wanted.bug = Some(value.parse()?),
+                    "--seeds" => options.seeds = number()?,
+                    "--first" => options.first = number()?,
+                    "--steps" => options.steps = number()?,
+                    "--seed" => options.seed = Some(number()?),
+                    "--minutes" => options.minutes = Some(value.parse()?),
+                    "--bug" => options.bug = Some(value.parse()?),
                     other => bail!("unknown argument {other}\n{USAGE}"),
                 }
             }
         }
     }
-    Ok(wanted)
+    Ok(options)
 }
 
-fn carry_out(wanted: &Wanted) -> Result<()> {
-    if wanted.pools {
-        let report = match wanted.seed {
-            _ if wanted.bugs => pools::bugs(wanted.first),
+fn execute(options: &Options) -> Result<()> {
+    if options.pools {
+        let report = match options.seed {
+            _ if options.bugs => pools::bugs(options.first),
             Some(seed) => pools::many(seed, 1),
-            None => pools::many(wanted.first, wanted.seeds),
+            None => pools::many(options.first, options.seeds),
         };
         println!("{}", report?);
         return Ok(());
     }
-    if wanted.year {
-        let told = match wanted.seed {
-            _ if wanted.bugs => year::bugs(wanted.first),
-            Some(seed) => year::many(seed, 1),
-            None => year::many(wanted.first, wanted.seeds),
+    if options.year {
+        let summary = match options.seed {
+            _ if options.bugs => year::check_bugs(options.first),
+            Some(seed) => year::run_seeds(seed, 1),
+            None => year::run_seeds(options.first, options.seeds),
         };
-        println!("{}", told?);
+        println!("{}", summary?);
         return Ok(());
     }
-    if let Some(seed) = wanted.seed {
+    if let Some(seed) = options.seed {
         let outcome = run(
             seed,
-            wanted.scenario,
-            wanted.bug,
-            wanted.steps,
-            wanted.trace,
+            options.scenario,
+            options.bug,
+            options.steps,
+            options.trace,
         );
-        return match runner::failure(seed, wanted.scenario, wanted.bug, &outcome) {
+        return match runner::failure(seed, options.scenario, options.bug, &outcome) {
             Some(failure) => bail!("{failure}"),
             None => Ok(()),
         };
     }
-    if wanted.bugs {
-        return bugs(wanted);
+    if options.bugs {
+        return bugs(options);
     }
-    let until = wanted
+    let deadline = options
         .minutes
         .map(|m| Instant::now() + Duration::from_secs_f64(m * 60.0));
-    let sum = runner::run_seeds(
-        wanted.first,
-        wanted.seeds,
-        wanted.scenario,
-        until,
-        wanted.steps,
+    let totals = runner::run_seeds(
+        options.first,
+        options.seeds,
+        options.scenario,
+        deadline,
+        options.steps,
     )?;
-    if wanted.counts {
-        for (what, times) in &sum.seen {
-            println!("{times:>9}  {what}");
+    if options.counts {
+        for (event, times) in &totals.seen {
+            println!("{times:>9}  {event}");
         }
     }
-    println!("{sum}");
+    println!("{totals}");
     Ok(())
 }
 
-fn bugs(wanted: &Wanted) -> Result<()> {
+fn bugs(options: &Options) -> Result<()> {
     let mut missed = Vec::new();
     let chosen = Bug::ALL.iter().copied();
-    for bug in chosen.filter(|b| wanted.bug.is_none_or(|w| w == *b)) {
-        match runner::find_bug(bug, wanted.first) {
-            Some((seed, how)) => println!("{:<26}seed {seed:<5} {how}", bug.name()),
+    for bug in chosen.filter(|b| options.bug.is_none_or(|w| w == *b)) {
+        match runner::find_bug(bug, options.first) {
+            Some((seed, failure)) => println!("{:<26}seed {seed:<5} {failure}", bug.name()),
             None => missed.push(bug.name()),
         }
     }

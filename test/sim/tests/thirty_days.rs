@@ -16,26 +16,26 @@ fn memory() -> u64 {
 }
 
 #[test]
-fn a_million_tasks_a_day_end_with_the_memory_and_the_stored_bytes_of_one_day() {
+fn memory_and_storage_stay_flat_at_a_million_tasks_a_day() {
     let mut w = World::new(1, 512);
-    // Times of today, which all take the same number of bytes.
+    // Use realistic timestamps, which all encode to the same number of bytes.
     w.now.0 = 1_800_000_000_000;
     let rule = Retention {
         age: Some(Millis::DAY),
         ..Retention::default()
     };
     w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(rule)));
-    let mut taken = Vec::new();
+    let mut samples = Vec::new();
     for hour in 1..=30 * 24 {
         w.advance(3_600_000);
         w.expire();
         let tasks = 1_000_000_u32.div_ceil(24);
         let job = w.submit(hour, array(tasks));
         for first in (0..tasks).step_by(BLOCK as usize) {
-            let some = first..tasks.min(first + BLOCK);
-            assert_eq!(w.place(job, 0, some.clone()), some.end - first);
+            let block = first..tasks.min(first + BLOCK);
+            assert_eq!(w.place(job, 0, block.clone()), block.end - first);
             let done = |index| result(w.task_ref(job, index), success(), Some(r#"{"loss":0.25}"#));
-            let results = some.map(done).collect();
+            let results = block.map(done).collect();
             w.ok(Command::Job(JobCommand::Finished {
                 node: node_id(0),
                 results,
@@ -44,12 +44,12 @@ fn a_million_tasks_a_day_end_with_the_memory_and_the_stored_bytes_of_one_day() {
         assert!(w.job_state(job).is_final());
         if hour % 24 == 0 {
             let stored = w.store.iter().map(|(key, value)| key.len() + value.len());
-            taken.push([memory(), stored.sum::<usize>() as u64]);
+            samples.push([memory(), stored.sum::<usize>() as u64]);
         }
     }
-    let (first, last) = (taken[0], taken[29]);
+    let (first, last) = (samples[0], samples[29]);
     println!("KiB of memory and stored bytes: {first:?} after a day, {last:?} after thirty");
     for (first, last) in first.into_iter().zip(last) {
-        assert!(first.abs_diff(last) <= first / 10, "{taken:?}");
+        assert!(first.abs_diff(last) <= first / 10, "{samples:?}");
     }
 }

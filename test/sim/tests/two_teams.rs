@@ -19,18 +19,21 @@ const DAY: u64 = Millis::DAY.0;
 
 struct Team {
     name: Name,
-    days: u64,
-    most: usize,
-    /// Its jobs that are to be there, with their ends.
+    retention_days: u64,
+    max_jobs: usize,
+    /// The jobs that should still exist, with their finish times.
     jobs: Vec<(JobId, TimeMs)>,
-    /// All that it has made since its namespace was.
-    own: BTreeSet<Id>,
+    /// IDs of everything the team has created since its namespace was last created.
+    owned_ids: BTreeSet<Id>,
 }
 
 impl Team {
-    fn arrive(&mut self, w: &mut World) {
+    fn create_namespace(&mut self, w: &mut World) {
         w.ok(namespace(self.name.as_str(), Quota::default()));
-        let (age, jobs) = (Some(Millis(self.days * DAY)), u32::try_from(self.most).ok());
+        let (age, jobs) = (
+            Some(Millis(self.retention_days * DAY)),
+            u32::try_from(self.max_jobs).ok(),
+        );
         let rule = Retention {
             age,
             jobs,
@@ -40,10 +43,10 @@ impl Team {
             name: self.name.clone(),
             rule,
         }));
-        (self.jobs, self.own) = Default::default();
+        (self.jobs, self.owned_ids) = Default::default();
     }
 
-    /// Both teams use the same few names.
+    /// Runs one job and one sandbox. Both teams use the same few names.
     fn work(&mut self, w: &mut World, rng: &mut Rng) {
         w.advance(1_000);
         let name = name(&format!("job-{}", rng.below(5)));
@@ -65,17 +68,18 @@ impl Team {
             spec,
         }));
         w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
-        self.own.extend([job.0, id.0]);
+        self.owned_ids.extend([job.0, id.0]);
         if rng.below(10) == 0 {
-            let which = usize::try_from(rng.below(self.jobs.len() as u64)).expect("it is small");
+            let index = usize::try_from(rng.below(self.jobs.len() as u64)).expect("it is small");
             w.ok(Command::Job(JobCommand::Remove {
-                id: self.jobs.remove(which).0,
+                id: self.jobs.remove(index).0,
             }));
         }
     }
 
-    /// Asks for these ids and all names, as one who sees its namespace only.
-    fn check_answers(&self, w: &World, ids: impl Iterator<Item = Id>) {
+    /// Looks up these IDs and every name with access to only this team's namespace, and checks that
+    /// nothing leaks or vanishes.
+    fn check_lookups(&self, w: &World, ids: impl Iterator<Item = Id>) {
         let (state, visibility) = (&w.state, Visibility::of(&self.name));
         let names = (0..5).map(|n| format!("job-{n}")).chain(["box".to_owned()]);
         for text in ids.map(|id| id.to_string()).chain(names) {
@@ -97,22 +101,23 @@ impl Team {
                     .map(|sandbox| sandbox.id.0),
             ];
             assert!(
-                found.iter().flatten().all(|id| self.own.contains(id)),
+                found.iter().flatten().all(|id| self.owned_ids.contains(id)),
                 "{text}"
             );
-            let is_own_job = |id: Id| self.own.contains(&id) && job_id(id.unix_ms()).0 == id;
-            let is_told = found[0].or(found[1]).is_some();
+            let is_own_job = |id: Id| self.owned_ids.contains(&id) && job_id(id.unix_ms()).0 == id;
+            let is_reported = found[0].or(found[1]).is_some();
             assert!(
-                is_told || !text.parse().is_ok_and(is_own_job),
+                is_reported || !text.parse().is_ok_and(is_own_job),
                 "{text} vanished unsaid"
             );
         }
     }
 
     fn check_lists(&mut self, w: &World) {
-        let is_young = |at: TimeMs| at.0 + self.days * DAY > w.now.0;
-        self.jobs.retain(|(_, ended)| is_young(*ended));
-        self.jobs.drain(..self.jobs.len().saturating_sub(self.most));
+        let is_retained = |at: TimeMs| at.0 + self.retention_days * DAY > w.now.0;
+        self.jobs.retain(|(_, ended)| is_retained(*ended));
+        self.jobs
+            .drain(..self.jobs.len().saturating_sub(self.max_jobs));
         let (state, visibility) = (&w.state, Visibility::of(&self.name));
         let listed = state
             .jobs()
@@ -132,43 +137,49 @@ impl Team {
                 Subject::Sandbox(id) => id.0,
                 _ => continue,
             };
-            assert!(self.own.contains(&id) && is_young(event.at), "{event:?}");
+            assert!(
+                self.owned_ids.contains(&id) && is_retained(event.at),
+                "{event:?}"
+            );
         }
     }
 }
 
-fn year(seed: u64) {
+fn simulate_year(seed: u64) {
     let (mut w, mut rng) = (World::new(1, 4), Rng::new(seed));
-    let mut teams = [("amber", 30, 1_000), ("birch", 90, 40)].map(|(team, days, most)| {
-        let (jobs, own) = Default::default();
-        Team {
-            name: name(team),
-            days,
-            most,
-            jobs,
-            own,
-        }
-    });
+    let mut teams =
+        [("amber", 30, 1_000), ("birch", 90, 40)].map(|(team, retention_days, max_jobs)| {
+            let (jobs, owned_ids) = Default::default();
+            Team {
+                name: name(team),
+                retention_days,
+                max_jobs,
+                jobs,
+                owned_ids,
+            }
+        });
     w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(
         Retention::default(),
     )));
-    teams.iter_mut().for_each(|team| team.arrive(&mut w));
+    teams
+        .iter_mut()
+        .for_each(|team| team.create_namespace(&mut w));
     let mut all = BTreeSet::new();
     for day in 1..=365 {
         for team in &mut teams {
             (0..rng.below(6)).for_each(|_| team.work(&mut w, &mut rng));
-            all.extend(team.own.iter().copied());
+            all.extend(team.owned_ids.iter().copied());
             if rng.below(120) == 0 {
                 w.ok(Command::Access(AccessCommand::RemoveNamespace {
                     name: team.name.clone(),
                 }));
-                team.arrive(&mut w);
+                team.create_namespace(&mut w);
             }
         }
         for team in &teams {
-            // Today's, while their sandboxes are remembered, and a part of all before.
+            // Check today's IDs, while their sandboxes are still on record, and a sample of older ones.
             let today = all.iter().rev().take(20);
-            team.check_answers(
+            team.check_lookups(
                 &w,
                 today.chain(all.iter().skip(day % 16).step_by(16)).copied(),
             );
@@ -191,11 +202,11 @@ fn year(seed: u64) {
         assert!(w.state.footprint().0 <= jobs as u64 * 5_000);
     }
     w.check();
-    leave_alone(w);
+    check_everything_expires(w);
 }
 
-/// All goes, and at last also what is remembered of that.
-fn leave_alone(mut w: World) {
+/// Checks that all work eventually expires, followed by the records of its removal.
+fn check_everything_expires(mut w: World) {
     for _ in 0..2 {
         w.advance(401 * DAY);
         w.expire();
@@ -223,6 +234,6 @@ fn leave_alone(mut w: World) {
 }
 
 #[test]
-fn each_team_has_what_its_rule_says_and_nothing_of_anybody_else() {
-    (1..=3).for_each(year);
+fn each_team_sees_only_its_own_data_within_its_retention() {
+    (1..=3).for_each(simulate_year);
 }

@@ -6,10 +6,10 @@ use flate2::Compression;
 use super::{DirEntries, PackageFile, tar};
 use crate::repo::Repo;
 
-/// What runs at installation and removal.
+/// Maintainer scripts that run on installation and removal.
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
-/// The file's name and what is in it.
+/// Builds the package and returns its file name and contents.
 pub fn package(
     repo: &Repo,
     version: &str,
@@ -22,7 +22,7 @@ pub fn package(
         other => bail!("Debian's name for the architecture {other} is not known here"),
     };
     let size: usize = files.iter().map(|f| f.content.len().div_ceil(1024)).sum();
-    let about = format!(
+    let control_text = format!(
         "Package: prism\n\
          Version: {version}\n\
          Architecture: {architecture}\n\
@@ -38,28 +38,28 @@ pub fn package(
          sweeps, and commands in isolated Linux sandboxes. One daemon, prismd, and one\n \
          command line, prismctl; nothing else has to be installed or running.\n"
     );
-    let mut control = vec![PackageFile::new("control", about)];
+    let mut control = vec![PackageFile::new("control", control_text)];
     for name in SCRIPTS {
         let script = repo.read(&format!("packaging/debian/{name}"))?;
-        control.push(PackageFile::new(name, script).program());
+        control.push(PackageFile::new(name, script).executable());
     }
     let mut content = b"!<arch>\n".to_vec();
-    member(&mut content, "debian-binary", b"2.0\n");
-    member(
+    append_member(&mut content, "debian-binary", b"2.0\n");
+    append_member(
         &mut content,
         "control.tar.gz",
         &tar(&control, DirEntries::Implied, level)?,
     );
-    member(
+    append_member(
         &mut content,
         "data.tar.gz",
-        &tar(files, DirEntries::Told, level)?,
+        &tar(files, DirEntries::Explicit, level)?,
     );
     Ok((format!("prism_{version}_{architecture}.deb"), content))
 }
 
 /// Adds a file to an `ar` archive.
-fn member(archive: &mut Vec<u8>, name: &str, content: &[u8]) {
+fn append_member(archive: &mut Vec<u8>, name: &str, content: &[u8]) {
     let size = content.len();
     let header = format!(
         "{name:<16}{:<12}{:<6}{:<6}{:<8}{size:<10}`\n",
@@ -77,11 +77,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_begin_at_even_places_after_a_header_of_sixty_bytes() {
+    fn members_have_sixty_byte_headers_and_even_offsets() {
         let mut archive = Vec::new();
-        member(&mut archive, "a", b"odd");
+        append_member(&mut archive, "a", b"odd");
         assert_eq!(archive.len(), 60 + 4);
-        member(&mut archive, "b", b"even");
+        append_member(&mut archive, "b", b"even");
         assert_eq!(archive.len(), 64 + 60 + 4);
         assert!(archive[64..].starts_with(b"b               0 "));
     }

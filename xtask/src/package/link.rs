@@ -12,21 +12,21 @@ use crate::repo::Repo;
 
 /// The installed programs.
 pub const PROGRAMS: [&str; 3] = ["prismctl", "prismd", "prism-vm"];
-/// The newest version of glibc that they may ask for.
-const NEWEST: (u32, u32) = (2, 31);
+/// The newest glibc version that the binaries may require.
+const GLIBC_MAX: (u32, u32) = (2, 31);
 
-/// The directory with the linked programs.
-pub fn programs(repo: &Repo, profile: Profile, home: &Path) -> Result<PathBuf> {
-    let root = sysroot::ready(home)?;
+/// Relinks the binaries and returns the directory that contains them.
+pub fn relink(repo: &Repo, profile: Profile, work_dir: &Path) -> Result<PathBuf> {
+    let root = sysroot::ensure(work_dir)?;
     let (root, triple) = (
         root.display(),
         format!("{}-linux-gnu", std::env::consts::ARCH),
     );
-    let bin = home.join("bin");
+    let bin = work_dir.join("bin");
     fs::create_dir_all(&bin)?;
-    let mut made = Ok(());
+    let mut result = Ok(());
     for name in PROGRAMS {
-        // The linker would find this machine's libraries first without the second and third.
+        // Without `-B` and `-L`, the linker would find the host's libraries first.
         let flags = [
             format!("link-arg=--sysroot={root}"),
             format!("link-arg=-B{root}/usr/lib/{triple}"),
@@ -39,20 +39,20 @@ pub fn programs(repo: &Repo, profile: Profile, home: &Path) -> Result<PathBuf> {
             // Symbols are a third of an unoptimised binary, and the test VM unpacks slowly.
             command.arg("-Cstrip=symbols");
         }
-        made = made.and_then(|()| {
+        result = result.and_then(|()| {
             run(&mut command)?;
             fs::copy(
                 repo.root.join(profile.directory()).join(name),
                 bin.join(name),
             )?;
-            check(&bin.join(name))
+            check_glibc(&bin.join(name))
         });
     }
-    // Puts this machine's own programs back into their place, which takes no time.
+    // Restore the binaries linked for the host, which is nearly instant.
     run(repo
         .cargo()
         .args(["build", profile.flag(), "--quiet", "--bins"]))?;
-    made.map(|()| bin)
+    result.map(|()| bin)
 }
 
 fn run(command: &mut Command) -> Result<()> {
@@ -66,17 +66,17 @@ fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Nothing newer than [`NEWEST`] may be asked for.
-fn check(program: &Path) -> Result<()> {
-    let listed = Command::new("objdump").arg("-T").arg(program).output();
-    let listed = listed.context("objdump, of binutils, could not be started")?;
-    let listed = String::from_utf8_lossy(&listed.stdout);
-    if !listed.contains("GLIBC_") {
+/// Fails if a binary requires a glibc newer than [`GLIBC_MAX`].
+fn check_glibc(program: &Path) -> Result<()> {
+    let symbols = Command::new("objdump").arg("-T").arg(program).output();
+    let symbols = symbols.context("objdump, of binutils, could not be started")?;
+    let symbols = String::from_utf8_lossy(&symbols.stdout);
+    if !symbols.contains("GLIBC_") {
         bail!("objdump does not say which glibc {program:?} asks for");
     }
-    let newer: Vec<&str> = listed.lines().filter(|line| is_newer(line)).collect();
+    let newer: Vec<&str> = symbols.lines().filter(|line| is_newer(line)).collect();
     if !newer.is_empty() {
-        let (major, minor) = NEWEST;
+        let (major, minor) = GLIBC_MAX;
         bail!(
             "{program:?} asks for more than glibc {major}.{minor}:\n{}",
             newer.join("\n")
@@ -93,7 +93,7 @@ fn is_newer(line: &str) -> bool {
     let version = version.split([')', ' ']).next().unwrap_or_default();
     let mut numbers = version.split('.').map(str::parse);
     match (numbers.next(), numbers.next()) {
-        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) > NEWEST,
+        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) > GLIBC_MAX,
         // Such as GLIBC_PRIVATE, or GLIBC_ABI_DT_RELR of 2.36.
         _ => true,
     }

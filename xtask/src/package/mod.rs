@@ -18,7 +18,7 @@ use flate2::write::GzEncoder;
 use crate::profile::Profile;
 use crate::repo::Repo;
 
-/// Makes both and prints where they are.
+/// Builds the package and the archive, and prints their paths.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let out = match args {
         [] => None,
@@ -35,12 +35,12 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
 ///
 /// An unoptimised build is only for the test VM. It gets no archive, and no compression, which is slow to emulate.
 pub fn create(repo: &Repo, profile: Profile, out: Option<PathBuf>) -> Result<Vec<PathBuf>> {
-    let home = repo.root.join("target/package");
-    let out = out.unwrap_or_else(|| home.clone());
-    for directory in [&home, &out] {
+    let work_dir = repo.root.join("target/package");
+    let out = out.unwrap_or_else(|| work_dir.clone());
+    for directory in [&work_dir, &out] {
         fs::create_dir_all(directory).with_context(|| format!("making {directory:?}"))?;
     }
-    let programs = link::programs(repo, profile, &home)?;
+    let programs = link::relink(repo, profile, &work_dir)?;
     let files = tree::files(repo, &programs)?;
     let version = version(repo)?;
     let level = match profile {
@@ -49,17 +49,17 @@ pub fn create(repo: &Repo, profile: Profile, out: Option<PathBuf>) -> Result<Vec
     };
     let (name, content) = deb::package(repo, &version, &files, level)?;
     let package = out.join(name);
-    put(&package, &content)?;
+    write_atomic(&package, &content)?;
     if profile == Profile::Dev {
         return Ok(vec![package]);
     }
     let architecture = std::env::consts::ARCH;
     let archive = out.join(format!("prism-{version}-{architecture}-linux.tar.gz"));
-    put(&archive, &tar(&files, DirEntries::Implied, level)?)?;
+    write_atomic(&archive, &tar(&files, DirEntries::Implied, level)?)?;
     Ok(vec![package, archive])
 }
 
-/// The version that all crates have.
+/// The version shared by all crates in the workspace.
 fn version(repo: &Repo) -> Result<String> {
     let metadata = repo.metadata(&["--no-deps", "--offline"])?;
     let packages = metadata["packages"].as_array().into_iter().flatten();
@@ -68,8 +68,8 @@ fn version(repo: &Repo) -> Result<String> {
     Ok(version.context("cargo knows no package prism")?.to_owned())
 }
 
-/// Whole or not at all: whoever installs the one that is there is not disturbed.
-fn put(path: &Path, content: &[u8]) -> Result<()> {
+/// Writes a file atomically, so that a concurrent installation of the old file is unaffected.
+fn write_atomic(path: &Path, content: &[u8]) -> Result<()> {
     let part = path.with_extension("part");
     let written = File::create(&part).and_then(|mut file| file.write_all(content));
     written
@@ -77,26 +77,26 @@ fn put(path: &Path, content: &[u8]) -> Result<()> {
         .with_context(|| format!("writing {path:?}"))
 }
 
-/// Compresses one file, the same each time.
+/// Compresses data reproducibly.
 fn gzip(content: &[u8]) -> Result<Vec<u8>> {
     let mut file = GzEncoder::new(Vec::new(), Compression::default());
     file.write_all(content)?;
     Ok(file.finish()?)
 }
 
-/// A file of the packages.
+/// A file to include in the packages.
 #[derive(Clone, Debug)]
 pub struct PackageFile {
-    /// Where it lies, from the root of the system, without the first slash.
+    /// Installation path, without the leading slash.
     pub path: PathBuf,
-    /// Its permissions.
+    /// Permission bits.
     pub mode: u32,
-    /// What is in it.
+    /// File contents.
     pub content: Vec<u8>,
 }
 
 impl PackageFile {
-    /// One that everybody reads.
+    /// Creates a world-readable file.
     pub fn new(path: impl Into<PathBuf>, content: impl Into<Vec<u8>>) -> Self {
         Self {
             path: path.into(),
@@ -105,24 +105,24 @@ impl PackageFile {
         }
     }
 
-    /// The same as a program.
-    pub fn program(mut self) -> Self {
+    /// Makes the file executable.
+    pub fn executable(mut self) -> Self {
         self.mode = 0o755;
         self
     }
 }
 
-/// Whether an archive has entries for the folders that its files lie in.
+/// Whether an archive has entries for its files' parent directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirEntries {
-    /// dpkg makes none that is not there.
-    Told,
-    /// Unpacked over a system, those that are there stay as they are.
+    /// Include them, because dpkg does not create missing directories.
+    Explicit,
+    /// Omit them, so that unpacking over a system leaves existing directories unchanged.
     Implied,
 }
 
-/// A compressed archive in which all belongs to root.
-pub fn tar(files: &[PackageFile], folders: DirEntries, level: Compression) -> Result<Vec<u8>> {
+/// Builds a gzipped tar archive whose entries are owned by root.
+pub fn tar(files: &[PackageFile], dir_entries: DirEntries, level: Compression) -> Result<Vec<u8>> {
     let now = std::time::SystemTime::now();
     let now = now.duration_since(std::time::UNIX_EPOCH)?.as_secs();
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), level));
@@ -138,15 +138,17 @@ pub fn tar(files: &[PackageFile], folders: DirEntries, level: Compression) -> Re
         header.set_size(content.len() as u64);
         archive.append_data(&mut header, path, content)
     };
-    let mut told: Vec<&Path> = Vec::new();
+    let mut added_dirs: Vec<&Path> = Vec::new();
     for file in files {
-        let mut above: Vec<&Path> = file.path.ancestors().skip(1).collect();
-        above.retain(|a| {
-            folders == DirEntries::Told && !a.as_os_str().is_empty() && !told.contains(a)
+        let mut parents: Vec<&Path> = file.path.ancestors().skip(1).collect();
+        parents.retain(|a| {
+            dir_entries == DirEntries::Explicit
+                && !a.as_os_str().is_empty()
+                && !added_dirs.contains(a)
         });
-        for folder in above.into_iter().rev() {
-            add(folder.join(""), tar::EntryType::Directory, 0o755, &[])?;
-            told.push(folder);
+        for dir in parents.into_iter().rev() {
+            add(dir.join(""), tar::EntryType::Directory, 0o755, &[])?;
+            added_dirs.push(dir);
         }
         let kind = tar::EntryType::Regular;
         add(file.path.clone(), kind, file.mode, &file.content)?;
@@ -159,13 +161,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_come_once_and_before_what_is_in_them_or_not_at_all() {
+    fn explicit_dir_entries_appear_once_before_their_contents() {
         let files = [
             PackageFile::new("etc/prism/a", "1"),
-            PackageFile::new("etc/prism/b", "2").program(),
+            PackageFile::new("etc/prism/b", "2").executable(),
         ];
-        let names = |folders| -> Vec<(String, u32)> {
-            let bytes = tar(&files, folders, Compression::default()).expect("it is written");
+        let names = |dir_entries| -> Vec<(String, u32)> {
+            let bytes = tar(&files, dir_entries, Compression::default()).expect("it is written");
             let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(&bytes[..]));
             let entries = archive.entries().expect("it is an archive");
             let read = |e: std::io::Result<tar::Entry<'_, _>>| {
@@ -175,13 +177,13 @@ mod tests {
             };
             entries.map(read).collect()
         };
-        let own = [("etc/prism/a".into(), 0o644), ("etc/prism/b".into(), 0o755)];
-        assert_eq!(names(DirEntries::Implied), own);
-        let told = names(DirEntries::Told);
+        let file_entries = [("etc/prism/a".into(), 0o644), ("etc/prism/b".into(), 0o755)];
+        assert_eq!(names(DirEntries::Implied), file_entries);
+        let explicit = names(DirEntries::Explicit);
         assert_eq!(
-            told[..2],
+            explicit[..2],
             [("etc/".into(), 0o755), ("etc/prism/".into(), 0o755)]
         );
-        assert_eq!(told[2..], own);
+        assert_eq!(explicit[2..], file_entries);
     }
 }

@@ -9,18 +9,18 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// The release with glibc 2.31, by who this machine's packages are from.
+/// The release that ships glibc 2.31, for each supported host distribution.
 const RELEASES: [(&str, &str); 2] = [("Debian", "bullseye"), ("Ubuntu", "focal")];
-/// What is linked against.
+/// The packages to link against.
 const PACKAGES: [&str; 3] = ["libc6", "libc6-dev", "libgcc-s1"];
 
-/// The directory, made if it is not there.
-pub fn ready(home: &Path) -> Result<PathBuf> {
-    let root = home.join("sysroot");
+/// Returns the sysroot directory, building it if necessary.
+pub fn ensure(work_dir: &Path) -> Result<PathBuf> {
+    let root = work_dir.join("sysroot");
     if root.exists() {
         return Ok(root);
     }
-    let scratch = home.join("sysroot.new");
+    let scratch = work_dir.join("sysroot.new");
     if scratch.exists() {
         fs::remove_dir_all(&scratch)?;
     }
@@ -28,7 +28,7 @@ pub fn ready(home: &Path) -> Result<PathBuf> {
     for name in ["root", "lists/partial", "cache/archives/partial"] {
         fs::create_dir_all(scratch.join(name))?;
     }
-    fs::write(scratch.join("sources.list"), source()?)?;
+    fs::write(scratch.join("sources.list"), apt_source()?)?;
     fs::write(scratch.join("status"), "")?;
     run(apt(&scratch).arg("update"))?;
     run(apt(&scratch).arg("download").args(PACKAGES))?;
@@ -38,14 +38,14 @@ pub fn ready(home: &Path) -> Result<PathBuf> {
             run(Command::new("dpkg-deb").arg("-x").arg(&path).arg(&new))?;
         }
     }
-    turn_inwards(&new, &new)?;
+    relativize_symlinks(&new, &new)?;
     fs::rename(&new, &root)?;
     fs::remove_dir_all(&scratch)?;
     Ok(root)
 }
 
-/// The line for apt: the mirror that it uses here, but another release.
-fn source() -> Result<String> {
+/// Returns a `sources.list` line for the old release on the host's configured mirror.
+fn apt_source() -> Result<String> {
     let listed = Command::new("apt-get")
         .args(["indextargets", "--format", "$(LABEL) $(REPO_URI)"])
         .arg("Created-By: Packages")
@@ -62,7 +62,7 @@ fn source() -> Result<String> {
     bail!("apt here knows no mirror of Debian or Ubuntu; run `apt-get update` first")
 }
 
-/// `apt-get` with lists, state and cache of its own.
+/// Builds an `apt-get` command with private lists, state and cache.
 fn apt(scratch: &Path) -> Command {
     let mut command = Command::new("apt-get");
     command.current_dir(scratch).arg("-qq");
@@ -73,10 +73,10 @@ fn apt(scratch: &Path) -> Command {
         ("Dir::State::Status", "status"),
         ("Dir::Cache", "cache"),
     ] {
-        let place = scratch.join(name);
-        command.arg(format!("-o{setting}={}", place.display()));
+        let path = scratch.join(name);
+        command.arg(format!("-o{setting}={}", path.display()));
     }
-    // It would use another account, which may not be let into this directory.
+    // By default apt downloads as another user, who may lack access to this directory.
     command.arg("-oAPT::Sandbox::User=root");
     command
 }
@@ -95,24 +95,24 @@ fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Links from the root of the system would lead to this machine's own files.
-fn turn_inwards(root: &Path, directory: &Path) -> Result<()> {
+/// Rewrites absolute symlinks as relative ones, because they would otherwise point to the host's files.
+fn relativize_symlinks(root: &Path, directory: &Path) -> Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_symlink() {
             if let Ok(target) = fs::read_link(&path)?.strip_prefix("/") {
                 fs::remove_file(&path)?;
-                symlink(root_from(root, directory)?.join(target), &path)?;
+                symlink(path_to_root(root, directory)?.join(target), &path)?;
             }
         } else if path.is_dir() {
-            turn_inwards(root, &path)?;
+            relativize_symlinks(root, &path)?;
         }
     }
     Ok(())
 }
 
-/// The way from a directory up to the root.
-fn root_from(root: &Path, directory: &Path) -> Result<PathBuf> {
+/// Returns the relative path from `directory` up to `root`.
+fn path_to_root(root: &Path, directory: &Path) -> Result<PathBuf> {
     Ok(directory.strip_prefix(root)?.iter().map(|_| "..").collect())
 }
 
@@ -121,8 +121,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_way_up_is_as_long_as_the_way_down() {
-        let way = root_from(Path::new("/s"), Path::new("/s/usr/lib")).expect("it is beneath");
-        assert_eq!(way, Path::new("../.."));
+    fn the_path_to_root_has_one_parent_step_per_level() {
+        let path = path_to_root(Path::new("/s"), Path::new("/s/usr/lib")).expect("it is beneath");
+        assert_eq!(path, Path::new("../.."));
     }
 }

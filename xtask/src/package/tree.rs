@@ -9,8 +9,8 @@ use anyhow::{Context, Result, bail};
 use super::{PackageFile, licences, link};
 use crate::repo::Repo;
 
-/// Files that are in the repository, and where they go.
-const KEPT: [(&str, &str); 11] = [
+/// Files copied from the repository, as (source, destination).
+const STATIC_FILES: [(&str, &str); 11] = [
     (
         "packaging/prism-work.service",
         "usr/lib/systemd/system/prism-work.service",
@@ -45,7 +45,7 @@ const KEPT: [(&str, &str); 11] = [
     ("LICENSE", "usr/share/doc/prism/LICENSE"),
 ];
 
-/// Where each shell looks for completions; zsh in one place on Debian and in another elsewhere.
+/// Completion paths by shell. zsh uses one path on Debian and another elsewhere.
 const COMPLETIONS: [(&str, &str); 4] = [
     ("bash", "usr/share/bash-completion/completions/prismctl"),
     ("zsh", "usr/share/zsh/vendor-completions/_prismctl"),
@@ -53,22 +53,22 @@ const COMPLETIONS: [(&str, &str); 4] = [
     ("fish", "usr/share/fish/vendor_completions.d/prismctl.fish"),
 ];
 
-/// Every file of the packages.
+/// Collects every file to be packaged.
 pub fn files(repo: &Repo, programs: &Path) -> Result<Vec<PackageFile>> {
     let mut files = Vec::new();
     for name in link::PROGRAMS {
         let content = fs::read(programs.join(name))?;
-        files.push(PackageFile::new(format!("usr/bin/{name}"), content).program());
+        files.push(PackageFile::new(format!("usr/bin/{name}"), content).executable());
     }
-    for (from, to) in KEPT {
+    for (from, to) in STATIC_FILES {
         files.push(PackageFile::new(to, repo.read(from)?));
     }
     for (shell, to) in COMPLETIONS {
-        let script = said(programs, "prismctl", &["completion", shell])?;
+        let script = stdout_of(programs, "prismctl", &["completion", shell])?;
         files.push(PackageFile::new(to, script));
     }
-    files.extend(manual(programs)?);
-    let licences = super::gzip(licences::of_libraries(repo)?.as_bytes())?;
+    files.extend(man_pages(programs)?);
+    let licences = super::gzip(licences::third_party_notice(repo)?.as_bytes())?;
     let to = "usr/share/doc/prism/LICENSES-OF-LIBRARIES.gz";
     files.push(PackageFile::new(to, licences));
     files.sort_by(|a, b| a.path.cmp(&b.path));
@@ -76,18 +76,18 @@ pub fn files(repo: &Repo, programs: &Path) -> Result<Vec<PackageFile>> {
 }
 
 /// The manual pages, compressed as `man` expects them.
-fn manual(programs: &Path) -> Result<Vec<PackageFile>> {
-    let into = programs.with_file_name("man");
-    if into.exists() {
-        fs::remove_dir_all(&into)?;
+fn man_pages(programs: &Path) -> Result<Vec<PackageFile>> {
+    let man_dir = programs.with_file_name("man");
+    if man_dir.exists() {
+        fs::remove_dir_all(&man_dir)?;
     }
-    fs::create_dir(&into)?;
-    let name = into
+    fs::create_dir(&man_dir)?;
+    let name = man_dir
         .to_str()
         .context("the path of the checkout is no text")?;
-    said(programs, "prismd", &["manual", name])?;
+    stdout_of(programs, "prismd", &["manual", name])?;
     let mut pages = Vec::new();
-    for entry in fs::read_dir(&into)? {
+    for entry in fs::read_dir(&man_dir)? {
         let path = entry?.path();
         let (Some(name), Some(section)) = (path.file_name(), path.extension()) else {
             continue;
@@ -99,8 +99,8 @@ fn manual(programs: &Path) -> Result<Vec<PackageFile>> {
     Ok(pages)
 }
 
-/// What a program prints.
-fn said(programs: &Path, name: &str, args: &[&str]) -> Result<Vec<u8>> {
+/// Runs a newly built binary and returns its standard output.
+fn stdout_of(programs: &Path, name: &str, args: &[&str]) -> Result<Vec<u8>> {
     let output = Command::new(programs.join(name))
         .args(args)
         .output()

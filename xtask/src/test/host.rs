@@ -8,9 +8,9 @@ use super::session::{RunAs, Session, command_as, is_root};
 /// Requires these programs, given as absolute paths or as names on `PATH`.
 pub fn missing(programs: &[&str]) -> Option<String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_not_there =
+    let is_missing =
         |name: &&&str| !std::env::split_paths(&path).any(|dir| dir.join(name).is_file());
-    let missing: Vec<&str> = programs.iter().filter(is_not_there).copied().collect();
+    let missing: Vec<&str> = programs.iter().filter(is_missing).copied().collect();
     (!missing.is_empty()).then(|| {
         format!(
             "no {}; sudo scripts/setup-test-host installs it",
@@ -185,8 +185,8 @@ pub fn browser(session: &Session<'_>) -> Option<String> {
 
 fn probe(session: &Session<'_>, mut command: Command, problem: &str) -> Option<String> {
     match session.run(&mut command) {
-        Ok(ended) if ended.ok => None,
-        Ok(ended) => Some(format!("{problem} ({})", ended.output.trim())),
+        Ok(result) if result.ok => None,
+        Ok(result) => Some(format!("{problem} ({})", result.output.trim())),
         Err(e) => Some(format!("{e:#}")),
     }
 }
@@ -196,7 +196,7 @@ mod tests {
     use super::missing;
 
     #[test]
-    fn a_tool_that_is_not_there_is_named_with_what_brings_it() {
+    fn a_missing_tool_is_reported_with_its_install_command() {
         assert_eq!(missing(&["sh"]), None);
         let why = "no iptables-of-nobody; sudo scripts/setup-test-host installs it";
         assert_eq!(missing(&["sh", "iptables-of-nobody"]).as_deref(), Some(why));

@@ -14,9 +14,9 @@ use super::session::{Session, is_root};
 use crate::repo::Repo;
 use crate::run_foreground;
 
-/// Each Debian that the package is for.
+/// The Debian releases that the package supports.
 const SUITES: [&str; 3] = ["bullseye", "bookworm", "trixie"];
-/// What the scripts call, apart from what every Debian has.
+/// Programs that the scripts need beyond a base Debian installation.
 const TOOLS: &[&str] = &[
     "mmdebstrap",
     "mkfs.ext4",
@@ -25,16 +25,16 @@ const TOOLS: &[&str] = &[
     "ssh",
     "ssh-keygen",
 ];
-/// Longest time of one machine: its disk, its boot and its checks.
-const LIMIT: Duration = Duration::from_secs(3_600);
+/// Time limit for one VM, covering disk creation, boot and checks.
+const VM_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// Makes the package that the machines install. Before anything else runs: it links the programs once more, in their place.
+/// Builds the package that the VMs install. Must run before other tests, because it relinks the binaries in place.
 pub fn package(session: &Session<'_>) -> Result<Outcome> {
     for old in packages(session.repo)? {
         fs::remove_file(&old).with_context(|| format!("removing {old:?}"))?;
     }
-    let made = crate::package::create(session.repo, session.options.profile, None);
-    Ok(made.map_or_else(
+    let built = crate::package::create(session.repo, session.options.profile, None);
+    Ok(built.map_or_else(
         |e| Outcome::setup_failure(format!("{e:#}")),
         |_| Outcome::empty(),
     ))
@@ -62,7 +62,7 @@ fn suites(session: &Session<'_>) -> &'static [&'static str] {
 }
 
 /// Creates missing VM disks at low priority, in a mount namespace so that other tests do not see the mounts.
-pub fn make_disks(session: &Session<'_>) {
+pub fn create_disks(session: &Session<'_>) {
     if !session.options.has_group("machines") || unavailable().is_some() {
         return;
     }
@@ -71,7 +71,7 @@ pub fn make_disks(session: &Session<'_>) {
         command.args(["-n", "19", "unshare", "--mount"]);
         command.arg(session.repo.root.join("test/machines/disk.sh"));
         // A failure happens again at boot, and is reported there.
-        let _ = session.run_within(command.arg(suite), LIMIT);
+        let _ = session.run_within(command.arg(suite), VM_TIMEOUT);
     }
 }
 
@@ -98,7 +98,7 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
             .env("TMPDIR", &scratch);
         session
             .guest_slots
-            .run(|| counted(session, suite, &mut command))
+            .run(|| run_checks(session, suite, &mut command))
     };
     std::thread::scope(|scope| {
         let threads: Vec<_> = suites(session)
@@ -113,14 +113,14 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
     })
 }
 
-/// Runs the programs in containers of a Docker engine, the one that is there or one for this alone.
+/// Runs the binaries in Docker containers, using the host's engine or a temporary one.
 pub fn containers(session: &Session<'_>) -> Result<Outcome> {
     let scratch = session.directory()?;
     let mut command = Command::new(session.repo.root.join("test/machines/containers.sh"));
     command
         .arg(&session.built()?.binaries)
         .env("TMPDIR", &scratch);
-    counted(session, "container", &mut command)
+    run_checks(session, "container", &mut command)
 }
 
 /// Why this host cannot run VMs, if it cannot.
@@ -134,27 +134,35 @@ pub fn unavailable() -> Option<String> {
     missing(TOOLS)
 }
 
-/// Runs a script of checks; each line `ok ...` or `FAILED ...` is one.
-fn counted(session: &Session<'_>, place: &str, command: &mut Command) -> Result<Outcome> {
-    let ended = session.slots.run(|| session.run_within(command, LIMIT))?;
-    let lines = |word: &str| ended.output.lines().filter(|l| l.starts_with(word)).count() as u64;
+/// Runs a check script and counts each `ok ...` or `FAILED ...` line as one result.
+fn run_checks(session: &Session<'_>, label: &str, command: &mut Command) -> Result<Outcome> {
+    let result = session
+        .slots
+        .run(|| session.run_within(command, VM_TIMEOUT))?;
+    let lines = |word: &str| {
+        result
+            .output
+            .lines()
+            .filter(|l| l.starts_with(word))
+            .count() as u64
+    };
     let counts = Counts {
         passed: lines("ok "),
         failed: lines("FAILED "),
         skipped: 0,
     };
-    let ok = ended.ok && counts.failed == 0 && counts.passed > 0;
+    let ok = result.ok && counts.failed == 0 && counts.passed > 0;
     let mut output = String::new();
     if !ok {
-        let told = ended.output.lines().filter(|l| !l.starts_with("ok "));
-        output.extend(told.map(|l| format!("{place}: {l}\n")));
+        let diagnostics = result.output.lines().filter(|l| !l.starts_with("ok "));
+        output.extend(diagnostics.map(|l| format!("{label}: {l}\n")));
     }
     Ok(Outcome::Ran { counts, ok, output })
 }
 
-/// `cargo xtask machines`: one machine to look at.
+/// `cargo xtask machines`: boots one VM for interactive use.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
-    let Some((place, line)) = args.split_first() else {
+    let Some((target, remote_command)) = args.split_first() else {
         bail!(
             "usage: cargo xtask machines [anna@]SUITE [COMMAND], where SUITE is bullseye, bookworm or trixie"
         );
@@ -162,19 +170,20 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     if let Some(why) = unavailable() {
         bail!("{why}");
     }
-    let (account, suite) = place.split_once('@').unwrap_or(("root", place));
+    let (account, suite) = target.split_once('@').unwrap_or(("root", target));
     if !SUITES.contains(&suite) {
         bail!("no machine {suite:?}: expected {}", SUITES.join(", "));
     }
-    let files = made(repo)?;
+    let files = stage_files(repo)?;
     let mut command = Command::new(repo.root.join("test/machines/boot.sh"));
     command.arg(suite).arg(files);
     command.args(["ssh", "-t", &format!("{account}@machine")]);
-    run_foreground(command.args(line))
+    run_foreground(command.args(remote_command))
 }
 
-/// A directory with what was built last: the package and its programs, or those of this machine while there is none.
-fn made(repo: &Repo) -> Result<PathBuf> {
+/// Copies the latest package and its binaries into a directory for the VM. Uses the host's release
+/// binaries if no package has been built.
+fn stage_files(repo: &Repo) -> Result<PathBuf> {
     let files = repo.root.join("target/machines");
     fs::create_dir_all(&files)?;
     let portable = repo.root.join("target/package/bin");

@@ -107,7 +107,7 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
         .filter(|_| long)
         .for_each(run);
     let waiting = std::thread::scope(|scope| {
-        scope.spawn(|| machines::make_disks(session));
+        scope.spawn(|| machines::create_disks(session));
         scope.spawn(|| {
             in_phase(GroupPhase::Background)
                 .filter(|_| !long)

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::repo::Repo;
 
-/// Names each crate that the programs alone would build with other features.
+/// Reports each crate whose features differ between the binaries and the tests.
 pub fn check(repo: &Repo) -> Result<Vec<String>> {
     let advice = "has more features in the tests; ask for the same in the root Cargo.toml";
     let mut problems = BTreeSet::new();
@@ -23,7 +23,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
     Ok(problems.into_iter().collect())
 }
 
-/// A line for each crate with its features.
+/// Runs `cargo tree` and returns one line per crate, with its features.
 fn crates(repo: &Repo, args: &[&str]) -> Result<BTreeSet<String>> {
     let mut command = repo.cargo();
     command.args(["tree", "--prefix=none", "--format={p} [{f}]"]);

@@ -38,7 +38,7 @@ const MECHANISMS: &[Mechanism] = &[
             "crates/engine/sandbox/src/channel/file_session/rename.rs",
             "crates/engine/sandbox/src/scratch.rs",
             "crates/plane/agent-host/src/server.rs",
-            "crates/plane/daemon/src/unused.rs",
+            "crates/plane/daemon/src/unused_cluster.rs",
             "crates/plane/worker/src/borrowed/receive.rs",
             "crates/plane/worker/src/inputs.rs",
             "crates/surface/cli/src/verb/agent/state.rs",

@@ -22,7 +22,7 @@ impl Noop {
         std::thread::spawn(move || {
             for batch in launched {
                 let at = now();
-                let events = batch.into_iter().flat_map(|l| ended(l.id, at));
+                let events = batch.into_iter().flat_map(|l| success_events(l.id, at));
                 sink(events.collect());
             }
         });
@@ -37,7 +37,7 @@ fn now() -> TimeMs {
     TimeMs(since.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)))
 }
 
-fn ended(id: RunId, at: TimeMs) -> [RunEvent; 2] {
+fn success_events(id: RunId, at: TimeMs) -> [RunEvent; 2] {
     let report = RunReport {
         exit: ExitStatus::Code(0),
         cause: StopCause::None,

@@ -21,9 +21,9 @@ pub use files::{
 };
 pub use inode_placement::spread_subdirectories;
 pub use layers::{LAYER_LIST, LayerOp, LayerReport, UPPER_DIR};
-pub use own_group::make_own;
+pub use own_group::create_dir_with_own_group;
 pub use prism_types::BootMs;
-pub use readers::{first_wanted, readers_file, readers_text};
+pub use readers::{min_reader_offset, readers_file, readers_text};
 pub use service_link::{ServiceLink, member_address};
 pub use volume::Volume;
 

@@ -14,13 +14,14 @@ pub fn readers_file(stream: &str) -> String {
 pub fn readers_text(readers: impl IntoIterator<Item = (u64, BootMs)>) -> String {
     let mut text = String::new();
     for (offset, until) in readers {
-        let _never_fails = writeln!(text, "{offset} {}", until.0);
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(text, "{offset} {}", until.0);
     }
     text
 }
 
 /// Returns the lowest offset that an unexpired reader still needs.
-pub fn first_wanted(text: &str, now: BootMs) -> Option<u64> {
+pub fn min_reader_offset(text: &str, now: BootMs) -> Option<u64> {
     let lines = text.lines().filter_map(|line| {
         let (offset, until) = line.split_once(' ')?;
         Some((offset.parse::<u64>().ok()?, until.parse::<u64>().ok()?))
@@ -36,10 +37,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_byte_that_counts_is_wanted() {
+    fn min_offset_ignores_expired_readers() {
         let text = readers_text([(5, BootMs(10)), (7, BootMs(30)), (9, BootMs(20))]);
-        let wanted = [5, 15, 29, 30].map(|now| first_wanted(&text, BootMs(now)));
-        assert_eq!(wanted, [Some(5), Some(7), Some(7), None]);
-        assert_eq!(first_wanted("5", BootMs(0)), None, "half of a line");
+        let offsets = [5, 15, 29, 30].map(|now| min_reader_offset(&text, BootMs(now)));
+        assert_eq!(offsets, [Some(5), Some(7), Some(7), None]);
+        assert_eq!(min_reader_offset("5", BootMs(0)), None, "half of a line");
     }
 }

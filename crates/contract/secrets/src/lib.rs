@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_opens_with_its_key_and_in_its_place_only() {
+    fn decryption_requires_the_same_key_and_namespace() {
         let key = SealingKey::generate();
         let sealed = key.seal("a", "token", b"value");
         assert_eq!(key_id(&sealed), Some(key.id()));

@@ -7,9 +7,9 @@ use serde_json::Value;
 use crate::FakeResponse;
 
 /// Maximum request size in bytes.
-const MOST: usize = 64 << 10;
+const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// A request.
+/// A parsed HTTP request with a JSON body.
 pub(crate) struct HttpRequest {
     pub(crate) method: String,
     pub(crate) path: String,
@@ -26,20 +26,20 @@ impl HttpRequest {
 
 pub(crate) fn receive(stream: &mut impl Read) -> Option<HttpRequest> {
     let mut bytes = Vec::new();
-    let mut part = [0; 4096];
+    let mut buffer = [0; 4096];
     loop {
-        let whole = parsed(&bytes);
-        if whole.is_some() || bytes.len() > MOST {
-            return whole;
+        let request = parse_request(&bytes);
+        if request.is_some() || bytes.len() > REQUEST_BYTES_MAX {
+            return request;
         }
-        match stream.read(&mut part) {
+        match stream.read(&mut buffer) {
             Ok(0) | Err(_) => return None,
-            Ok(n) => bytes.extend_from_slice(&part[..n]),
+            Ok(n) => bytes.extend_from_slice(&buffer[..n]),
         }
     }
 }
 
-fn parsed(bytes: &[u8]) -> Option<HttpRequest> {
+fn parse_request(bytes: &[u8]) -> Option<HttpRequest> {
     let end = bytes.windows(4).position(|w| w == b"\r\n\r\n")?;
     let head = std::str::from_utf8(&bytes[..end]).ok()?;
     let mut lines = head.split("\r\n");
@@ -60,8 +60,8 @@ fn parsed(bytes: &[u8]) -> Option<HttpRequest> {
     })
 }
 
-pub(crate) fn send(stream: &mut impl Write, answer: &FakeResponse) -> io::Result<()> {
-    let text = match answer {
+pub(crate) fn send(stream: &mut impl Write, response: &FakeResponse) -> io::Result<()> {
+    let text = match response {
         FakeResponse::Raw(text) => text.clone(),
         FakeResponse::Redirect(path) => {
             format!(

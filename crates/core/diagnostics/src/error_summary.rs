@@ -7,39 +7,42 @@ mod tool_formats;
 use prism_types::{MessageMarker, Reason, RunNote, RunNotes, signal_text};
 
 /// Notes that Prism puts on the line before a program's own output.
-const OWN_NOTES: [RunNote; 4] = [
+const PREFIX_NOTES: [RunNote; 4] = [
     RunNote::ProcessLimit,
     RunNote::NetworkBlocked,
     RunNote::ImageSettings,
     RunNote::OutputFiles,
 ];
 
-/// The line of a program's last words that names the error. Empty if there is none.
+/// Returns the line of an output tail that names the error, or an empty string if there is none.
 pub fn find_error_line(text: &str) -> &str {
-    let said = lines_of(text);
-    // Of those that say nothing else, how they are used, or the last one with a word in it.
+    let lines = clean_lines(text);
+    // Fallbacks if no line names an error: the usage line, or the last line that contains a word.
     let usage = || {
-        said.iter()
+        lines
+            .iter()
             .copied()
             .find(|line| noise_lines::is_usage(line))
     };
-    let words = || said.iter().copied().rfind(|line| has_words(line));
-    // Not the source that Python shows beneath it.
+    let last_text = || lines.iter().copied().rfind(|line| has_words(line));
+    // Select the warning itself rather than the source line that Python prints below it.
     let warning = || {
-        said.iter()
+        lines
+            .iter()
             .copied()
             .rfind(|line| line.contains("Warning: "))
     };
-    tool_formats::told(&said)
+    tool_formats::locate_error(&lines)
         .or_else(usage)
         .or_else(|| {
-            said.iter()
+            lines
+                .iter()
                 .copied()
                 .rfind(|line| noise_lines::is_bare_stop(line))
         })
         .or_else(warning)
-        .or_else(words)
-        .or(said.last().copied())
+        .or_else(last_text)
+        .or(lines.last().copied())
         .unwrap_or_default()
         .trim_start()
 }
@@ -61,8 +64,8 @@ pub fn summarize_tail(tail: &str, notes: RunNotes) -> String {
     }
 }
 
-/// What programs say that were refused memory.
-pub const NO_MEMORY: &[&str] = &[
+/// Messages that programs print when an allocation fails.
+pub const ALLOCATION_ERRORS: &[&str] = &[
     "MemoryError",
     "Cannot allocate memory",
     "couldn't allocate memory",
@@ -71,197 +74,220 @@ pub const NO_MEMORY: &[&str] = &[
     "bad_alloc",
     "cannot allocate vector",
     "Unable to allocate",
-    // Java, which says the one on standard error and the other on standard output.
+    // Java prints the first on standard error and the second on standard output.
     "error='Not enough space'",
     "insufficient memory for the Java Runtime",
 ];
 
-/// An error in the last words of a program that ended well, as a pipe or a script does after a step of it has failed.
+/// Finds an error in the output of a program that exited successfully, as a pipeline or script can after a step fails.
 pub fn find_ignored_error(text: &str) -> Option<&str> {
-    let said = tool_formats::without_ignored(&lines_of(text));
+    let lines = tool_formats::without_ignored(&clean_lines(text));
     let is_error =
-        |line: &&str| !noise_lines::is_beside(line) && error_keywords::is_surely_error(line);
-    let traced = tool_formats::of_tool(&said)
-        .filter(|_| text.contains("Traceback ") || said.contains(&"Execution halted"));
-    let traced = traced.filter(|line| !noise_lines::is_beside(line));
-    let of_make = || {
-        said.iter()
+        |line: &&str| !noise_lines::is_noise(line) && error_keywords::is_definite_error(line);
+    let traced = tool_formats::known_tool_error(&lines)
+        .filter(|_| text.contains("Traceback ") || lines.contains(&"Execution halted"));
+    let traced = traced.filter(|line| !noise_lines::is_noise(line));
+    let make_error = || {
+        lines
+            .iter()
             .copied()
             .find(|line| line.starts_with("make") && line.contains(": *** "))
     };
     traced
-        .or_else(|| said.iter().copied().find(is_error))
-        .or_else(of_make)
+        .or_else(|| lines.iter().copied().find(is_error))
+        .or_else(make_error)
         .or_else(|| {
             text.lines()
                 .map(str::trim)
-                .find(|line| error_keywords::tells_of_lost_work(line))
+                .find(|line| error_keywords::reports_lost_results(line))
         })
 }
 
-/// The last words without a traceback that the program got over before it failed in another way.
-pub fn since_error(text: &str, notes: RunNotes) -> &str {
+/// Drops a traceback from which the program recovered before it failed for another reason.
+pub fn skip_recovered_traceback(text: &str, notes: RunNotes) -> &str {
     let (errors, _) = split_tail(text, notes);
-    let (told, said) = (find_error_line(errors), lines_of(errors));
+    let (error_line, lines) = (find_error_line(errors), clean_lines(errors));
     let at = errors
-        .rfind(told)
-        .filter(|_| tool_formats::after_python(&said) == Some(told));
+        .rfind(error_line)
+        .filter(|_| tool_formats::after_python(&lines) == Some(error_line));
     &text[at.unwrap_or(0)..]
 }
 
 /// The error line with the context that it needs: the next line if it ends with a colon, and the
 /// last line printed after it, because the program may have logged the error and continued.
 pub fn summarize_error(text: &str) -> String {
-    let (told, said) = (find_error_line(text), lines_of(text));
-    let Some(at) = said.iter().rposition(|line| line.trim_start() == told) else {
-        return told.to_owned();
+    let (error_line, lines) = (find_error_line(text), clean_lines(text));
+    let Some(at) = lines
+        .iter()
+        .rposition(|line| line.trim_start() == error_line)
+    else {
+        return error_line.to_owned();
     };
-    let after = tool_formats::without_ignored(&said[at + 1..]);
-    let (before, mut after) = (&said[..at], &after[..]);
-    let mut words = told.to_owned();
-    let is_traced = tool_formats::ends_traceback(before);
-    let is_of_r = told.starts_with("Error") && after.contains(&"Execution halted");
-    let goes_on = |next: &str| {
-        is_traced || tool_formats::is_indented(next) || is_of_r && !noise_lines::is_beside(next)
+    let after = tool_formats::without_ignored(&lines[at + 1..]);
+    let (before, mut after) = (&lines[..at], &after[..]);
+    let mut summary = error_line.to_owned();
+    let has_traceback = tool_formats::ends_traceback(before);
+    let is_r_error = error_line.starts_with("Error") && after.contains(&"Execution halted");
+    let is_continuation = |next: &str| {
+        has_traceback
+            || tool_formats::is_indented(next)
+            || is_r_error && !noise_lines::is_noise(next)
     };
-    // R has a long call before the colon, and the message matters more.
-    let call = told
+    // R prints the full call before the colon. Shorten it, because the message matters more.
+    let call = error_line
         .split_once('(')
-        .filter(|_| told.starts_with("Error in "));
-    for joined in 0..if is_of_r { 3 } else { 1 } {
+        .filter(|_| error_line.starts_with("Error in "));
+    for joined in 0..if is_r_error { 3 } else { 1 } {
         let next = after
             .split_first()
-            .filter(|(next, _)| words.ends_with(':') && goes_on(next));
+            .filter(|(next, _)| summary.ends_with(':') && is_continuation(next));
         let Some((next, rest)) = next else { break };
         if let Some((call, _)) = call.filter(|_| joined == 0) {
-            words = format!("{call}(…):");
+            summary = format!("{call}(…):");
         }
-        (words, after) = (format!("{words} {}", next.trim_start()), rest);
+        (summary, after) = (format!("{summary} {}", next.trim_start()), rest);
     }
     if let Some(cause) = after
         .iter()
         .rev()
         .find_map(|line| line.trim_start().strip_prefix("[cause]: "))
     {
-        return format!("{words}: {cause}");
+        return format!("{summary}: {cause}");
     }
-    // The tidyverse says in the next line what it is about.
+    // The tidyverse prints the details on the next line.
     if let Some(detail) = after
         .first()
-        .filter(|next| told.starts_with("! ") && next.starts_with("✖ "))
+        .filter(|next| error_line.starts_with("! ") && next.starts_with("✖ "))
     {
-        return format!("{words} {detail}");
+        return format!("{summary} {detail}");
     }
-    if !is_traced && tool_formats::of_tool(&tool_formats::without_ignored(&said)).is_some() {
-        // Python names the command that this line may be of.
+    if !has_traceback
+        && tool_formats::known_tool_error(&tool_formats::without_ignored(&lines)).is_some()
+    {
+        // Python's subprocess error names the command that may have printed the error line.
         return match after
             .last()
-            .filter(|last| tool_formats::is_of_another(last))
+            .filter(|last| tool_formats::is_subprocess_report(last))
         {
-            Some(last) => format!("{words}; then: {last}"),
-            None => words,
+            Some(last) => format!("{summary}; then: {last}"),
+            None => summary,
         };
     }
-    let is_own = |line: &&&str| !noise_lines::is_beside(line) && !tool_formats::is_of_another(line);
+    let is_relevant =
+        |line: &&&str| !noise_lines::is_noise(line) && !tool_formats::is_subprocess_report(line);
     // What follows a rank's error is `torchrun`'s summary.
     if after.iter().any(|line| line.contains("ChildFailedError")) {
-        return words;
+        return summary;
     }
-    match after.iter().rfind(is_own) {
-        Some(last) => format!("{words}; then: {last}"),
-        None => match cause_before(before, told, is_traced) {
-            Some(cause) if error_keywords::complains(told) => format!("{words}; before: {cause}"),
-            Some(cause) => format!("{cause}; then: {words}"),
-            None => words,
+    match after.iter().rfind(is_relevant) {
+        Some(last) => format!("{summary}; then: {last}"),
+        None => match cause_before(before, error_line, has_traceback) {
+            Some(cause) if error_keywords::suggests_error(error_line) => {
+                format!("{summary}; before: {cause}")
+            }
+            Some(cause) => format!("{cause}; then: {summary}"),
+            None => summary,
         },
     }
 }
 
-/// What a step may have said, where the last line is that of the script around it: `failed at line 3`, or `see the log`.
-fn cause_before<'a>(before: &[&'a str], told: &str, is_traced: bool) -> Option<&'a str> {
+/// Finds the failed step's own message when the error line comes from a wrapper script, such as
+/// `failed at line 3` or `see the log`.
+fn cause_before<'a>(before: &[&'a str], error_line: &str, has_traceback: bool) -> Option<&'a str> {
     let before = tool_formats::without_ignored(before);
-    let is_own = |line: &&str| !noise_lines::is_beside(line) && !tool_formats::is_of_another(line);
-    let mut own = before.into_iter().rev().filter(is_own);
-    let found = match (is_traced, error_keywords::complains(told)) {
-        (true, _) => own.next().filter(|_| tool_formats::is_of_another(told)),
-        (false, true) if error_keywords::names_program(told) && !told.contains("fail") => None,
+    let is_relevant =
+        |line: &&str| !noise_lines::is_noise(line) && !tool_formats::is_subprocess_report(line);
+    let mut candidates = before.into_iter().rev().filter(is_relevant);
+    let found = match (has_traceback, error_keywords::suggests_error(error_line)) {
+        (true, _) => candidates
+            .next()
+            .filter(|_| tool_formats::is_subprocess_report(error_line)),
+        (false, true)
+            if error_keywords::has_program_prefix(error_line) && !error_line.contains("fail") =>
+        {
+            None
+        }
         (false, true) => {
-            let mut own = own.filter(|line| *line != told);
-            let near = own.by_ref().take(2).find(|line| {
-                error_keywords::complains(line) || error_keywords::names_program(line)
+            let mut candidates = candidates.filter(|line| *line != error_line);
+            let near = candidates.by_ref().take(2).find(|line| {
+                error_keywords::suggests_error(line) || error_keywords::has_program_prefix(line)
             });
-            // In a pipe each program complains of the one before it.
-            let run = own
-                .take(error_keywords::CHATTER_MAX)
-                .take_while(|line| error_keywords::complains(line));
+            // In a pipeline, each program's error is caused by the program before it.
+            let run = candidates
+                .take(error_keywords::TRAILING_LINES_MAX)
+                .take_while(|line| error_keywords::suggests_error(line));
             near.map(|near| {
-                run.filter(|line| error_keywords::is_marked(line))
+                run.filter(|line| error_keywords::has_error_marker(line))
                     .last()
-                    .filter(|_| error_keywords::is_of_input(near))
+                    .filter(|_| error_keywords::is_input_error(near))
                     .unwrap_or(near)
             })
         }
-        (false, false) => own
-            .take(error_keywords::CHATTER_MAX)
-            .find(|line| error_keywords::complains(line)),
+        (false, false) => candidates
+            .take(error_keywords::TRAILING_LINES_MAX)
+            .find(|line| error_keywords::suggests_error(line)),
     };
-    found.filter(|line| *line != told)
+    found.filter(|line| *line != error_line)
 }
 
-/// The line of standard output that names the error, where the last words of standard error do not; else one that says how it ended.
-/// The notes belong in the report whose error tail ends with the line.
+/// Searches standard output if standard error does not name the error. Returns an error line, or
+/// else a quote of how the output ended. The caller appends the line to the error tail and adds the
+/// notes to the report.
 pub fn error_in_output(
     errors: &str,
     output: impl FnOnce() -> String,
 ) -> Option<(RunNotes, String)> {
-    let said = lines_of(errors);
-    let own = tool_formats::told(&said);
-    let is_named = tool_formats::of_tool(&tool_formats::without_ignored(&said)).is_some()
-        || own.is_some_and(error_keywords::complains)
-        || said.iter().any(|line| noise_lines::is_usage(line));
-    if is_named {
+    let lines = clean_lines(errors);
+    let stderr_line = tool_formats::locate_error(&lines);
+    let stderr_names_error = tool_formats::known_tool_error(&tool_formats::without_ignored(&lines))
+        .is_some()
+        || stderr_line.is_some_and(error_keywords::suggests_error)
+        || lines.iter().any(|line| noise_lines::is_usage(line));
+    if stderr_names_error {
         return None;
     }
     let output = output();
-    let told = find_error_line(&output);
-    let small = told.to_lowercase();
-    let words = ["error", "fatal", "fail", "cannot", "not found", "missing"];
-    // A line of its own in standard error gives way only to what is surely an error.
-    let is_error = error_keywords::is_marked(told)
-        || own.is_none() && words.iter().any(|word| small.contains(word));
-    let has_only_warned = own.is_none() && errors.contains("Warning") && has_words(told);
+    let error_line = find_error_line(&output);
+    let lowercase = error_line.to_lowercase();
+    let keywords = ["error", "fatal", "fail", "cannot", "not found", "missing"];
+    // Only a definite error overrides a meaningful line on standard error.
+    let is_error = error_keywords::has_error_marker(error_line)
+        || stderr_line.is_none() && keywords.iter().any(|word| lowercase.contains(word));
+    let has_only_warned =
+        stderr_line.is_none() && errors.contains("Warning") && has_words(error_line);
     match is_error || has_only_warned {
-        true => Some((RunNotes::NONE, told.to_owned())),
+        true => Some((RunNotes::NONE, error_line.to_owned())),
         false => {
-            let is_result = told.starts_with('{') && !words.iter().any(|word| small.contains(word));
-            let quote = format!("{}{told}", MessageMarker::StdoutQuoted);
-            (has_words(told) && !is_result).then_some((RunNote::StdoutQuoted.into(), quote))
+            let is_result = error_line.starts_with('{')
+                && !keywords.iter().any(|word| lowercase.contains(word));
+            let quote = format!("{}{error_line}", MessageMarker::StdoutQuoted);
+            (has_words(error_line) && !is_result).then_some((RunNote::StdoutQuoted.into(), quote))
         }
     }
 }
 
-fn lines_of(text: &str) -> Vec<&str> {
+fn clean_lines(text: &str) -> Vec<&str> {
     let all = text
         .lines()
-        // What a progress bar has written over is not shown.
+        // Drop text that a progress bar has overwritten.
         .map(|line| line.trim_end().rsplit('\r').next().unwrap_or_default())
         .map(without_rank)
         .filter(|line| !line.trim().is_empty());
-    of_failed_target(all.collect())
+    failed_target_lines(all.collect())
 }
 
-/// Without what PyTorch and Ray put before each line of one of their processes: `[rank0]: `, `(train pid=7) `.
+/// Strips the per-process prefix that PyTorch and Ray add to lines: `[rank0]: `, `(train pid=7) `.
 fn without_rank(line: &str) -> &str {
-    let of_torch = line
+    let torch_prefix = line
         .strip_prefix("[rank")
         .and_then(|rest| rest.split_once("]:"));
-    let of_ray = || {
+    let ray_prefix = || {
         line.strip_prefix('(')?
             .split_once(" pid=")?
             .1
             .split_once(')')
     };
-    match of_torch.or_else(of_ray) {
+    match torch_prefix.or_else(ray_prefix) {
         Some((number, rest)) if number.parse::<u32>().is_ok() => {
             rest.strip_prefix(' ').unwrap_or(rest)
         }
@@ -269,25 +295,25 @@ fn without_rank(line: &str) -> &str {
     }
 }
 
-/// Without what make was told to ignore, and what other targets said after one had failed.
-fn of_failed_target(mut lines: Vec<&str>) -> Vec<&str> {
-    let is_of_make = |line: &str| {
+/// Drops errors that make ignored, and the output of other targets after one failed.
+fn failed_target_lines(mut lines: Vec<&str>) -> Vec<&str> {
+    let is_make_line = |line: &str| {
         ["make: ", "make[", "gmake: ", "gmake["]
             .iter()
             .any(|m| line.starts_with(m))
     };
-    let went_on =
+    let make_continued =
         |line: &&str| line.ends_with("because of errors.") || line.ends_with("unfinished jobs....");
     let failed = lines
         .iter()
-        .position(|line| is_of_make(line) && line.contains("*** "));
-    if let Some(failed) = failed.filter(|at| lines[*at..].iter().any(went_on)) {
+        .position(|line| is_make_line(line) && line.contains("*** "));
+    if let Some(failed) = failed.filter(|at| lines[*at..].iter().any(make_continued)) {
         lines.truncate(failed + 1);
     }
     let before = &lines[..failed.unwrap_or(0)];
     let ignored = before
         .iter()
-        .rposition(|line| is_of_make(line) && line.ends_with("(ignored)"));
+        .rposition(|line| is_make_line(line) && line.ends_with("(ignored)"));
     lines.split_off(ignored.map_or(0, |at| at + 1))
 }
 
@@ -295,7 +321,8 @@ fn has_words(line: &str) -> bool {
     line.contains(char::is_alphanumeric)
 }
 
-/// Why a task failed, in one line: of a program that says itself that it failed, that is what it said last.
+/// Returns one line that explains a task's failure. After a nonzero exit or a signal, the line
+/// comes from the program's output.
 fn failure_line(reason: Option<Reason>, message: &str) -> &str {
     match reason {
         Some(Reason::ExitCode | Reason::Signal) => find_error_line(message),
@@ -303,17 +330,17 @@ fn failure_line(reason: Option<Reason>, message: &str) -> &str {
     }
 }
 
-/// The same with the signal that ended it: `signal 11 (segmentation fault): reading a.csv`.
+/// Summarises a task's failure, including any fatal signal: `signal 11 (segmentation fault): reading a.csv`.
 pub fn summarize_failure(
     reason: Option<Reason>,
     signal: Option<i32>,
     message: &str,
     notes: RunNotes,
 ) -> String {
-    let told = match reason {
+    let summary = match reason {
         Some(Reason::ExitCode | Reason::Signal) => match message.split_once('\n') {
-            Some((limit, said)) if notes.has_any(&OWN_NOTES) => {
-                format!("{}: {limit}", summarize_tail(said, notes))
+            Some((limit, tail)) if notes.has_any(&PREFIX_NOTES) => {
+                format!("{}: {limit}", summarize_tail(tail, notes))
             }
             _ => summarize_tail(message, notes),
         },
@@ -321,8 +348,8 @@ pub fn summarize_failure(
     };
     let signal = signal.filter(|_| reason == Some(Reason::Signal));
     match signal.map(signal_text) {
-        Some(signal) if !told.contains(&signal) => format!("{signal}: {told}"),
-        _ => told,
+        Some(signal) if !summary.contains(&signal) => format!("{signal}: {summary}"),
+        _ => summary,
     }
 }
 
@@ -331,7 +358,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_told_before_what_the_program_said() {
+    fn a_limit_takes_precedence_over_program_output() {
         let message = "its memory reached the limit of 1 GiB\nKilled";
         let limit = "its memory reached the limit of 1 GiB";
         assert_eq!(failure_line(Some(Reason::OutOfMemory), message), limit);
@@ -339,24 +366,27 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_processes_is_told_after_the_error_that_it_caused() {
+    fn the_process_limit_follows_the_error_it_caused() {
         let limit = "the limit of 256 processes and threads was hit once";
-        let told = summarize_failure(
+        let summary = summarize_failure(
             Some(Reason::ExitCode),
             None,
             &format!("{limit}\ncannot fork"),
             RunNote::ProcessLimit.into(),
         );
-        assert_eq!(told, format!("cannot fork: {limit}"));
+        assert_eq!(summary, format!("cannot fork: {limit}"));
     }
 
     #[test]
     fn a_signal_is_named_once() {
-        let told =
+        let summarize =
             |message| summarize_failure(Some(Reason::Signal), Some(11), message, RunNotes::NONE);
-        assert_eq!(told("reading\n"), "signal 11 (segmentation fault): reading");
-        let unsaid = "signal 11 (segmentation fault) ended it";
-        assert_eq!(told(unsaid), unsaid);
+        assert_eq!(
+            summarize("reading\n"),
+            "signal 11 (segmentation fault): reading"
+        );
+        let signal_only = "signal 11 (segmentation fault) ended it";
+        assert_eq!(summarize(signal_only), signal_only);
         assert_eq!(signal_text(40), "signal 40");
     }
 }

@@ -7,8 +7,8 @@ use prism_diagnostics::error_summary::{
 };
 use recorded::RECORDED;
 
-/// What a program printed, and the line that tells.
-const PRINTED: &[(&str, &str)] = &[
+/// Pairs of program output and the expected error line.
+const CASES: &[(&str, &str)] = &[
     (
         "a.sh: line 3: syntax error near unexpected token `echo'\na.sh: line 3: `  echo $f'\n",
         "a.sh: line 3: syntax error near unexpected token `echo'",
@@ -64,7 +64,7 @@ const PRINTED: &[(&str, &str)] = &[
     ("10%\r50%\rdisk full\n", "disk full"),
     ("  only this\n", "only this"),
     ("", ""),
-    // What shells say beside it.
+    // Noise from shells.
     (
         "cut: data.csv: No such file or directory\n\nreal\t0m0.003s\nuser\t0m0.001s\nsys\t0m0.000s\n",
         "cut: data.csv: No such file or directory",
@@ -98,7 +98,7 @@ const PRINTED: &[(&str, &str)] = &[
         "reading\nrun.sh: line 3:  1234 Segmentation fault      (core dumped) ./fit\n",
         "run.sh: line 3:  1234 Segmentation fault      (core dumped) ./fit",
     ),
-    // Python: what it passes over, and errors about other programs' errors.
+    // Python: ignored exceptions, and exceptions that wrap other errors.
     (
         "Traceback (most recent call last):\n  File \"a.py\", line 9, in <module>\nValueError: no rows\nException ignored in: <function Pool.__del__ at 0x7f>\nTraceback (most recent call last):\n  File \"pool.py\", line 3, in __del__\nAttributeError: 'Pool' object has no attribute 'x'\n",
         "ValueError: no rows",
@@ -119,7 +119,7 @@ const PRINTED: &[(&str, &str)] = &[
         "FAILED test_a.py::test_sum - assert 3 == 4\n====== 1 failed, 2 passed in 0.03s ======\n",
         "FAILED test_a.py::test_sum - assert 3 == 4",
     ),
-    // Others that start programs.
+    // Launchers and build tools.
     (
         "make: *** No rule to make target 'b', needed by 'a'.  Stop.\n",
         "make: *** No rule to make target 'b', needed by 'a'.  Stop.",
@@ -184,29 +184,30 @@ const PRINTED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn the_line_that_names_the_error_is_told() {
-    for (text, line) in PRINTED {
+fn finds_the_error_line() {
+    for (text, line) in CASES {
         assert_eq!(find_error_line(text), *line);
     }
 }
 
 #[test]
-fn the_line_that_names_the_error_of_a_real_tool_is_told() {
-    for (call, text, line) in RECORDED {
-        assert_eq!(find_error_line(text), *line, "{call}");
+fn finds_the_error_line_in_recorded_output() {
+    for (command, text, line) in RECORDED {
+        assert_eq!(find_error_line(text), *line, "{command}");
     }
 }
 
 #[test]
-fn a_program_that_only_says_how_it_is_used_is_told_so() {
-    let said = "Usage: load.py FILE\n  FILE  the table\n";
-    assert_eq!(find_error_line(said), "Usage: load.py FILE");
+fn falls_back_to_the_usage_line() {
+    let stderr = "Usage: load.py FILE\n  FILE  the table\n";
+    assert_eq!(find_error_line(stderr), "Usage: load.py FILE");
 }
 
 #[test]
-fn what_is_said_last_after_a_traceback_is_told_too() {
-    let way = "Traceback (most recent call last):\n  File \"a.py\", line 2, in <module>\n    f()\n";
-    for (end, told) in [
+fn includes_the_last_line_after_a_traceback() {
+    let traceback =
+        "Traceback (most recent call last):\n  File \"a.py\", line 2, in <module>\n    f()\n";
+    for (end, expected) in [
         (
             "KeyError: 'a'\nno column 'age'\nINFO closing\n",
             "KeyError: 'a'; then: no column 'age'",
@@ -217,21 +218,21 @@ fn what_is_said_last_after_a_traceback_is_told_too() {
         ),
         ("KeyError: 'a'\nmake: *** [all] Error 1\n", "KeyError: 'a'"),
     ] {
-        assert_eq!(summarize_error(&format!("{way}{end}")), told);
+        assert_eq!(summarize_error(&format!("{traceback}{end}")), expected);
     }
 }
 
 #[test]
-fn an_error_that_goes_on_in_the_next_line_is_told_whole() {
-    let of_r = "Error in read.table(file = file, header = header,  : \n  no lines available in input\nExecution halted\n";
-    let told = "Error in read.table(…): no lines available in input";
-    assert_eq!(summarize_error(of_r), told);
+fn joins_continuation_lines() {
+    let r_output = "Error in read.table(file = file, header = header,  : \n  no lines available in input\nExecution halted\n";
+    let expected = "Error in read.table(…): no lines available in input";
+    assert_eq!(summarize_error(r_output), expected);
     assert_eq!(summarize_error("missing:\n  a.csv\n"), "missing: a.csv");
 }
 
 #[test]
-fn an_error_is_told_before_the_chatter_of_a_pipeline() {
-    for (text, told) in [
+fn finds_an_error_before_routine_pipeline_output() {
+    for (text, expected) in [
         (
             "bash: bwa: command not found\n0+0 records in\n0+0 records out\n0 bytes copied\n",
             "bash: bwa: command not found; then: 0 bytes copied",
@@ -240,33 +241,33 @@ fn an_error_is_told_before_the_chatter_of_a_pipeline() {
             "[E::load] fail to locate the index\n[sort] merging from 0 files\n",
             "[E::load] fail to locate the index; then: [sort] merging from 0 files",
         ),
-        // What complains later is the cause.
+        // The later error is the cause.
         (
             "rm: old: No such file or directory\nfit: no rows\n",
             "fit: no rows",
         ),
     ] {
-        assert_eq!(summarize_error(text), told);
+        assert_eq!(summarize_error(text), expected);
     }
 }
 
 #[test]
-fn an_error_in_the_output_counts_where_standard_error_names_none() {
-    let chatter = "tar: Removing leading `/' from member names\n";
-    for (errors, output, counts) in [
-        (chatter, "ERROR: the dump is empty", true),
-        (chatter, "epoch 3, error 0.12", false),
+fn uses_stdout_if_stderr_has_no_error() {
+    let noise = "tar: Removing leading `/' from member names\n";
+    for (errors, output, is_used) in [
+        (noise, "ERROR: the dump is empty", true),
+        (noise, "epoch 3, error 0.12", false),
         ("warning: old\n", "the upload failed", true),
         ("fit: no rows\n", "ERROR: the dump is empty", false),
     ] {
         let found = error_in_output(errors, || output.to_owned()).map(|(_, line)| line);
-        assert_eq!(found.as_deref() == Some(output), counts);
+        assert_eq!(found.as_deref() == Some(output), is_used);
     }
 }
 
 #[test]
-fn a_warning_is_no_reason_and_an_error_of_r_is_told_past_its_colons() {
-    for (said, told) in [
+fn skips_warnings_and_joins_multiline_r_errors() {
+    for (stderr, expected) in [
         (
             "did not converge\nWarning message:\nIn f() : few rows\n",
             "did not converge",
@@ -284,7 +285,7 @@ fn a_warning_is_no_reason_and_an_error_of_r_is_told_past_its_colons() {
             "Error in dyn.load(…): unable to load 'a.so': no such file",
         ),
     ] {
-        assert_eq!(summarize_error(said), told);
+        assert_eq!(summarize_error(stderr), expected);
     }
     let warned = "a.py:2: RuntimeWarning: divide by zero\n  loss = np.log(0)\n";
     assert_eq!(
@@ -297,19 +298,19 @@ fn a_warning_is_no_reason_and_an_error_of_r_is_told_past_its_colons() {
 }
 
 #[test]
-fn where_it_is_open_which_line_is_the_cause_both_are_told() {
-    let way = "Traceback (most recent call last):\n  File \"a.py\", line 1\n";
-    for (said, told) in [
+fn reports_both_lines_if_the_cause_is_ambiguous() {
+    let traceback = "Traceback (most recent call last):\n  File \"a.py\", line 1\n";
+    for (stderr, expected) in [
         (
-            format!("sorting 7\n{way}CalledProcessError: sort\n"),
+            format!("sorting 7\n{traceback}CalledProcessError: sort\n"),
             "CalledProcessError: sort; before: sorting 7",
         ),
         (
-            format!("sort: cannot read\n{way}CalledProcessError: sort\n"),
+            format!("sort: cannot read\n{traceback}CalledProcessError: sort\n"),
             "sort: cannot read; then: CalledProcessError: sort",
         ),
         (
-            format!("{way}ImportError: a\nError in f(x) :\n  no levels\nExecution halted\n"),
+            format!("{traceback}ImportError: a\nError in f(x) :\n  no levels\nExecution halted\n"),
             "Error in f(…): no levels",
         ),
         (
@@ -321,7 +322,7 @@ fn where_it_is_open_which_line_is_the_cause_both_are_told() {
             "the table is empty; then: see the log",
         ),
     ] {
-        assert_eq!(summarize_error(&said), told);
+        assert_eq!(summarize_error(&stderr), expected);
     }
     let (notes, added) = error_in_output("loading\n", || "diverged\n".to_owned()).unwrap();
     assert_eq!(
@@ -331,7 +332,7 @@ fn where_it_is_open_which_line_is_the_cause_both_are_told() {
 }
 
 #[test]
-fn what_a_launcher_says_afterwards_does_not_hide_the_error() {
+fn launcher_output_does_not_hide_the_error() {
     let rule = "-".repeat(74);
     let notice = format!("{rule}\nMPI_ABORT was invoked\nYou may or may not see output\n{rule}\n");
     assert_eq!(summarize_error(&notice), "MPI_ABORT was invoked");
@@ -344,20 +345,20 @@ fn what_a_launcher_says_afterwards_does_not_hide_the_error() {
 }
 
 #[test]
-fn of_make_the_target_that_failed_is_told() {
+fn reports_the_failed_make_target() {
     let failed = "make: *** [Makefile:3: r] Error 1";
     let ignored = "rm: cannot remove 'old': No such file or directory\nmake: [Makefile:2: r] Error 1 (ignored)";
     assert_eq!(summarize_error(&format!("{ignored}\n{failed}\n")), failed);
     let later = "converted b\n".repeat(12) + "make: Target 'all' not remade because of errors.";
-    let told = "gzip: a.gz: unexpected end of file";
+    let expected = "gzip: a.gz: unexpected end of file";
     assert_eq!(
-        summarize_error(&format!("{told}\n{failed}\n{later}\n")),
-        told
+        summarize_error(&format!("{expected}\n{failed}\n{later}\n")),
+        expected
     );
 }
 
 #[test]
-fn of_tests_the_one_that_failed_is_told() {
+fn reports_the_failed_test() {
     for (failed, rest) in [
         ("not ok 1 - adds", "ok 2 - handles error\n1..2\n# fail 1"),
         ("✖ adds (1.2ms)", "✔ handles error (0.1ms)\nℹ fail 1"),
@@ -371,27 +372,27 @@ fn of_tests_the_one_that_failed_is_told() {
 }
 
 #[test]
-fn of_an_object_the_error_is_told() {
+fn reports_the_error_field_of_a_json_object() {
     let text = "{\n  \"error\": \"no rows\",\n  \"rows\": 0\n}\n";
     assert_eq!(summarize_error(text), "\"error\": \"no rows\",");
 }
 
 #[test]
-fn chatter_hides_no_error_in_an_object() {
+fn stderr_noise_does_not_hide_a_json_error() {
     let error = r#"{"error":"context too long"}"#;
-    let told = error_in_output("Using device cpu\n", || error.to_owned());
-    assert!(told.is_some_and(|(_, told)| told.ends_with(error)));
+    let found = error_in_output("Using device cpu\n", || error.to_owned());
+    assert!(found.is_some_and(|(_, found)| found.ends_with(error)));
 }
 
 #[test]
-fn the_first_error_of_a_pipe_is_told() {
+fn reports_the_first_error_of_a_pipeline() {
     let missing = "bash: line 1: hisat2: command not found";
     for later in [
         "[main_samview] fail to read the header\nsamtools sort: failed to read header",
         "Failed to read from standard input\nFailed to read from standard input",
     ] {
-        let told = summarize_error(&format!("{missing}\n{later}\n"));
-        assert!(told.ends_with(missing), "{told}");
+        let summary = summarize_error(&format!("{missing}\n{later}\n"));
+        assert!(summary.ends_with(missing), "{summary}");
     }
 }
 
@@ -410,26 +411,29 @@ fn help_is_not_taken_for_the_error() {
 fn the_details_of_a_database_do_not_hide_its_error() {
     let error = "ERROR:  null value in column \"d\"";
     for end in ["", "import failed\n"] {
-        let told = summarize_error(&format!(
+        let summary = summarize_error(&format!(
             "{error}\nDETAIL:  Failing row contains (4, null).\nCONTEXT:  COPY t, line 1\n{end}"
         ));
-        assert!(told.contains(error), "{told}");
+        assert!(summary.contains(error), "{summary}");
     }
 }
 
 #[test]
-fn a_traceback_is_read_behind_the_name_of_its_process() {
-    for of in ["[rank0]: ", "(train pid=7) "] {
-        let own = format!(
-            "{of}Traceback (most recent call last):\n{of}  File \"t.py\", line 3\n{of}ValueError: labels\n"
+fn parses_a_traceback_with_process_prefixes() {
+    for prefix in ["[rank0]: ", "(train pid=7) "] {
+        let traceback = format!(
+            "{prefix}Traceback (most recent call last):\n{prefix}  File \"t.py\", line 3\n{prefix}ValueError: labels\n"
         );
         let launcher = "failed (exitcode: 1)\nTraceback (most recent call last):\n  File \"run.py\", line 1\nChildFailedError:\n[0]:\n";
-        assert_eq!(summarize_error(&(own + launcher)), "ValueError: labels");
+        assert_eq!(
+            summarize_error(&(traceback + launcher)),
+            "ValueError: labels"
+        );
     }
 }
 
 #[test]
-fn what_fortran_said_before_it_stopped_is_told() {
+fn reports_the_message_before_a_fortran_stop() {
     let error = "cannot open mesh.dat";
     for stop in [
         "STOP 2",
@@ -447,16 +451,15 @@ fn what_fortran_said_before_it_stopped_is_told() {
 }
 
 #[test]
-fn figures_and_warnings_of_a_success_are_no_errors() {
-    let chatter =
-        "Test Error: 0.25\nsummary: 0 failed\nWARNING: cache: No such file or directory\n";
+fn statistics_and_warnings_are_not_errors() {
+    let noise = "Test Error: 0.25\nsummary: 0 failed\nWARNING: cache: No such file or directory\n";
     assert_eq!(
-        prism_diagnostics::error_summary::find_ignored_error(chatter),
+        prism_diagnostics::error_summary::find_ignored_error(noise),
         None
     );
     let error = "gzip: a.gz: unexpected end of file";
     assert_eq!(
-        prism_diagnostics::error_summary::find_ignored_error(&format!("{error}\n{chatter}")),
+        prism_diagnostics::error_summary::find_ignored_error(&format!("{error}\n{noise}")),
         Some(error)
     );
 }
@@ -482,7 +485,7 @@ fn the_failed_step_of_a_pipe_is_found() {
 }
 
 #[test]
-fn what_follows_the_error_of_a_checker_does_not_hide_it() {
+fn trailing_checker_output_does_not_hide_the_error() {
     for (before, error, after) in [
         (
             "",
@@ -508,20 +511,20 @@ fn what_follows_the_error_of_a_checker_does_not_hide_it() {
 }
 
 #[test]
-fn a_warning_of_lost_values_is_told() {
+fn reports_a_warning_about_lost_results() {
     let lost = "scheduled core 2 encountered error in user code";
-    let said = format!("Warning message:\nIn mclapply(1:8, f) :\n  {lost}\n");
+    let stderr = format!("Warning message:\nIn mclapply(1:8, f) :\n  {lost}\n");
     assert_eq!(
-        prism_diagnostics::error_summary::find_ignored_error(&said),
+        prism_diagnostics::error_summary::find_ignored_error(&stderr),
         Some(lost)
     );
 }
 
 #[test]
-fn the_cause_of_an_error_of_node_is_told() {
-    let said = "TypeError: fetch failed\n    at x {\n  [cause]: Error: connect ECONNREFUSED\n}\n";
+fn includes_the_cause_of_a_nodejs_error() {
+    let stderr = "TypeError: fetch failed\n    at x {\n  [cause]: Error: connect ECONNREFUSED\n}\n";
     assert_eq!(
-        summarize_error(said),
+        summarize_error(stderr),
         "TypeError: fetch failed: Error: connect ECONNREFUSED"
     );
 }

@@ -14,13 +14,13 @@ use crate::pool::{CandidateNode, PlacementNeeds, Pool};
 use crate::recalls;
 use crate::share::JobAllocation;
 
-/// A task is short if the wait so far is so many times as long.
-const SHORTER: u64 = 3;
-/// Less than this tells nothing: beginnings are heard of late.
-const SHORT_MIN: Millis = Millis(1_000);
+/// A task counts as short if the claimant has already waited this many times its duration.
+const SHORT_TASK_RATIO: u64 = 3;
+/// Shorter thresholds are unreliable, because task starts are reported with a delay.
+const SHORT_THRESHOLD_MIN: Millis = Millis(1_000);
 
-/// On so many nodes beside its claim an urgent job awaits an end.
-const AWAITED_MAX: usize = 16;
+/// Maximum number of unclaimed nodes on which a higher-priority job also waits for a task to finish.
+const AWAITED_NODES_MAX: usize = 16;
 
 /// The work that a node is reserved for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ impl Claimant {
         }
     }
 
-    /// Such as `job fit`. Names are hidden from readers in other namespaces.
+    /// Describes the claimant, such as `job fit`. Names are hidden from readers in other namespaces.
     pub fn describe(self, state: &State, reader: &Name) -> String {
         let named = match self {
             Self::Agents(_) => return "waiting agents".to_owned(),
@@ -89,7 +89,7 @@ pub(crate) struct InstanceClaim<'a> {
     pub need: PlacementNeeds<'a>,
     pub since: TimeMs,
     /// The normalised priority.
-    pub urgency: i32,
+    pub priority: i32,
     pub count: u32,
     pub one_per_node: bool,
 }
@@ -103,13 +103,13 @@ pub(crate) fn claim_for_instances(
 ) -> u32 {
     let (state, need) = (pool.state, &claim.need);
     let yields = |pool: &Pool<'_>, job: &Job| {
-        pool.urgency.of(job).min(0) <= claim.urgency || !state.is_queued(job)
+        pool.urgency.of(job).min(0) <= claim.priority || !state.is_queued(job)
     };
-    let given = |job: &Job, lanes: u32| if yields(pool, job) { lanes } else { 0 };
+    let yielded = |job: &Job, task_slots: u32| if yields(pool, job) { task_slots } else { 0 };
     let mut found: Vec<_> = slots
         .clone()
-        .filter(|n| !pool.slots[*n].node.lanes().is_empty())
-        .filter_map(|n| claim_option(pool, n, need, claim.since, &given))
+        .filter(|n| !pool.slots[*n].node.slots().is_empty())
+        .filter_map(|n| claim_option(pool, n, need, claim.since, &yielded))
         .collect();
     found.sort_unstable();
     if claim.one_per_node {
@@ -126,71 +126,76 @@ pub(crate) fn claim_for_instances(
     claimed
 }
 
-/// Claims the nodes where room for so many lanes comes free: first those where it does soon, then those that have most of it already.
+/// Claims nodes for the task slots that a job lacks. Prefers nodes that will have capacity soon,
+/// then those with the most free CPU.
 pub(crate) fn claim<'a>(
     state: &'a State,
     pool: &mut Pool<'a>,
     share: &JobAllocation<'a>,
-    parts: &BTreeMap<JobId, FairShare>,
-    lacks: u32,
+    fair_shares: &BTreeMap<JobId, FairShare>,
+    missing: u32,
 ) {
-    let (need, own) = (share.need(), share.job);
-    // With `all`, every job of the class gives way, and not only those above their share.
-    let could = |n: usize, all: bool| {
-        let given = |job: &Job, lanes: u32| match parts.get(&job.id()) {
-            _ if job.id() == own.id() => 0,
-            Some(_) if all || (share.lanes == 0 && job.id() > own.id()) => lanes,
-            Some(part) => part.lanes.saturating_sub(part.fair).min(lanes),
-            None if pool.urgency.of(job) < pool.urgency.of(own) => lanes,
-            // It has nothing more to begin, and gives its room back as its tasks end.
-            None if !state.is_queued(job) => lanes,
+    let (need, claimant) = (share.need(), share.job);
+    // With `all`, every job of this priority yields, even those within their fair share.
+    let rate_node = |n: usize, all: bool| {
+        let yielded = |job: &Job, task_slots: u32| match fair_shares.get(&job.id()) {
+            _ if job.id() == claimant.id() => 0,
+            Some(_) if all || (share.task_slots == 0 && job.id() > claimant.id()) => task_slots,
+            Some(fair_share) => fair_share
+                .task_slots
+                .saturating_sub(fair_share.fair)
+                .min(task_slots),
+            None if pool.urgency.of(job) < pool.urgency.of(claimant) => task_slots,
+            // This job has nothing queued, so it releases capacity as its tasks finish.
+            None if !state.is_queued(job) => task_slots,
             None => 0,
         };
-        claim_option(pool, n, &need, own.stats().waits_since(), &given)
+        claim_option(pool, n, &need, claimant.stats().waits_since(), &yielded)
     };
     let slots = 0..pool.slots.len();
-    let mut found: Vec<_> = slots.clone().filter_map(|n| could(n, false)).collect();
-    if share.lanes == 0 && found.iter().all(|option| option.is_late) {
-        // What others have above their share is too little on any node, or long in coming: one node is emptied for it.
-        let emptied = slots.filter_map(|n| could(n, true));
+    let mut found: Vec<_> = slots.clone().filter_map(|n| rate_node(n, false)).collect();
+    if share.task_slots == 0 && found.iter().all(|option| option.is_late) {
+        // No node has enough excess capacity to reclaim soon, so empty one node for this job.
+        let emptied = slots.filter_map(|n| rate_node(n, true));
         let sooner = emptied.filter(|option| !option.is_late || found.is_empty());
         let sooner: Vec<_> = sooner.collect();
         found.extend(sooner);
     }
     found.sort_unstable();
     let mut found = found.into_iter();
-    reserve(pool, &need, &mut found, lacks);
-    if share.lanes == 0 {
-        let others = found.map(|option| option.slot).take(AWAITED_MAX);
-        await_ends(state, pool, share, others);
+    reserve(pool, &need, &mut found, missing);
+    if share.task_slots == 0 {
+        let others = found.map(|option| option.slot).take(AWAITED_NODES_MAX);
+        await_task_exits(state, pool, share, others);
     }
 }
 
-/// Rates a node for a claim. `given` returns how many of its lanes there a job gives up.
+/// Rates a node for a claim. `yielded` returns how many of its task slots on the node a job will release.
 fn claim_option(
     pool: &Pool<'_>,
     n: usize,
     need: &PlacementNeeds<'_>,
     since: TimeMs,
-    given: &dyn Fn(&Job, u32) -> u32,
+    yielded: &dyn Fn(&Job, u32) -> u32,
 ) -> Option<ClaimOption> {
     let slot = &pool.slots[n];
     if slot.claimed.is_some() || !slot.suits(need) {
         return None;
     }
     let waited = pool.state.time().since(since);
-    let short = Some(Millis(waited.0 / SHORTER)).filter(|short| *short >= SHORT_MIN);
+    let short =
+        Some(Millis(waited.0 / SHORT_TASK_RATIO)).filter(|short| *short >= SHORT_THRESHOLD_MIN);
     let count = |within| {
-        let room = reclaimable(pool.state, slot, within, given);
-        Some(need.resources.times_in(&room, u32::MAX)).filter(|count| *count > 0)
+        let capacity = reclaimable(pool.state, slot, within, yielded);
+        Some(need.resources.times_in(&capacity, u32::MAX)).filter(|count| *count > 0)
     };
-    let at_last = count(None)?;
+    let eventually = count(None)?;
     let soon = short.and_then(|short| count(Some(short)));
     Some(ClaimOption {
         is_late: soon.is_none(),
         free_cpu: Reverse(slot.free.cpu.0),
         slot: n,
-        count: soon.unwrap_or(at_last),
+        count: soon.unwrap_or(eventually),
     })
 }
 
@@ -201,22 +206,23 @@ fn reserve(
     options: &mut impl Iterator<Item = ClaimOption>,
     wanted: u32,
 ) -> u32 {
-    let mut lacks = wanted;
-    while lacks > 0
+    let mut missing = wanted;
+    while missing > 0
         && let Some(option) = options.next()
     {
         let slot = &mut pool.slots[option.slot];
         slot.claimed = need.claimant;
-        if lacks.min(option.count) == 1 {
+        if missing.min(option.count) == 1 {
             slot.spare = spare(pool.state, slot, need.resources);
         }
-        lacks = lacks.saturating_sub(option.count);
+        missing = missing.saturating_sub(option.count);
     }
-    wanted - lacks
+    wanted - missing
 }
 
-/// Which node comes free first is a guess. Where the end of one less urgent task is enough, the job has that place without any room lying idle.
-fn await_ends(
+/// Also waits on other nodes, because the claimed node may not become free first. Only nodes where
+/// one finishing lower-priority task makes enough capacity qualify, so nothing is held idle.
+fn await_task_exits(
     state: &State,
     pool: &mut Pool<'_>,
     share: &JobAllocation<'_>,
@@ -224,7 +230,7 @@ fn await_ends(
 ) {
     for n in slots {
         let slot = &mut pool.slots[n];
-        let mut jobs = slot.node.lanes().keys().filter_map(|id| state.job(*id));
+        let mut jobs = slot.node.slots().keys().filter_map(|id| state.job(*id));
         if slot.claimed.is_none()
             && jobs.any(|job| {
                 pool.urgency.of(job) < pool.urgency.of(share.job)
@@ -238,36 +244,42 @@ fn await_ends(
     }
 }
 
-/// The room of a node once others have given way there, counting only tasks shorter than `within`.
+/// Returns a node's free capacity after other jobs yield, counting only tasks shorter than `within`.
 fn reclaimable(
     state: &State,
     slot: &CandidateNode<'_>,
     within: Option<Millis>,
-    given: &dyn Fn(&Job, u32) -> u32,
+    yielded: &dyn Fn(&Job, u32) -> u32,
 ) -> Resources {
-    let no = slot.node.record().no;
-    let mut room = slot.free;
-    for (id, lanes) in slot.node.lanes() {
+    let node_no = slot.node.record().no;
+    let mut capacity = slot.free;
+    for (id, task_slots) in slot.node.slots() {
         let Some(job) = state.job(*id) else {
             continue;
         };
-        let mut given = given(job, *lanes);
-        if let Some(short) = within.filter(|_| given > 0) {
-            given = given.min(lanes - job.stats().slow_on(no, *lanes, short, state.time()));
+        let mut yielded = yielded(job, *task_slots);
+        if let Some(short) = within.filter(|_| yielded > 0) {
+            yielded = yielded.min(
+                task_slots
+                    - job
+                        .stats()
+                        .slow_on(node_no, *task_slots, short, state.time()),
+            );
         }
-        room = match given == *lanes {
-            true => room.plus(&job.granted_on(no), 1),
-            false => room.plus(&job.spec().reserves(), given),
+        capacity = match yielded == *task_slots {
+            true => capacity.plus(&job.granted_on(node_no), 1),
+            false => capacity.plus(&job.spec().reserves(), yielded),
         };
     }
-    room
+    capacity
 }
 
-/// What of a node's free room others can have without delaying who needs so much there: the processors beside a task that takes most
-/// of the memory, say. There is some only where nothing but the end of a large task helps, and that alone is enough.
+/// Returns the free capacity that other work can use without delaying the claimant, such as the
+/// CPUs next to a task that uses most of the memory. It is nonzero only if the claimant must wait
+/// for a large task whose exit alone frees enough.
 fn spare(state: &State, slot: &CandidateNode<'_>, need: &Resources) -> Resources {
     let (mut spare, mut without_small) = (slot.free, slot.free);
-    for job in slot.node.lanes().keys().filter_map(|id| state.job(*id)) {
+    for job in slot.node.slots().keys().filter_map(|id| state.job(*id)) {
         let after_one = slot.free.plus(job.task_resources(), 1);
         if need.fits(&after_one) {
             let left = after_one.minus(need, 1);

@@ -314,7 +314,7 @@ pub(crate) fn verdicts(
             (Some(why), _) => NodeFit::Rejected(why),
             (None, view) => {
                 let view = view.copied().unwrap_or_default();
-                let task_slots = node.lanes().values().sum();
+                let task_slots = node.slots().values().sum();
                 let waiting = node.tasks().saturating_sub(task_slots);
                 let left = node.free().minus(need.resources, 1);
                 let w = &config.weights;

@@ -5,17 +5,17 @@ use prism_types::{JobId, Name, Resources};
 
 use crate::explain::format_bytes;
 
-/// Holders that are named.
+/// Maximum number of holders listed by name.
 const NAMED_MAX: usize = 2;
 
-/// Who asks: a job's own tasks are its own.
+/// The requester for whom the message is written. Its own job is shown as `this job`.
 #[derive(Clone, Copy)]
 pub(crate) struct CapacityRequester<'a> {
     pub namespace: &'a Name,
     pub job: Option<JobId>,
 }
 
-/// One of the amounts of which there may be too little.
+/// A resource that a node can run out of.
 #[derive(Clone, Copy)]
 pub(crate) enum ResourceKind {
     Cpu,
@@ -25,19 +25,20 @@ pub(crate) enum ResourceKind {
 }
 
 impl ResourceKind {
-    /// The first of which `wants` is more than `has`.
-    pub fn lacking(wants: &Resources, has: &Resources) -> Option<Self> {
-        let more = [
-            (wants.gpu > has.gpu, Self::Gpu),
-            (wants.cpu > has.cpu, Self::Cpu),
-            (wants.memory > has.memory, Self::Memory),
-            (wants.disk > has.disk, Self::Disk),
+    /// Returns the first resource for which `requested` exceeds `available`.
+    pub fn lacking(requested: &Resources, available: &Resources) -> Option<Self> {
+        let exceeded = [
+            (requested.gpu > available.gpu, Self::Gpu),
+            (requested.cpu > available.cpu, Self::Cpu),
+            (requested.memory > available.memory, Self::Memory),
+            (requested.disk > available.disk, Self::Disk),
         ];
-        more.into_iter()
-            .find_map(|(more, part)| more.then_some(part))
+        exceeded
+            .into_iter()
+            .find_map(|(exceeded, kind)| exceeded.then_some(kind))
     }
 
-    fn of(self, r: &Resources) -> u64 {
+    fn amount(self, r: &Resources) -> u64 {
         match self {
             Self::Cpu => u64::from(r.cpu.0),
             Self::Memory => r.memory.0,
@@ -56,17 +57,18 @@ impl ResourceKind {
     }
 }
 
-/// Such as `sandbox box holds 2 cpu, job fit 1 cpu and others 1 cpu`; empty if nobody holds any of it.
+/// Describes the users of a resource, such as `sandbox box holds 2 cpu, job fit 1 cpu and others 1
+/// cpu`. Returns an empty string if there are none.
 pub(crate) fn holders(
     state: &State,
     node: &Node,
-    asks: CapacityRequester<'_>,
-    part: ResourceKind,
+    requester: CapacityRequester<'_>,
+    kind: ResourceKind,
 ) -> String {
-    let jobs = node.lanes().keys().filter_map(|id| {
+    let jobs = node.slots().keys().filter_map(|id| {
         let job = state.job(*id)?;
         let spec = job.spec();
-        let name = match asks.job == Some(*id) {
+        let name = match requester.job == Some(*id) {
             true => "this job".to_owned(),
             false => format!("job {}", spec.name),
         };
@@ -86,10 +88,10 @@ pub(crate) fn holders(
     });
     let all = jobs
         .chain(instances)
-        .filter(|(_, _, held)| part.of(held) > 0);
+        .filter(|(_, _, held)| kind.amount(held) > 0);
     let (mut own, others): (Vec<_>, Vec<_>) =
-        all.partition(|(namespace, _, _)| *namespace == asks.namespace);
-    own.sort_by_key(|(_, _, held)| std::cmp::Reverse(part.of(held)));
+        all.partition(|(namespace, _, _)| *namespace == requester.namespace);
+    own.sort_by_key(|(_, _, held)| std::cmp::Reverse(kind.amount(held)));
     let rest = own.split_off(own.len().min(NAMED_MAX));
     let rest = rest.iter().chain(&others);
     let rest = rest.fold(Resources::default(), |sum, (_, _, held)| sum.plus(held, 1));
@@ -98,7 +100,7 @@ pub(crate) fn holders(
         .map(|(_, name, held)| (name, held))
         .collect();
     let only_others = named.is_empty();
-    if part.of(&rest) > 0 {
+    if kind.amount(&rest) > 0 {
         named.push(("others".to_owned(), rest));
     }
     let parts = named.iter().enumerate().map(|(n, (name, held))| {
@@ -107,7 +109,7 @@ pub(crate) fn holders(
             0 => " holds",
             _ => "",
         };
-        format!("{name}{verb} {}", part.text(held))
+        format!("{name}{verb} {}", kind.text(held))
     });
     let mut parts: Vec<String> = parts.collect();
     let last = parts.pop().unwrap_or_default();

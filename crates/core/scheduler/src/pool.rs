@@ -21,7 +21,7 @@ pub(crate) struct CandidateNode<'a> {
     /// Number of assigned tasks, including those of this round.
     pub tasks: u32,
     /// Number of concurrency slots, including those of this round.
-    pub lanes: u32,
+    pub task_slots: u32,
     /// The work for which capacity is reserved as it becomes free.
     pub claimed: Option<Claimant>,
     /// Whether the claimant is waiting for preempted tasks to stop.
@@ -349,7 +349,7 @@ pub(crate) fn unschedulable_reason(node: &Node, view: Option<&NodeView>) -> Opti
 /// Describes the past failures that exclude a node for this job, if any.
 fn exclusion_reason(node: &Node, job: &Job, now: TimeMs) -> Option<String> {
     let no = node.record().no;
-    let others = job.lanes().keys().any(|other| *other != no);
+    let others = job.slots().keys().any(|other| *other != no);
     if let Some(failed) = job.stats().only_fails_on(no, others) {
         Some(format!(
             "{failed} of the job's tasks failed there and none completed, unlike on other nodes"
@@ -438,7 +438,7 @@ impl<'a> Pool<'a> {
             view: *view,
             free: node.free(),
             tasks: node.tasks(),
-            lanes: node.lanes().values().sum(),
+            task_slots: node.slots().values().sum(),
             claimed: None,
             is_preempting: false,
             ports: Vec::new(),
@@ -524,8 +524,8 @@ impl<'a> Pool<'a> {
         Score::new(
             &self.weights,
             &s.view,
-            s.tasks.saturating_sub(s.lanes),
-            s.lanes,
+            s.tasks.saturating_sub(s.task_slots),
+            s.task_slots,
             &s.free.minus(need, 1),
             &s.node.record().capacity,
         )

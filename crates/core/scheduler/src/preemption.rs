@@ -43,7 +43,7 @@ struct VictimJob<'a> {
 struct NodeVictims<'a> {
     slot: usize,
     /// Capacity that is or will be free, and is not yet counted for the preemptor.
-    room: Resources,
+    capacity: Resources,
     /// Lowest priority first, then youngest.
     jobs: Vec<VictimJob<'a>>,
     /// The number of the preemptor's tasks or instances that will fit.
@@ -111,20 +111,20 @@ impl<'a> NodeVictims<'a> {
         if candidate.claimed.is_some() || !candidate.suits(&preemptor.need) {
             return None;
         }
-        let (mut room, mut jobs) = (candidate.free, Vec::new());
-        for (id, lanes) in candidate.node.lanes().iter().rev() {
+        let (mut capacity, mut jobs) = (candidate.free, Vec::new());
+        for (id, task_slots) in candidate.node.slots().iter().rev() {
             let Some(job) = state.job(*id) else { continue };
             let stopping = match job.record().cancel {
-                Some(_) => *lanes,
+                Some(_) => *task_slots,
                 None => state
                     .preempting(candidate.node.record().id, *id)
-                    .min(*lanes),
+                    .min(*task_slots),
             };
-            room = room.plus(job.task_resources(), stopping);
+            capacity = capacity.plus(job.task_resources(), stopping);
             if preemptor.outranks(pool, job) {
                 jobs.push(VictimJob {
                     job,
-                    running: lanes - stopping,
+                    running: task_slots - stopping,
                     chosen: 0,
                 });
             }
@@ -132,31 +132,31 @@ impl<'a> NodeVictims<'a> {
         jobs.sort_by_key(|victim| victim.job.spec().priority);
         Some(Self {
             slot,
-            room,
+            capacity,
             jobs,
             freed: 0,
         })
     }
 
-    /// The tasks to stop so that `need` fits once more, as indexes into `jobs`. None of them can be spared.
+    /// Returns a minimal set of tasks to stop so that `need` fits once more, as indexes into `jobs`.
     fn choose(&self, need: &Resources) -> Option<Vec<usize>> {
-        let (mut room, mut victims) = (self.room, Vec::new());
+        let (mut capacity, mut victims) = (self.capacity, Vec::new());
         let eligible = self.lowest_sufficient(need)?;
         let mut running: Vec<u32> = eligible.iter().map(|victim| victim.running).collect();
-        while !need.fits(&room) {
-            let missing = need.minus(&room, 1);
+        while !need.fits(&capacity) {
+            let missing = need.minus(&capacity, 1);
             let n = (0..eligible.len())
                 .filter(|n| running[*n] > 0)
                 .min_by_key(|n| shortfall(&missing, eligible[*n].job.task_resources()))?;
             running[n] -= 1;
-            room = room.plus(eligible[n].job.task_resources(), 1);
+            capacity = capacity.plus(eligible[n].job.task_resources(), 1);
             victims.push(n);
         }
         victims.retain(|n| {
-            let without = room.minus(eligible[*n].job.task_resources(), 1);
+            let without = capacity.minus(eligible[*n].job.task_resources(), 1);
             let is_spared = need.fits(&without);
             if is_spared {
-                room = without;
+                capacity = without;
             }
             !is_spared
         });
@@ -168,10 +168,10 @@ impl<'a> NodeVictims<'a> {
         let mut classes = self
             .jobs
             .chunk_by(|a, b| a.job.spec().priority == b.job.spec().priority);
-        let (mut room, mut end) = (self.room, 0);
-        while !need.fits(&room) {
+        let (mut capacity, mut end) = (self.capacity, 0);
+        while !need.fits(&capacity) {
             for victim in classes.next()? {
-                room = room.plus(victim.job.task_resources(), victim.running);
+                capacity = capacity.plus(victim.job.task_resources(), victim.running);
                 end += 1;
             }
         }
@@ -183,9 +183,9 @@ impl<'a> NodeVictims<'a> {
             let victim = &mut self.jobs[*n];
             victim.running -= 1;
             victim.chosen += 1;
-            self.room = self.room.plus(victim.job.task_resources(), 1);
+            self.capacity = self.capacity.plus(victim.job.task_resources(), 1);
         }
-        self.room = self.room.minus(need, 1);
+        self.capacity = self.capacity.minus(need, 1);
         self.freed += 1;
     }
 }

@@ -12,44 +12,46 @@ use crate::pool::{PlacementNeeds, Pool};
 use crate::quota::Quotas;
 use crate::urgency::is_throttled;
 
-/// Most jobs of one line that are planned though there is no room for them now: the oldest may have a claim to some.
+/// Maximum number of jobs per queue that are planned although they do not fit now, so that the oldest can claim nodes.
 const WAITING_MAX: u32 = 16;
 
-/// Jobs that ask for the same, by priority and age.
+/// Jobs with identical requirements, ordered by priority and then age.
 struct ShapeQueue<'a> {
     jobs: &'a BTreeSet<QueueKey>,
-    /// The number of their namespace in this round.
+    /// The index of the jobs' namespace in this round.
     namespace: usize,
-    /// By how much its priorities are lowered.
+    /// The amount subtracted from the namespace's priorities.
     offset: i32,
     next: Option<QueueKey>,
-    /// Whether there is room for one of them now, as far as was looked.
-    has_room: Option<bool>,
+    /// Whether one of the jobs fits now, or `None` if not checked yet.
+    has_capacity: Option<bool>,
     waiting: u32,
 }
 
-/// All of them.
+/// All job queues of a scheduling round.
 pub(crate) struct ShapeQueues<'a> {
     state: &'a State,
-    lines: Vec<ShapeQueue<'a>>,
-    /// Jobs that run something, which are to go on with more.
+    queues: Vec<ShapeQueue<'a>>,
+    /// Jobs that have both running and queued tasks, by priority.
     running: BTreeMap<Reverse<i32>, BTreeSet<JobId>>,
 }
 
 impl<'a> ShapeQueues<'a> {
-    /// Those whose jobs some node of the round could run, were it empty.
+    /// Collects the queues whose jobs would fit on some node if that node were idle.
     pub fn new(state: &'a State, pool: &mut Pool<'a>) -> Self {
-        let of = |jobs: &'a BTreeSet<QueueKey>| jobs.iter().filter_map(|(_, id)| state.job(*id));
-        let mut teams = state
+        let resolve =
+            |jobs: &'a BTreeSet<QueueKey>| jobs.iter().filter_map(|(_, id)| state.job(*id));
+        let mut queued_namespaces = state
             .queue_by_shape()
-            .filter_map(|jobs| Some(&of(jobs).next()?.spec().namespace));
-        let is_alone = teams
+            .filter_map(|jobs| Some(&resolve(jobs).next()?.spec().namespace));
+        let is_single_namespace = queued_namespaces
             .next()
-            .is_none_or(|first| teams.all(|team| team == first));
-        // Those that are passed over here are among the running.
-        let is_planned =
-            |job: &&Job| (is_alone || !is_throttled(job)) && !lacks_second_node(pool, job);
-        let first = |jobs| of(jobs).find(is_planned);
+            .is_none_or(|first| queued_namespaces.all(|name| name == first));
+        // Throttled jobs that are skipped here are still planned through `running`.
+        let is_planned = |job: &&Job| {
+            (is_single_namespace || !is_throttled(job)) && !lacks_second_node(pool, job)
+        };
+        let first = |jobs| resolve(jobs).find(is_planned);
         let firsts = state
             .queue_by_shape()
             .filter_map(|jobs| Some((jobs, first(jobs)?)));
@@ -67,19 +69,19 @@ impl<'a> ShapeQueues<'a> {
             }
         }
         let mut namespaces = BTreeMap::new();
-        let lines = firsts.into_iter().map(|(jobs, first)| {
+        let queues = firsts.into_iter().map(|(jobs, first)| {
             let new = namespaces.len();
             ShapeQueue {
                 jobs,
                 namespace: *namespaces.entry(&first.spec().namespace).or_insert(new),
                 offset: pool.urgency.offset(first),
                 next: jobs.iter().find(|(_, id)| *id == first.id()).copied(),
-                has_room: None,
+                has_capacity: None,
                 waiting: 0,
             }
         });
         let mut running: BTreeMap<_, BTreeSet<JobId>> = BTreeMap::new();
-        for id in pool.slots.iter().flat_map(|slot| slot.node.lanes().keys()) {
+        for id in pool.slots.iter().flat_map(|slot| slot.node.slots().keys()) {
             let job = state.job(*id).filter(|job| state.is_queued(job));
             if let Some(job) = job {
                 let priority = Reverse(pool.urgency.of(job));
@@ -87,7 +89,7 @@ impl<'a> ShapeQueues<'a> {
             }
         }
         Self {
-            lines: lines.collect(),
+            queues: queues.collect(),
             state,
             running,
         }
@@ -95,61 +97,62 @@ impl<'a> ShapeQueues<'a> {
 
     /// The normalised priority of the next class.
     pub fn next_priority(&self) -> Option<i32> {
-        let heads = self.lines.iter().filter_map(|line| Some(line.head()?.0));
+        let heads = self.queues.iter().filter_map(|queue| Some(queue.head()?.0));
         let first = heads.chain(self.running.keys().next().copied()).min()?;
         Some(first.0)
     }
 
-    /// The jobs of the next priority, oldest first; at most `places` that begin something, of which the namespaces take one in turn.
+    /// Returns the jobs of the next priority, oldest first. At most `job_budget` of them are newly
+    /// starting, chosen round-robin across namespaces.
     pub fn next_class(
         &mut self,
         pool: &Pool<'a>,
         quotas: &Quotas<'a>,
-        places: &mut usize,
+        job_budget: &mut usize,
     ) -> Option<Vec<&'a Job>> {
         let priority = Reverse(self.next_priority()?);
         let mut class = self.running.remove(&priority).unwrap_or_default();
-        for line in &mut self.lines {
-            (line.has_room, line.waiting) = (None, 0);
+        for queue in &mut self.queues {
+            (queue.has_capacity, queue.waiting) = (None, 0);
         }
-        let mut taken = vec![0_usize; self.lines.len()];
-        while *places > 0 {
-            let heads = self.lines.iter().enumerate().filter_map(|(n, line)| {
-                let (_, id) = line.head().filter(|(p, _)| *p == priority)?;
-                Some((taken[line.namespace], id, n))
+        let mut taken = vec![0_usize; self.queues.len()];
+        while *job_budget > 0 {
+            let heads = self.queues.iter().enumerate().filter_map(|(n, queue)| {
+                let (_, id) = queue.head().filter(|(p, _)| *p == priority)?;
+                Some((taken[queue.namespace], id, n))
             });
             let Some((_, id, n)) = heads.min() else {
                 break;
             };
-            let line = &mut self.lines[n];
-            line.advance();
+            let queue = &mut self.queues[n];
+            queue.advance();
             let Some(job) = self.state.job(id).filter(|_| !class.contains(&id)) else {
                 continue;
             };
             if lacks_second_node(pool, job) || quotas.blocks(self.state, job) {
                 continue;
             }
-            let has_room = *line.has_room.get_or_insert_with(|| {
+            let has_capacity = *queue.has_capacity.get_or_insert_with(|| {
                 pool.has_capacity(&PlacementNeeds::of_shape(self.state, job))
             });
-            if has_room && !waits_for_second_node(pool, job) {
-                *places -= 1;
-                taken[line.namespace] += 1;
-            } else if line.waiting == WAITING_MAX {
+            if has_capacity && !waits_for_second_node(pool, job) {
+                *job_budget -= 1;
+                taken[queue.namespace] += 1;
+            } else if queue.waiting == WAITING_MAX {
                 // The jobs behind a verified one may use the node that it cannot.
-                if !has_room {
-                    line.leave(priority);
+                if !has_capacity {
+                    queue.skip_priority(priority);
                 }
                 continue;
             } else {
-                line.waiting += 1;
+                queue.waiting += 1;
             }
             quotas.promise(job);
             class.insert(id);
         }
-        for line in &mut self.lines {
-            if line.head().is_some_and(|(p, _)| p == priority) {
-                line.leave(priority);
+        for queue in &mut self.queues {
+            if queue.head().is_some_and(|(p, _)| p == priority) {
+                queue.skip_priority(priority);
             }
         }
         Some(class.iter().filter_map(|id| self.state.job(*id)).collect())
@@ -173,7 +176,7 @@ fn second_run_needs<'a>(pool: &Pool<'_>, job: &'a Job) -> Option<PlacementNeeds<
 }
 
 impl ShapeQueue<'_> {
-    /// Its next job, with the priority that it has among all namespaces.
+    /// Returns the next job with its normalised priority.
     fn head(&self) -> Option<QueueKey> {
         let (Reverse(priority), id) = self.next?;
         Some((Reverse(priority.saturating_sub(self.offset)), id))
@@ -184,8 +187,8 @@ impl ShapeQueue<'_> {
         self.next = self.next.and_then(|from| rest(from).next().copied());
     }
 
-    /// Goes on with the next priority.
-    fn leave(&mut self, Reverse(priority): Reverse<i32>) {
+    /// Skips the remaining jobs of this priority.
+    fn skip_priority(&mut self, Reverse(priority): Reverse<i32>) {
         let below = priority
             .saturating_add(self.offset)
             .checked_sub(1)

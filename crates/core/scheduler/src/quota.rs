@@ -19,7 +19,7 @@ struct QuotaRank {
 
 impl QuotaRank {
     fn of(job: &Job) -> Self {
-        let ticket = match job.lanes_total() {
+        let ticket = match job.slots_total() {
             0 => job.stats().ticket(),
             _ => u64::MAX,
         };
@@ -73,11 +73,11 @@ impl<'a> Quotas<'a> {
     }
 
     /// Number of additional concurrency slots of size `each` that the quota allows, up to `max`.
-    pub fn lanes(&self, namespace: &Name, each: &Resources, max: u32) -> u32 {
+    pub fn task_slots(&self, namespace: &Name, each: &Resources, max: u32) -> u32 {
         let balance = self.0.borrow();
         balance
             .get(namespace)
-            .map_or(max, |balance| balance.headroom.lanes(each, max))
+            .map_or(max, |balance| balance.headroom.slots(each, max))
     }
 
     /// Number of additional instances of size `each` that the quota allows, up to `max`.
@@ -137,11 +137,11 @@ impl<'a> Quotas<'a> {
         let Some(balance) = balance.get_mut(&spec.namespace) else {
             return false;
         };
-        let allows_one = |headroom: &QuotaHeadroom| headroom.lanes(job.task_resources(), 1) > 0;
+        let allows_one = |headroom: &QuotaHeadroom| headroom.slots(job.task_resources(), 1) > 0;
         let rank = QuotaRank::of(job);
         let outranks = balance.last_promised.is_some_and(|last| rank > last);
         let fits = allows_one(&balance.headroom) && (outranks || allows_one(&balance.promised));
-        let blocked = job.lanes_total() == 0 && !fits;
+        let blocked = job.slots_total() == 0 && !fits;
         let compute = || headroom_without_tasks(state, &spec.namespace).unwrap_or(balance.headroom);
         if blocked && allows_one(balance.without_tasks.get_or_insert_with(compute)) {
             balance.first_waiting = balance.first_waiting.max(Some((rank, job.id())));
@@ -154,7 +154,7 @@ impl<'a> Quotas<'a> {
         let mut balance = self.0.borrow_mut();
         let spec = job.spec();
         if let Some(balance) = balance.get_mut(&spec.namespace)
-            && job.lanes_total() == 0
+            && job.slots_total() == 0
         {
             balance.promised.take(job.task_resources(), 1);
             let rank = QuotaRank::of(job);
@@ -166,7 +166,7 @@ impl<'a> Quotas<'a> {
     pub fn record_limited(&self, job: &Job, slots: u32) {
         let spec = job.spec();
         if let Some(balance) = self.0.borrow_mut().get_mut(&spec.namespace)
-            && balance.headroom.lanes(job.task_resources(), 1) == 0
+            && balance.headroom.slots(job.task_resources(), 1) == 0
         {
             balance.first_limited = balance
                 .first_limited
@@ -187,7 +187,7 @@ impl<'a> Quotas<'a> {
             l.exceeded
                 || l.instance_waiting
                 || l.first_limited
-                    > Some((spec.priority, Reverse(job.lanes_total().saturating_sub(1))))
+                    > Some((spec.priority, Reverse(job.slots_total().saturating_sub(1))))
                 || l.first_waiting
                     .is_some_and(|(rank, _)| rank.priority >= spec.priority)
         })
@@ -206,7 +206,7 @@ fn headroom_without_tasks(state: &State, namespace: &Name) -> Option<QuotaHeadro
     let mut used = state.usage(namespace);
     used.instances = 0;
     for node in state.nodes() {
-        let jobs = node.lanes().keys().filter_map(|id| state.job(*id));
+        let jobs = node.slots().keys().filter_map(|id| state.job(*id));
         for job in jobs.filter(|job| job.spec().namespace == *namespace) {
             used.resources = used.resources.minus(&job.granted_on(node.record().no), 1);
         }

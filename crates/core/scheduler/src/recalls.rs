@@ -10,7 +10,7 @@ use crate::claims::Claimant;
 use crate::pool::{CandidateNode, PlacementNeeds, Pool};
 use crate::share::JobAllocation;
 
-/// Tasks of others that wait on the nodes that a job has claimed, or where it awaits an end.
+/// Recalls other jobs' queued tasks from the nodes that `claimant` has claimed or is waiting on.
 pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec<(JobId, NodeId)> {
     let claimed = pool
         .slots
@@ -28,71 +28,86 @@ pub(crate) fn on_node(
     selects: impl Fn(&Job) -> bool,
 ) -> Vec<(JobId, NodeId)> {
     let node = slot.node.record();
-    let jobs = slot.node.lanes().keys().filter_map(|id| state.job(*id));
-    jobs.filter(|job| selects(job) && job.placed_on(node.no) > job.lanes_on(node.no))
+    let jobs = slot.node.slots().keys().filter_map(|id| state.job(*id));
+    jobs.filter(|job| selects(job) && job.placed_on(node.no) > job.slots_on(node.no))
         .map(|job| (job.id(), node.id))
         .collect()
 }
 
-/// Nodes where tasks of a job wait although it has come to be left out there.
-pub(crate) fn left_out(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId, NodeId)> {
+/// Recalls a job's queued tasks from nodes that are no longer eligible for it.
+pub(crate) fn for_excluded_nodes(
+    state: &State,
+    pool: &Pool<'_>,
+    job: &Job,
+) -> Vec<(JobId, NodeId)> {
     let need = PlacementNeeds::of(state, job);
-    let is_out = |(_, node): &(JobId, NodeId)| {
+    let is_excluded = |(_, node): &(JobId, NodeId)| {
         let slot = slot_of(state, pool, *node).map(|slot| &pool.slots[slot]);
         slot.is_some_and(|slot| {
             need.infeasible_reason(slot.node, Some(&slot.view))
                 .is_some()
         })
     };
-    all(state, pool, job).into_iter().filter(is_out).collect()
+    all(state, pool, job)
+        .into_iter()
+        .filter(is_excluded)
+        .collect()
 }
 
-/// Nodes where most tasks of a job wait, as many as fill the room that this round has kept for them.
-pub(crate) fn for_room(
+/// Recalls enough queued tasks to fill the slots reserved for them in this round, starting with the
+/// longest node queues.
+pub(crate) fn for_reserved_slots(
     state: &State,
     pool: &Pool<'_>,
     share: &JobAllocation<'_>,
 ) -> Vec<(JobId, NodeId)> {
-    let mut lacks = share.reserved;
-    if lacks == 0 {
+    let mut unfilled = share.reserved;
+    if unfilled == 0 {
         return Vec::new();
     }
-    let now = |(node, before): (NodeId, u32)| {
+    let current_queue = |(node, before): (NodeId, u32)| {
         let slot = slot_of(state, pool, node);
         let waiting = slot.map_or(before, |slot| share.waiting_on(pool, slot));
         (waiting > 0).then_some((Reverse(waiting), node))
     };
-    let mut nodes: Vec<_> = waiting(state, pool, share.job).filter_map(now).collect();
+    let mut nodes: Vec<_> = waiting(state, pool, share.job)
+        .filter_map(current_queue)
+        .collect();
     nodes.sort_unstable();
     let enough = nodes.into_iter().take_while(|(Reverse(waiting), _)| {
-        let needed = lacks > 0;
-        lacks = lacks.saturating_sub(*waiting);
+        let needed = unfilled > 0;
+        unfilled = unfilled.saturating_sub(*waiting);
         needed
     });
     enough.map(|(_, node)| (share.job.id(), node)).collect()
 }
 
-/// Every node where tasks of a job wait.
+/// Recalls a job's queued tasks from every node.
 pub(crate) fn all(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId, NodeId)> {
     let nodes = waiting(state, pool, job);
     nodes.map(|(node, _)| (job.id(), node)).collect()
 }
 
-/// How many tasks of a job wait on nodes that would give them back.
+/// Counts a job's tasks that are queued on nodes and can be recalled.
 pub(crate) fn stranded(state: &State, pool: &Pool<'_>, job: &Job) -> u32 {
-    let not_begun = job.counts().of(TaskState::Assigned);
-    if not_begun == 0 {
+    let not_started = job.counts().of(TaskState::Assigned);
+    if not_started == 0 {
         return 0;
     }
     let waiting = waiting(state, pool, job).map(|(_, tasks)| tasks);
-    waiting.sum::<u32>().min(not_begun)
+    waiting.sum::<u32>().min(not_started)
 }
 
-/// How many of a job wait on each node that is connected.
+/// Returns the number of a job's queued tasks on each connected node.
 fn waiting(state: &State, pool: &Pool<'_>, job: &Job) -> impl Iterator<Item = (NodeId, u32)> {
-    job.lanes().iter().filter_map(|(no, lanes)| {
-        let waiting = job.placed_on(*no).checked_sub(*lanes).filter(|n| *n > 0)?;
-        let node = state.node_id(*no).filter(|id| pool.is_connected(*id))?;
+    job.slots().iter().filter_map(|(node_no, task_slots)| {
+        let waiting = job
+            .placed_on(*node_no)
+            .checked_sub(*task_slots)
+            .filter(|n| *n > 0)?;
+        let node = state
+            .node_id(*node_no)
+            .filter(|id| pool.is_connected(*id))?;
         Some((node, waiting))
     })
 }

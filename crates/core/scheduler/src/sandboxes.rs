@@ -48,7 +48,7 @@ pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config
         let claim = InstanceClaim {
             need: needs_of(pool.state, sandbox),
             since: sandbox.created,
-            urgency: 0,
+            priority: 0,
             count: 1,
             one_per_node: true,
         };

@@ -24,7 +24,7 @@ pub(crate) struct JobAllocation<'a> {
     /// Concurrency slots reserved for stranded tasks until their recall completes.
     pub reserved: u32,
     /// The job's concurrency slots, including those of this round.
-    pub lanes: u32,
+    pub task_slots: u32,
     /// The total concurrency slots and the newly assigned tasks, by node index in the pool.
     assigned: BTreeMap<usize, (u32, Vec<u32>)>,
 }
@@ -41,7 +41,7 @@ impl<'a> JobAllocation<'a> {
             unassigned: job.startable_len(),
             stranded,
             reserved: 0,
-            lanes: job.lanes_total(),
+            task_slots: job.slots_total(),
             assigned: BTreeMap::new(),
         }
     }
@@ -62,7 +62,7 @@ impl<'a> JobAllocation<'a> {
         {
             return 0;
         }
-        self.quotas.lanes(
+        self.quotas.task_slots(
             &spec.namespace,
             self.resources(),
             self.slots_wanted_without_quota(),
@@ -72,14 +72,14 @@ impl<'a> JobAllocation<'a> {
     pub fn slots_wanted_without_quota(&self) -> u32 {
         let concurrency = self.job.spec().concurrency.unwrap_or(u32::MAX);
         concurrency
-            .saturating_sub(self.lanes)
+            .saturating_sub(self.task_slots)
             .min(self.unassigned.saturating_add(self.stranded))
     }
 
     fn task_slots_on(&self, pool: &Pool<'_>, node_index: usize) -> u32 {
         match self.assigned.get(&node_index) {
             Some((task_slots, _)) => *task_slots,
-            None => self.job.lanes_on(pool.slots[node_index].node.record().no),
+            None => self.job.slots_on(pool.slots[node_index].node.record().no),
         }
     }
 
@@ -115,8 +115,8 @@ impl<'a> JobAllocation<'a> {
         let resources = *self.resources();
         let target = &mut pool.slots[node_index];
         target.allocate(&self.need, task_slots + reserved);
-        target.lanes += task_slots;
-        self.lanes += task_slots + reserved;
+        target.task_slots += task_slots;
+        self.task_slots += task_slots + reserved;
         let namespace = &self.job.spec().namespace;
         self.quotas
             .take(namespace, &resources, task_slots + reserved);
@@ -178,7 +178,7 @@ impl<'a> JobAllocation<'a> {
 
     /// The index and slot count of each node on which the job has concurrency slots.
     pub fn node_indices(&self, pool: &Pool<'_>) -> Vec<(usize, u32)> {
-        let before = self.job.lanes().keys();
+        let before = self.job.slots().keys();
         let before = before.filter_map(|no| pool.slot_of(*no));
         let mut node_indices: Vec<usize> = before.chain(self.assigned.keys().copied()).collect();
         node_indices.sort_unstable();
@@ -204,11 +204,11 @@ impl<'a> JobAllocation<'a> {
             .into_iter()
             .map(move |(node_index, (task_slots, tasks))| {
                 let node = pool.slots[node_index].node.record();
-                let gained_slots = task_slots > job.lanes_on(node.no);
+                let gained_slots = task_slots > job.slots_on(node.no);
                 let placement = Placement {
                     job: job.id(),
                     node: node.id,
-                    lanes: task_slots,
+                    slots: task_slots,
                     tasks,
                 };
                 (placement, gained_slots)

@@ -41,8 +41,8 @@ pub(crate) fn plan<'a>(
         let recalls = &mut plan.recalls;
         for share in class {
             recalls.extend(recalls::for_claims(state, pool, share.job.id()));
-            recalls.extend(recalls::left_out(state, pool, share.job));
-            recalls.extend(recalls::for_room(state, pool, &share));
+            recalls.extend(recalls::for_excluded_nodes(state, pool, share.job));
+            recalls.extend(recalls::for_reserved_slots(state, pool, &share));
             if quotas.must_yield(share.job) {
                 recalls.extend(recalls::all(state, pool, share.job));
             }
@@ -59,20 +59,20 @@ fn plan_class<'a>(
     class: &mut [JobAllocation<'a>],
     task_budget: &mut u32,
 ) {
-    let parts = fair::parts(state, pool, class);
+    let fair_shares = fair::compute_shares(state, pool, class);
     // A preemptor takes its guaranteed share first, so that its equals do not get the capacity that it freed.
     let mut freeing = vec![0; class.len()];
     for (share, freeing) in class.iter_mut().zip(&mut freeing) {
         if share.job.spec().attached.placement.preempt {
-            let guaranteed = parts[&share.job.id()].guaranteed;
+            let guaranteed = fair_shares[&share.job.id()].guaranteed;
             grant_slots(
                 pool,
                 share,
-                guaranteed.saturating_sub(share.lanes),
+                guaranteed.saturating_sub(share.task_slots),
                 task_budget,
             );
             let missing = guaranteed
-                .saturating_sub(share.lanes)
+                .saturating_sub(share.task_slots)
                 .min(share.slots_wanted());
             *freeing = preempt_for(pool, share, missing.min(*task_budget));
         }
@@ -81,24 +81,32 @@ fn plan_class<'a>(
     let mut order = Vec::with_capacity(class.len());
     while let Some(n) = fair_queue.next() {
         let share = &mut class[n];
-        let part = &parts[&share.job.id()];
-        let (fair, before) = (part.fair, part.lanes);
-        grant_slots(pool, share, fair.saturating_sub(share.lanes), task_budget);
-        let missing = match fair.saturating_sub(share.lanes).min(share.slots_wanted()) {
+        let fair_share = &fair_shares[&share.job.id()];
+        let (fair, before) = (fair_share.fair, fair_share.task_slots);
+        grant_slots(
+            pool,
+            share,
+            fair.saturating_sub(share.task_slots),
+            task_budget,
+        );
+        let missing = match fair
+            .saturating_sub(share.task_slots)
+            .min(share.slots_wanted())
+        {
             // A job with no concurrency slot claims only one at first, since one may take a whole node.
-            missing if share.lanes == 0 => missing.min(1),
+            missing if share.task_slots == 0 => missing.min(1),
             missing => missing,
         };
-        if part.guaranteed == 0 {
+        if fair_share.guaranteed == 0 {
             freeing[n] = preempt_for(pool, share, missing.min(*task_budget));
         }
         if missing > freeing[n] && *task_budget > 0 {
-            claim(state, pool, share, &parts, missing - freeing[n]);
+            claim(state, pool, share, &fair_shares, missing - freeing[n]);
         }
-        if share.lanes > 0 && share.slots_wanted_without_quota() > 0 {
-            quotas.record_limited(share.job, share.lanes);
+        if share.task_slots > 0 && share.slots_wanted_without_quota() > 0 {
+            quotas.record_limited(share.job, share.task_slots);
         }
-        fair_queue.charge(share.resources(), share.lanes - before + missing);
+        fair_queue.charge(share.resources(), share.task_slots - before + missing);
         order.push(n);
     }
     for n in order {
@@ -141,11 +149,11 @@ fn grant_slots(
     limit: u32,
     task_budget: &mut u32,
 ) {
-    let before = share.lanes;
+    let before = share.task_slots;
     grant_slots_once(pool, share, limit, task_budget);
     if share.has_skipped() {
         share.requeue_skipped();
-        let more = limit.saturating_sub(share.lanes - before);
+        let more = limit.saturating_sub(share.task_slots - before);
         grant_slots_once(pool, share, more, task_budget);
     }
 }
@@ -168,13 +176,13 @@ fn grant_slots_once(
         let task_slots = need
             .resources
             .times_in(pool.slots[node_index].free_for(need.claimant), more);
-        let before = share.lanes;
+        let before = share.task_slots;
         let tasks = share.grant_slots(pool, node_index, task_slots);
         *task_budget = task_budget.saturating_sub(tasks);
         more = limit
             .min(share.slots_wanted())
             .min(*task_budget)
-            .min(more.saturating_sub(share.lanes - before));
+            .min(more.saturating_sub(share.task_slots - before));
         if more == 0 {
             return;
         }
@@ -184,11 +192,12 @@ fn grant_slots_once(
 /// Queues extra tasks on nodes, which saves a round trip when a task finishes. Each concurrency
 /// slot gets at most half its share of the remaining tasks, so that the last ones spread evenly.
 fn prefetch(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, task_budget: &mut u32) {
-    let total_slots = share.lanes.max(1);
+    let total_slots = share.task_slots.max(1);
     let ready = share.unassigned;
     for (node_index, task_slots) in share.node_indices(pool) {
-        let part = u64::from(ready) * u64::from(task_slots) / (2 * u64::from(total_slots));
-        let part = u32::try_from(part).unwrap_or(u32::MAX);
+        let prefetch_limit =
+            u64::from(ready) * u64::from(task_slots) / (2 * u64::from(total_slots));
+        let prefetch_limit = u32::try_from(prefetch_limit).unwrap_or(u32::MAX);
         let target = &pool.slots[node_index];
         let fits = share
             .need()
@@ -201,9 +210,9 @@ fn prefetch(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, task_budget: &mu
         {
             continue;
         }
-        let waiting = target.tasks.saturating_sub(target.lanes);
+        let waiting = target.tasks.saturating_sub(target.task_slots);
         let wanted = target.view.credits.saturating_sub(waiting);
-        let headroom = part.saturating_sub(share.waiting_on(pool, node_index));
+        let headroom = prefetch_limit.saturating_sub(share.waiting_on(pool, node_index));
         let assigned = share.assign_tasks(pool, node_index, wanted.min(headroom).min(*task_budget));
         *task_budget -= assigned;
     }

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use prism_state::Job;
 use prism_types::Name;
 
-/// By how much the priorities of each namespace are lowered in a round.
+/// The amount subtracted from each namespace's priorities in a round.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PriorityOffsets<'a>(BTreeMap<&'a Name, i32>);
 
 impl<'a> PriorityOffsets<'a> {
-    /// Notes a job that waits, and could run.
+    /// Records the priority of a runnable queued job.
     pub fn add(&mut self, job: &'a Job) {
         let spec = job.spec();
         if spec.priority > self.offset(job) {
@@ -29,7 +29,7 @@ impl<'a> PriorityOffsets<'a> {
         priority.saturating_sub(offset).min(0)
     }
 
-    /// Its priority among the jobs of all namespaces.
+    /// Returns a job's normalised priority, which is comparable across namespaces.
     pub fn of(&self, job: &Job) -> i32 {
         let lowered = job.spec().priority.saturating_sub(self.offset(job));
         if is_throttled(job) {
@@ -40,11 +40,12 @@ impl<'a> PriorityOffsets<'a> {
     }
 }
 
-/// Whether an urgent job has all that its `concurrency` allows: the rest of its namespace's share is for the less urgent then.
+/// Whether a job with positive priority has reached its `concurrency` limit. The rest of its
+/// namespace's share then goes to lower-priority jobs.
 pub(crate) fn is_throttled(job: &Job) -> bool {
     let spec = job.spec();
     spec.priority > 0
         && spec
             .concurrency
-            .is_some_and(|most| job.lanes_total() >= most)
+            .is_some_and(|limit| job.slots_total() >= limit)
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_state::Job;
 use prism_types::{Name, Resources};
 
-use crate::fair::room_without;
+use crate::fair::capacity_without;
 use crate::pool::{PlacementNeeds, Pool};
 use crate::quota::Quotas;
 
@@ -44,7 +44,7 @@ impl<'a> Competition<'a> {
         });
         let jobs: Vec<&Job> = firsts
             .filter(|job| job.spec().namespace != *namespace)
-            .filter(|job| quotas.lanes(&job.spec().namespace, job.task_resources(), 1) > 0)
+            .filter(|job| quotas.task_slots(&job.spec().namespace, job.task_resources(), 1) > 0)
             .collect();
         let mut held: BTreeMap<usize, Resources> = BTreeMap::new();
         if jobs.is_empty() {
@@ -87,7 +87,7 @@ impl<'a> Competition<'a> {
         let mut usable = Vec::new();
         for (n, slot) in pool.slots.iter().enumerate() {
             if need.fits_empty(slot.node, Some(&slot.view)) {
-                let room = room_without(pool.state, slot, |_| true);
+                let room = capacity_without(pool.state, slot, |_| true);
                 share.available = share.available.plus(&room, 1);
                 share.held = share
                     .held

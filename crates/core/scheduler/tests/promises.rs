@@ -12,14 +12,14 @@ use proptest::prelude::*;
 use rounds::*;
 
 /// A job that only node 0 can run.
-fn plain(count: u32) -> prism_spec::JobSpec {
+fn unsandboxed(count: u32) -> prism_spec::JobSpec {
     let mut spec = array(count);
     spec.isolation = prism_spec::IsolationSpec::None;
     spec
 }
 
-/// `first` alone runs plain processes.
-fn one_special(nodes: u32) -> World {
+/// Creates a cluster in which only node 0 allows unsandboxed processes.
+fn with_one_unsandboxed_node(nodes: u32) -> World {
     let mut w = World::new(nodes, 2);
     for n in 0..nodes {
         let mut registration = registration(n, 2);
@@ -32,13 +32,13 @@ fn one_special(nodes: u32) -> World {
 }
 
 #[test]
-fn who_waits_for_one_node_holds_up_no_other() {
-    let mut w = one_special(3);
+fn a_job_waiting_for_one_node_does_not_block_others() {
+    let mut w = with_one_unsandboxed_node(3);
     let v = views(3, 4);
-    let tools = w.submit(1, plain(40));
+    let tools = w.submit(1, unsandboxed(40));
     round(&mut w, &v);
     assert_eq!(slot_count(&w, tools), 4);
-    let mut urgent = plain(1);
+    let mut urgent = unsandboxed(1);
     urgent.priority = 10;
     let urgent = w.submit(2, urgent);
     let after = w.submit(3, array(2));
@@ -55,7 +55,7 @@ fn who_waits_for_one_node_holds_up_no_other() {
 }
 
 #[test]
-fn thousands_that_find_no_room_hold_up_nobody() {
+fn jobs_that_do_not_fit_do_not_block_others() {
     let mut w = World::new(1, 4);
     for n in 1..=5_000 {
         let mut spec = array(2);
@@ -80,7 +80,7 @@ fn thousands_that_find_no_room_hold_up_nobody() {
 }
 
 #[test]
-fn those_at_their_own_limit_hold_up_nobody() {
+fn jobs_at_their_concurrency_limit_do_not_block_others() {
     let mut w = World::new(1, 1_000);
     let v = views(1, 1);
     for n in 1..=600 {
@@ -97,7 +97,7 @@ fn those_at_their_own_limit_hold_up_nobody() {
 }
 
 #[test]
-fn a_job_that_wants_a_whole_node_gets_one_and_the_others_work_on() {
+fn a_whole_node_job_claims_only_one_node() {
     let mut w = World::new(3, 2);
     let v = views(3, 2);
     let small = w.submit(1, array(10_000));
@@ -142,14 +142,14 @@ fn a_job_that_wants_the_only_node_is_not_overtaken_by_younger_ones() {
 }
 
 #[test]
-fn a_node_that_fails_what_others_complete_is_left_out() {
+fn a_failing_node_is_excluded() {
     let mut w = World::new(2, 2);
     let v = views(2, 4);
     let mut spec = array(200);
     spec.retries = 3;
     let job = w.submit(1, spec);
-    let no = |w: &World, n| w.state.node(node_id(n)).unwrap().record().no;
-    let (bad, good) = (no(&w, 0), no(&w, 1));
+    let node_no = |w: &World, n| w.state.node(node_id(n)).unwrap().record().no;
+    let (bad, good) = (node_no(&w, 0), node_no(&w, 1));
     let mut failed = 0;
     for _ in 0..200 {
         round(&mut w, &v);
@@ -165,28 +165,28 @@ fn a_node_that_fails_what_others_complete_is_left_out() {
 }
 
 #[test]
-fn the_last_open_node_is_not_left_out() {
+fn the_last_schedulable_node_is_not_excluded() {
     let mut w = World::new(2, 2);
     let v = views(2, 0);
     let job = w.submit(1, array(200));
-    let no = w.state.node(node_id(0)).unwrap().record().no;
+    let node_no = w.state.node(node_id(0)).unwrap().record().no;
     for _ in 0..3 {
         round(&mut w, &v);
         finish_one_per_slot_on(&mut w, 0, &exit(1));
         finish_one_per_slot_on(&mut w, 1, &success());
     }
     round(&mut w, &v);
-    assert_eq!(w.job(job).lanes_on(no), 0);
+    assert_eq!(w.job(job).lanes_on(node_no), 0);
     w.ok(Command::Cluster(ClusterCommand::Cordon {
         id: node_id(1),
         on: true,
     }));
     round(&mut w, &v);
-    assert_eq!(w.job(job).lanes_on(no), 4);
+    assert_eq!(w.job(job).lanes_on(node_no), 4);
 }
 
-/// Namespace `many` has `jobs` jobs of `tasks` tasks; they are older than whatever follows.
-fn crowded(w: &mut World, jobs: u64, tasks: u32, each: Resources) {
+/// Submits `jobs` jobs of `tasks` tasks each to the namespace `many`. They are older than the test's other jobs.
+fn fill_namespace(w: &mut World, jobs: u64, tasks: u32, each: Resources) {
     w.ok(namespace("many", Quota::default()));
     for n in 1..=jobs {
         let mut spec = in_namespace("many", array(tasks));
@@ -201,7 +201,7 @@ fn a_namespace_gets_half_however_many_jobs_the_other_has() {
         for is_late in [false, true] {
             let mut w = World::new(2, 2);
             let v = views(2, 4);
-            crowded(&mut w, jobs, tasks, cores(500, 64));
+            fill_namespace(&mut w, jobs, tasks, cores(500, 64));
             if is_late {
                 round(&mut w, &v);
             }
@@ -222,10 +222,10 @@ fn a_namespace_gets_half_however_many_jobs_the_other_has() {
 }
 
 #[test]
-fn namespaces_take_turns_where_one_task_fills_all() {
+fn namespaces_alternate_when_one_task_fills_the_cluster() {
     let mut w = World::new(1, 2);
     let v = views(1, 4);
-    crowded(&mut w, 50, 1, cores(2_000, 64));
+    fill_namespace(&mut w, 50, 1, cores(2_000, 64));
     let mut spec = array(1);
     spec.resources = cores(2_000, 64);
     let late = w.submit(100, spec);
@@ -237,12 +237,12 @@ fn namespaces_take_turns_where_one_task_fills_all() {
 }
 
 #[test]
-fn a_node_that_cannot_run_a_job_is_no_part_of_its_share() {
-    let mut w = one_special(2);
+fn fair_share_ignores_ineligible_nodes() {
+    let mut w = with_one_unsandboxed_node(2);
     let v = views(2, 2);
-    w.submit(1, plain(100));
+    w.submit(1, unsandboxed(100));
     round(&mut w, &v);
-    let second = w.submit(2, plain(1));
+    let second = w.submit(2, unsandboxed(1));
     for _ in 0..4 {
         round(&mut w, &v);
         if slot_count(&w, second) == 1 {
@@ -254,7 +254,7 @@ fn a_node_that_cannot_run_a_job_is_no_part_of_its_share() {
 }
 
 #[test]
-fn what_waits_behind_long_tasks_goes_to_a_node_that_has_run_out() {
+fn stranded_tasks_move_to_an_idle_node() {
     let mut w = World::new(2, 2);
     let v = views(2, 16);
     let job = w.submit(1, array(100));
@@ -267,7 +267,7 @@ fn what_waits_behind_long_tasks_goes_to_a_node_that_has_run_out() {
 }
 
 #[test]
-fn what_waits_behind_long_tasks_comes_before_less_urgent_work() {
+fn stranded_tasks_run_before_lower_priority_work() {
     let mut w = World::new(2, 2);
     let v = views(2, 16);
     let mut spec = array(100);
@@ -282,7 +282,7 @@ fn what_waits_behind_long_tasks_comes_before_less_urgent_work() {
 }
 
 #[test]
-fn an_urgent_array_takes_every_place_that_comes_free() {
+fn a_high_priority_array_takes_every_freed_slot() {
     let mut w = World::new(2, 2);
     let v = views(2, 16);
     w.submit(1, array(10_000));
@@ -299,8 +299,8 @@ fn an_urgent_array_takes_every_place_that_comes_free() {
 }
 
 #[test]
-fn a_priority_takes_nothing_from_another_namespace_and_a_low_one_gives_way() {
-    for (loud, quiet, gets) in [(50, 0, 4), (50, 3, 4), (0, -1, 0)] {
+fn only_negative_priorities_apply_across_namespaces() {
+    for (loud, quiet, expected_slots) in [(50, 0, 4), (50, 3, 4), (0, -1, 0)] {
         let (mut w, v) = (World::new(2, 2), views(2, 16));
         w.ok(namespace("loud", Quota::default()));
         let job = |team, priority| prism_spec::JobSpec {
@@ -317,13 +317,17 @@ fn a_priority_takes_nothing_from_another_namespace_and_a_low_one_gives_way() {
         }
         round(&mut w, &v);
         let held = [urgent, behind, other].map(|job| slot_count(&w, job));
-        assert_eq!(held, [8 - gets, 0, gets], "{loud} beside {quiet}");
+        assert_eq!(
+            held,
+            [8 - expected_slots, 0, expected_slots],
+            "{loud} beside {quiet}"
+        );
     }
 }
 
 #[test]
-fn within_a_quota_who_has_nothing_gets_its_turn_and_who_never_fits_holds_up_nobody() {
-    for (priority, cpu, gets) in [(1, 1_000, 1), (0, 500, 1), (1, 1_500, 0)] {
+fn a_quota_serves_starved_jobs_and_ignores_oversized_ones() {
+    for (priority, cpu, expected_slots) in [(1, 1_000, 1), (0, 500, 1), (1, 1_500, 0)] {
         let mut w = World::new(2, 2);
         let v = views(2, 16);
         let quota = Quota {
@@ -336,19 +340,23 @@ fn within_a_quota_who_has_nothing_gets_its_turn_and_who_never_fits_holds_up_nobo
         let mut spec = in_namespace("team", array(1));
         (spec.priority, spec.resources) = (priority, cores(cpu, 256));
         if w.run(submission(2, spec)).is_err() {
-            assert_eq!(gets, 0);
+            assert_eq!(expected_slots, 0);
             continue;
         }
         round(&mut w, &v);
         finish_one_per_slot(&mut w, 2, &success());
         round(&mut w, &v);
-        assert_eq!(slot_count(&w, job_id(2)), gets, "{priority} {cpu}");
-        assert!(gets > 0 || slot_count(&w, bulk) == 2);
+        assert_eq!(
+            slot_count(&w, job_id(2)),
+            expected_slots,
+            "{priority} {cpu}"
+        );
+        assert!(expected_slots > 0 || slot_count(&w, bulk) == 2);
     }
 }
 
 #[test]
-fn within_a_quota_a_wide_job_gets_its_turn_and_those_behind_it_are_told() {
+fn quota_is_reserved_for_a_large_job_and_explained() {
     let mut w = World::new(2, 2);
     let v = views(2, 16);
     let quota = Quota {
@@ -356,26 +364,30 @@ fn within_a_quota_a_wide_job_gets_its_turn_and_those_behind_it_are_told() {
         ..Quota::default()
     };
     w.ok(namespace("team", quota));
-    let of = |count, cpu| {
+    let team_job = |count, cpu| {
         let mut spec = in_namespace("team", array(count));
         (spec.name, spec.resources) = (name(&format!("cpu{cpu}")), cores(cpu, 64));
         spec
     };
-    let why = |w: &World, id| explain_job(&w.state, &v, &Config::default(), w.job(id)).sentence;
-    let bulk = w.submit(1, of(10_000, 1_500));
+    let explanation =
+        |w: &World, id| explain_job(&w.state, &v, &Config::default(), w.job(id)).sentence;
+    let bulk = w.submit(1, team_job(10_000, 1_500));
     round(&mut w, &v);
-    let huge = w.submit(2, of(1, 4_000));
+    let huge = w.submit(2, team_job(1, 4_000));
     assert!(
-        why(&w, huge).contains("has only 2 cpu"),
+        explanation(&w, huge).contains("has only 2 cpu"),
         "{}",
-        why(&w, huge)
+        explanation(&w, huge)
     );
-    let (wide, small) = (w.submit(3, of(1, 2_000)), w.submit(4, of(1, 500)));
+    let (wide, small) = (
+        w.submit(3, team_job(1, 2_000)),
+        w.submit(4, team_job(1, 500)),
+    );
     round(&mut w, &v);
     assert!(
-        why(&w, small).contains("reserved for job cpu2000"),
+        explanation(&w, small).contains("reserved for job cpu2000"),
         "{}",
-        why(&w, small)
+        explanation(&w, small)
     );
     for n in [0, 1, 0, 1] {
         finish_one_per_slot_on(&mut w, n, &success());
@@ -391,15 +403,15 @@ fn within_a_quota_a_wide_job_gets_its_turn_and_those_behind_it_are_told() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
-    /// Whatever is kept for whom, a quota is never left to nobody.
+    /// Reservations never leave a quota permanently unused.
     #[test]
-    fn within_a_quota_all_jobs_end(wishes in prop::collection::vec(job_params(), 1..10), halves in 4u32..10) {
+    fn all_jobs_complete_under_a_quota(job_configs in prop::collection::vec(job_params(), 1..10), half_cpus in 4u32..10) {
         let mut w = World::new(2, 2);
         let v = views(2, 2);
-        w.ok(namespace("team", Quota { cpu: Some(MilliCpu(halves * 500)), ..Quota::default() }));
-        for (n, (count, halves, priority, concurrency, _)) in (1u64..).zip(&wishes) {
+        w.ok(namespace("team", Quota { cpu: Some(MilliCpu(half_cpus * 500)), ..Quota::default() }));
+        for (n, (count, half_cpus, priority, concurrency, _)) in (1u64..).zip(&job_configs) {
             let mut spec = in_namespace("team", array(*count));
-            (spec.resources, spec.priority, spec.concurrency) = (cores(halves * 500, 128), *priority, *concurrency);
+            (spec.resources, spec.priority, spec.concurrency) = (cores(half_cpus * 500, 128), *priority, *concurrency);
             w.submit(n, spec);
             round(&mut w, &v);
         }
@@ -414,7 +426,7 @@ proptest! {
     }
 }
 
-/// Node 0 has one long task and room beside it, and node 1 is full of short ones.
+/// Node 0 runs one long task and has spare capacity. Node 1 is full of short tasks.
 fn long_and_short() -> (World, Views) {
     let mut w = World::new(2, 2);
     let long = w.submit(1, array(1));
@@ -450,37 +462,37 @@ fn explain_names_a_claim_to_both_sides() {
     let whole = w.submit(2, spec);
     let younger = w.submit(3, array(1));
     round(&mut w, &v);
-    let why = |id| explain_job(&w.state, &v, &Config::default(), w.job(id)).sentence;
+    let explanation = |id| explain_job(&w.state, &v, &Config::default(), w.job(id)).sentence;
     assert!(
-        why(younger).contains("is reserved for job whole"),
+        explanation(younger).contains("is reserved for job whole"),
         "{}",
-        why(younger)
+        explanation(younger)
     );
     assert!(
-        why(whole).contains("reserved for this job"),
+        explanation(whole).contains("reserved for this job"),
         "{}",
-        why(whole)
+        explanation(whole)
     );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
-    /// When nothing more is placed, room that a waiting task fits into is kept for a job that wants more than is free there.
+    /// Once scheduling settles, a task waits despite free capacity only if a larger job may have claimed the node.
     #[test]
-    fn nobody_waits_beside_room(
-        wishes in prop::collection::vec((job_params(), any::<bool>()), 1..10), nodes in 1u32..5, ends in 0u32..6,
+    fn no_job_waits_while_unclaimed_capacity_fits(
+        job_configs in prop::collection::vec((job_params(), any::<bool>()), 1..10), nodes in 1u32..5, rounds in 0u32..6,
     ) {
-        let mut w = one_special(nodes);
+        let mut w = with_one_unsandboxed_node(nodes);
         let v = views(nodes, 2);
-        for (n, ((count, halves, priority, concurrency, _), special)) in (1u64..).zip(&wishes) {
-            let mut spec = if *special { plain(*count) } else { array(*count) };
-            spec.resources = cores(halves * 500, 128);
+        for (n, ((count, half_cpus, priority, concurrency, _), special)) in (1u64..).zip(&job_configs) {
+            let mut spec = if *special { unsandboxed(*count) } else { array(*count) };
+            spec.resources = cores(half_cpus * 500, 128);
             spec.priority = *priority;
             spec.concurrency = *concurrency;
             w.submit(n, spec);
         }
-        for _ in 0..=ends {
+        for _ in 0..=rounds {
             for _ in 0..100 {
                 if round(&mut w, &v).1.is_empty() {
                     break;
@@ -493,16 +505,16 @@ proptest! {
                 let claims = |job: &Job| {
                     runs(job) && !fits(job) && job.spec().resources.fits(&node.record().capacity)
                 };
-                let beside = w.state.queue().filter(waits).find(|job| fits(job));
+                let fitting_job = w.state.queue().filter(waits).find(|job| fits(job));
                 let claimed = w.state.queue().filter(waits).any(claims);
-                prop_assert!(beside.is_none() || claimed, "{:?} beside {:?}", beside.map(Job::id), node.free());
+                prop_assert!(fitting_job.is_none() || claimed, "{:?} beside {:?}", fitting_job.map(Job::id), node.free());
             }
             finish_one_per_slot(&mut w, nodes, &success());
         }
     }
 }
 
-/// Some rounds in which tasks end, and one more.
+/// Runs several rounds in which tasks finish, followed by a final round.
 fn settle(w: &mut World, v: &Views) {
     for _ in 0..6 {
         round(w, v);
@@ -512,7 +524,7 @@ fn settle(w: &mut World, v: &Views) {
 }
 
 #[test]
-fn a_priority_counts_within_a_quota() {
+fn priority_applies_within_a_quota() {
     let (mut w, v) = (World::new(2, 4), views(2, 16));
     w.ok(namespace(
         "team",
@@ -532,7 +544,7 @@ fn a_priority_counts_within_a_quota() {
 }
 
 #[test]
-fn a_throttled_urgent_job_leaves_the_rest_of_the_share_to_its_team() {
+fn a_throttled_job_leaves_its_unused_share_to_its_namespace() {
     let (mut w, v) = (World::new(2, 2), views(2, 16));
     w.ok(namespace("team", Quota::default()));
     let mut urgent = in_namespace("team", array(10_000));
@@ -549,7 +561,7 @@ fn a_throttled_urgent_job_leaves_the_rest_of_the_share_to_its_team() {
 }
 
 #[test]
-fn processors_are_used_beside_a_claim_to_memory() {
+fn a_memory_claim_leaves_cpus_usable() {
     let (mut w, v) = (World::new(1, 2), views(1, 16));
     let mut large = array(1);
     large.resources.memory = Bytes(registration(0, 2).capacity.memory.0 / 3 * 2);
@@ -561,7 +573,7 @@ fn processors_are_used_beside_a_claim_to_memory() {
 }
 
 #[test]
-fn an_array_has_turns_while_single_jobs_keep_coming() {
+fn new_single_jobs_do_not_starve_an_array() {
     let (mut w, v) = (World::new(1, 1), views(1, 0));
     let old = w.submit(1, array(4));
     for n in 1..=12 {
@@ -574,7 +586,7 @@ fn an_array_has_turns_while_single_jobs_keep_coming() {
 }
 
 #[test]
-fn an_urgent_task_takes_the_first_place_on_whichever_node() {
+fn a_high_priority_task_takes_the_first_free_slot_on_any_node() {
     for node in [0, 1] {
         let (mut w, v) = (World::new(2, 2), views(2, 16));
         w.submit(1, array(10_000));

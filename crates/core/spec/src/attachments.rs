@@ -5,26 +5,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BucketInput, ImageRef, PlacementRules, VolumeSpec};
 
-/// All of that. A field that a node does not know is refused: it would be ignored in silence.
+/// The external resources of a job or sandbox. Nodes reject unknown fields rather than silently ignore them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Attachments {
-    /// Where it may connect to.
+    /// Allowed outbound destinations.
     #[serde(skip_serializing_if = "is_default")]
     pub network: Vec<EgressRule>,
-    /// Its ports that are reached through its node.
+    /// Ports published on the node.
     #[serde(skip_serializing_if = "is_default")]
     pub publish: Vec<PublishedPort>,
-    /// Secrets of its namespace.
+    /// Secrets from the same namespace.
     #[serde(skip_serializing_if = "is_default")]
     pub secrets: Vec<SecretUse>,
-    /// Volumes by name.
+    /// Volumes mounted by name.
     #[serde(skip_serializing_if = "is_default")]
     pub volumes: Vec<NamedVolume>,
-    /// Of a sandbox, volumes by path; a job has them in [`crate::JobSpec::volumes`].
+    /// A sandbox's volumes mounted by path. Jobs use [`crate::JobSpec::volumes`] instead.
     #[serde(skip_serializing_if = "is_default")]
     pub paths: Vec<VolumeSpec>,
-    /// Devices that its node offers.
+    /// Names of the node devices to attach.
     #[serde(skip_serializing_if = "is_default")]
     pub devices: Vec<Name>,
     /// The nodes that it may run on.
@@ -97,7 +97,7 @@ impl Attachments {
             || self.secrets.iter().any(|s| s.host.is_some())
     }
 
-    /// The same as its file says it, without what a server has added.
+    /// Returns a copy without the managed volume keys that the server added.
     pub fn as_written(&self) -> Self {
         let mut written = self.clone();
         written
@@ -108,63 +108,63 @@ impl Attachments {
     }
 }
 
-/// How a secret is given.
+/// How a secret is passed to a job or sandbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SecretUse {
-    /// Which.
+    /// Secret name.
     pub name: String,
-    /// As this variable; beside `host` that holds a placeholder.
+    /// Environment variable that receives the value, or a placeholder if `host` is set.
     #[serde(skip_serializing_if = "is_default")]
     pub env: Option<String>,
-    /// As this file.
+    /// Path of the file that receives the value.
     #[serde(skip_serializing_if = "is_default")]
     pub file: Option<String>,
-    /// Added outside the sandbox to requests for this origin: `https://HOST:PORT` or `http://HOST:PORT`.
+    /// Origin whose requests get the secret, injected outside the sandbox: `https://HOST:PORT` or `http://HOST:PORT`.
     #[serde(skip_serializing_if = "is_default")]
     pub host: Option<String>,
-    /// As this header: `NAME: TEXT`, with [`SecretUse::VALUE`] in the text.
+    /// Header to inject, as `NAME: TEXT`. The text contains [`SecretUse::VALUE`].
     #[serde(skip_serializing_if = "is_default")]
     pub header: Option<String>,
 }
 
 impl SecretUse {
-    /// Stands for the secret in a header.
+    /// Placeholder for the secret's value in a header.
     pub const VALUE: &str = "{secret}";
 
-    /// Checks the name of a secret.
+    /// Validates a secret name.
     ///
     /// # Errors
-    /// What is expected.
+    /// Returns the naming rules if the name is invalid.
     pub fn check_name(name: &str) -> Result<(), String> {
-        let is_sound = name.len() <= 128
+        let is_valid = name.len() <= 128
             && name.starts_with(|c: char| c.is_ascii_alphabetic())
             && name
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"_-.".contains(&b));
-        // Not quoted: it may be NAME=VALUE.
-        is_sound.then_some(()).ok_or_else(|| "a secret name must start with a letter and contain at most 128 letters, digits, _, - and .".to_owned())
+        // Do not echo the name: the user may have passed NAME=VALUE.
+        is_valid.then_some(()).ok_or_else(|| "a secret name must start with a letter and contain at most 128 letters, digits, _, - and .".to_owned())
     }
 }
 
-/// A folder that a node's operator offers, or a managed volume.
+/// A mount of a managed volume or of a directory that a node offers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamedVolume {
-    /// Which.
+    /// Volume name.
     pub name: Name,
-    /// Where it is seen.
+    /// Mount path.
     pub at: String,
-    /// Whether nothing may be changed in it; as it is offered unless said.
+    /// Whether the mount is read-only. Defaults to the volume's own setting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub read_only: Option<bool>,
-    /// It is made for this work, of this size.
+    /// If set, a volume of this size is created for the job or sandbox.
     #[serde(default, skip_serializing_if = "is_default")]
     pub size: Option<Bytes>,
-    /// What is made stays when the work is removed, and later work finds it by its name.
+    /// Retains the created volume after its owner is removed, so that later work can mount it by name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keep: bool,
-    /// The key of the managed volume that a server has found or made for it.
+    /// The key of the managed volume that the server resolved or created.
     #[serde(default, skip_serializing_if = "is_default")]
     pub managed: Option<String>,
     /// Mounts only this file or directory of the volume.
@@ -189,17 +189,17 @@ impl NamedVolume {
 }
 
 impl ImageRef {
-    /// The digest (hexadecimal) of `NAME@sha256:…`, by which any node can get it.
+    /// Returns the hex digest of `NAME@sha256:…`, which lets any node fetch the image.
     pub fn digest(&self) -> Option<&str> {
         let Self::Named(name) = self else { return None };
         Some(name.split_once("@sha256:")?.1).filter(|hex| crate::is_digest(hex))
     }
 
-    /// Whether it is what a file says, though a server may have added a digest.
+    /// Whether this matches the reference in a spec file, ignoring a digest added by the server.
     pub fn is_written_as(&self, written: &Self) -> bool {
         match (self, written) {
-            (Self::Named(own), Self::Named(written)) => {
-                own == written || own.split('@').next() == Some(written)
+            (Self::Named(resolved), Self::Named(written)) => {
+                resolved == written || resolved.split('@').next() == Some(written)
             }
             _ => self == written,
         }

@@ -8,41 +8,41 @@ use crate::placeholder::{BUILTIN_PLACEHOLDERS, fill, names};
 use crate::results::BeamRow;
 use crate::values::{get, hoist_metric, unquoted, values};
 
-/// Between the sweep and what is wanted of it.
-pub(crate) const BEST: &str = ".best.";
-/// Before a field of the result.
-const RESULT: &str = "result.";
+/// Separates the sweep name from the value name in a placeholder.
+pub(crate) const BEST_SEPARATOR: &str = ".best.";
+/// Prefix that selects a field of the beam's result.
+const RESULT_PREFIX: &str = "result.";
 
-/// One such placeholder.
+/// A `{SWEEP.best.NAME}` placeholder.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BestRef {
     /// The name of the sweep.
     pub sweep: String,
-    /// What is wanted of its best beam.
+    /// The value to read from the best beam (trial), such as a parameter name.
     pub name: String,
 }
 
 impl std::fmt::Display for BestRef {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{{{}{BEST}{}}}", self.sweep, self.name)
+        write!(f, "{{{}{BEST_SEPARATOR}{}}}", self.sweep, self.name)
     }
 }
 
 impl BestRef {
-    fn read(placeholder: &str) -> Option<Self> {
-        let (sweep, name) = placeholder.split_once(BEST)?;
+    fn parse(placeholder: &str) -> Option<Self> {
+        let (sweep, name) = placeholder.split_once(BEST_SEPARATOR)?;
         Some(Self {
             sweep: sweep.to_owned(),
             name: name.to_owned(),
         })
     }
 
-    /// Whether the best beam of a sweep can have it, which is known before that has run.
+    /// Validates the placeholder against the sweep's spec, before the sweep runs.
     ///
     /// # Errors
-    /// Why not.
-    pub fn check(&self, of: &JobSpec) -> Result<(), String> {
-        let sweep = of
+    /// Fails if the job is not a sweep with an objective, or the name is unknown.
+    pub fn check(&self, spec: &JobSpec) -> Result<(), String> {
+        let sweep = spec
             .sweep()
             .and_then(|sweep| Some((sweep, sweep.objective.as_ref()?)));
         let (sweep, objective) = sweep.ok_or_else(|| {
@@ -53,13 +53,13 @@ impl BestRef {
         })?;
         let mut known = sweep.parameters();
         known.extend([&objective.metric, "index", "runner"].map(str::to_owned));
-        known.extend(of.checkpoints.as_ref().map(|_| "checkpoint".to_owned()));
-        if known.contains(&self.name) || self.name.starts_with(RESULT) {
+        known.extend(spec.checkpoints.as_ref().map(|_| "checkpoint".to_owned()));
+        if known.contains(&self.name) || self.name.starts_with(RESULT_PREFIX) {
             return Ok(());
         }
         let hint = match prism_types::nearest(&self.name, known.iter().map(String::as_str)) {
             Some(near) => format!("did you mean {near}?"),
-            None => format!("expected {} or {RESULT}FIELD", known.join(", ")),
+            None => format!("expected {} or {RESULT_PREFIX}FIELD", known.join(", ")),
         };
         Err(format!(
             "{self}: {} has no parameter {}; {hint}",
@@ -67,10 +67,10 @@ impl BestRef {
         ))
     }
 
-    /// Its value by the best beam, which has this checkpoint.
+    /// Resolves the placeholder from the best beam and its checkpoint.
     ///
     /// # Errors
-    /// When there is none, or that lacks it.
+    /// Fails if there is no best beam or it lacks the value.
     pub fn value(
         &self,
         best: Option<&BeamRow>,
@@ -89,9 +89,9 @@ impl BestRef {
             "index" => Some(best.index.to_string()),
             "runner" => Some(best.runner.clone()),
             "checkpoint" => checkpoint,
-            name => match name.strip_prefix(RESULT) {
+            name => match name.strip_prefix(RESULT_PREFIX) {
                 Some(name) => field(best.result.as_deref()?, name),
-                // The objective is a number, also where it was printed as a list of one.
+                // The objective is a number, even if it was printed as a one-element list.
                 None => field(best.result.as_deref()?, name)
                     .map(|n| n.trim_matches(['[', ']', '"']).to_owned()),
             },
@@ -106,7 +106,7 @@ impl BestRef {
 }
 
 impl JobSpec {
-    /// Those that its commands and variables have.
+    /// Returns the best-value placeholders in the job's commands and environment.
     pub fn best_refs(&self) -> BTreeSet<BestRef> {
         let texts: Box<dyn Iterator<Item = &String>> = match &self.work {
             Work::Array { command, .. } | Work::Map { command, .. } => Box::new(command.iter()),
@@ -116,20 +116,26 @@ impl JobSpec {
                     .flat_map(|t| t.command.iter().chain(t.env.values())),
             ),
             Work::Sweep(sweep) => {
-                let last = sweep.aggregate.iter().flat_map(|a| &a.command);
-                Box::new(sweep.runners.iter().flat_map(|r| &r.command).chain(last))
+                let aggregate_args = sweep.aggregate.iter().flat_map(|a| &a.command);
+                Box::new(
+                    sweep
+                        .runners
+                        .iter()
+                        .flat_map(|r| &r.command)
+                        .chain(aggregate_args),
+                )
             }
         };
         let texts = texts
             .chain(self.env.values())
-            .filter(|text| text.contains(BEST));
+            .filter(|text| text.contains(BEST_SEPARATOR));
         texts
             .flat_map(|text| names(text))
-            .filter_map(BestRef::read)
+            .filter_map(BestRef::parse)
             .collect()
     }
 
-    /// One that stands among the values of its space or list, where none is put in.
+    /// Finds a best-value placeholder in the search space or point list, where substitution is not supported.
     pub fn best_ref_in_space(&self) -> Option<BestRef> {
         let sweep = self.sweep()?;
         let choices = sweep
@@ -143,14 +149,14 @@ impl JobSpec {
         choices
             .chain(listed)
             .flat_map(|text| names(text))
-            .find_map(BestRef::read)
+            .find_map(BestRef::parse)
     }
 
-    /// Puts values in their places.
+    /// Replaces best-value placeholders with `values`.
     pub fn fill_best(&mut self, values: &BTreeMap<BestRef, String>) {
-        let value = |name: &str| values.get(&BestRef::read(name)?).cloned();
-        // Commands are filled once more for each task, which is to leave braces in a value alone.
-        let mut later = self.sweep().map_or_else(
+        let value = |name: &str| values.get(&BestRef::parse(name)?).cloned();
+        // Commands are expanded again for each task, so escape any placeholders inside the values.
+        let mut task_placeholders = self.sweep().map_or_else(
             || vec!["index".to_owned()],
             |sweep| {
                 [
@@ -160,9 +166,9 @@ impl JobSpec {
                 .concat()
             },
         );
-        later.extend(matches!(self.work, Work::Map { .. }).then(|| "item".to_owned()));
+        task_placeholders.extend(matches!(self.work, Work::Map { .. }).then(|| "item".to_owned()));
         let escape = |name: &str| {
-            later
+            task_placeholders
                 .iter()
                 .any(|known| known == name)
                 .then(|| format!("{{{{{name}}}}}"))
@@ -175,7 +181,7 @@ impl JobSpec {
         };
         env(&mut self.env);
         match &mut self.work {
-            Work::Array { command: own, .. } | Work::Map { command: own, .. } => command(own),
+            Work::Array { command: args, .. } | Work::Map { command: args, .. } => command(args),
             Work::List { tasks } => {
                 for task in tasks {
                     command(&mut task.command);

@@ -117,7 +117,7 @@ impl BlobCollector {
             (None, Some((mode, content))) => (Some(*mode), content),
             (None, None) => return None,
         };
-        let content = crate::script::for_linux(&script.path, content)?;
+        let content = crate::script::to_unix_format(&script.path, content)?;
         let executable_mode = mode.filter(|mode| mode & 0o111 != 0).map(|_| 0o755);
         Some(FileDraft {
             path: script.path.clone(),
@@ -135,7 +135,7 @@ impl BlobCollector {
     ) -> Result<Vec<String>, SpecError> {
         let path = file.path.clone();
         let content = self.blobs.get(&file.sha256).map_or(&[][..], |b| b);
-        match crate::script::runner(&path, content) {
+        match crate::script::interpreter(&path, content) {
             Ok(Some(mut command)) => {
                 command.push(path);
                 Ok(command)

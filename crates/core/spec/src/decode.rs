@@ -95,5 +95,5 @@ pub(crate) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
 
 /// Decodes a sandbox from an API request.
 pub(crate) fn sandbox(top: &Cursor<'_>) -> Result<SandboxSpec, SpecError> {
-    sandbox::sandbox(top, sandbox::OF_REQUESTS)
+    sandbox::sandbox(top, sandbox::DEFAULT_API_LIFETIME)
 }

@@ -141,7 +141,7 @@ pub(crate) fn fill_command(
     strict: bool,
     value: impl Fn(&str) -> Option<String> + Copy,
 ) -> Vec<String> {
-    let lines: Vec<usize> = shell_line::lines_in(command).collect();
+    let lines: Vec<usize> = shell_line::script_indices(command).collect();
     let fill = |(n, arg): (usize, &String)| match lines.contains(&n) {
         true => shell_line::fill(arg, strict, value),
         false => fill(arg, strict, value),

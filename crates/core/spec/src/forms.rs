@@ -2,21 +2,21 @@
 
 use std::borrow::Cow;
 
-use prism_types::without_last;
+use prism_types::without_trailing_fields;
 use serde::Deserializer;
 
 use crate::beam::ARGS;
 use crate::{EarlyStop, JobSpec, SweepWork, placeholder};
 
 impl JobSpec {
-    /// How many there are. The first ends before `single_instance`.
-    pub const FORMS: u8 = 11;
+    /// Number of layouts. The first ends before `single_instance`.
+    pub const LAYOUT_COUNT: u8 = 11;
 
-    /// The earliest form that says all of it.
-    pub fn form(&self) -> u8 {
+    /// Returns the oldest layout that can represent this spec.
+    pub fn min_layout(&self) -> u8 {
         if self.needs_staging() || self.attached.has_placement_rules() {
             11
-        } else if self.checkpoints.is_some() || self.sweep().is_some_and(needs_ninth) {
+        } else if self.checkpoints.is_some() || self.sweep().is_some_and(needs_layout_9) {
             9
         } else if self.budget.is_some() {
             8
@@ -37,40 +37,40 @@ impl JobSpec {
         }
     }
 
-    /// Makes an earlier form of a spec that has just been written, whole and in postcard, at the end of `written`. The fields that this
-    /// lacks say nothing ([`JobSpec::form`]), and such a field is one byte.
-    pub fn cut(form: u8, written: &mut Vec<u8>) {
-        let later = usize::from(Self::FORMS.saturating_sub(form));
-        written.truncate(written.len().saturating_sub(later));
+    /// Truncates the postcard-encoded spec at the end of `encoded` to an older layout. The dropped
+    /// fields must have default values ([`JobSpec::min_layout`]), which take one byte each.
+    pub fn truncate_to_layout(layout: u8, encoded: &mut Vec<u8>) {
+        let dropped_fields = usize::from(Self::LAYOUT_COUNT.saturating_sub(layout));
+        encoded.truncate(encoded.len().saturating_sub(dropped_fields));
     }
 
-    /// What a worker is told that knows this form only: without the later fields that it can do without. `None` if there is one that it
-    /// cannot.
-    pub fn told_in(&self, form: u8) -> Option<Cow<'_, Self>> {
-        if self.form() <= form {
+    /// Downgrades the spec for a worker that supports only `layout`, dropping fields that the
+    /// worker does not need. Returns `None` if a required field would be lost.
+    pub fn downgrade_to(&self, layout: u8) -> Option<Cow<'_, Self>> {
+        if self.min_layout() <= layout {
             return Some(Cow::Borrowed(self));
         }
-        let cannot = self.form() >= 9
-            || form < 7 && self.aggregate_resources.is_some()
-            || form < 5 && !self.volumes.is_empty()
-            || form < 2 && self.single_instance;
-        (!cannot).then(|| {
-            let mut told = self.clone();
-            told.file_times = Vec::new();
-            told.grace = self.grace.filter(|_| form >= 3);
-            // Only who decides has to know it.
-            told.time_counts &= form >= 6;
-            told.budget = None;
-            Cow::Owned(told)
+        let is_unsupported = self.min_layout() >= 9
+            || layout < 7 && self.aggregate_resources.is_some()
+            || layout < 5 && !self.volumes.is_empty()
+            || layout < 2 && self.single_instance;
+        (!is_unsupported).then(|| {
+            let mut downgraded = self.clone();
+            downgraded.file_times = Vec::new();
+            downgraded.grace = self.grace.filter(|_| layout >= 3);
+            // Only the leader needs these fields.
+            downgraded.time_counts &= layout >= 6;
+            downgraded.budget = None;
+            Cow::Owned(downgraded)
         })
     }
 
-    /// Reads what was written in a form.
-    ///
-    /// # Errors
-    /// Those of the format.
-    pub fn read<'de, D: Deserializer<'de>>(form: u8, from: D) -> Result<Self, D::Error> {
-        let mut spec: Self = without_last(from, usize::from(Self::FORMS.saturating_sub(form)))?;
+    /// Deserialises a spec that was encoded in `layout`.
+    pub fn read<'de, D: Deserializer<'de>>(layout: u8, deserializer: D) -> Result<Self, D::Error> {
+        let mut spec: Self = without_trailing_fields(
+            deserializer,
+            usize::from(Self::LAYOUT_COUNT.saturating_sub(layout)),
+        )?;
         if let crate::Work::Sweep(sweep) = &mut spec.work {
             sweep.repeat.0 = spec.project.repeat;
         }
@@ -78,8 +78,8 @@ impl JobSpec {
     }
 }
 
-/// Whether a sweep has a search, rule or name that those cannot read who know earlier forms only.
-fn needs_ninth(sweep: &SweepWork) -> bool {
+/// Whether a sweep uses a search, early-stopping rule or parameter name that requires layout 9.
+fn needs_layout_9(sweep: &SweepWork) -> bool {
     let words = sweep.runners.iter().flat_map(|runner| &runner.command);
     let mut names = sweep.space.iter().map(|(name, _)| name);
     let has_args = words

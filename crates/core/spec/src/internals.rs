@@ -1,10 +1,10 @@
 //! Private items that this crate's tests use. Other crates must not use them.
 
-pub use crate::decode::volumes::place;
-pub use crate::output::find::{A_LIST, BEHIND_TEXT};
-pub use crate::output::object::read;
+pub use crate::decode::volumes::normalize_mount_path;
+pub use crate::output::find::{LEADING_TEXT_ERROR, LIST_ERROR};
+pub use crate::output::object::parse;
 pub use crate::paths::clean;
 pub use crate::placeholder::{check, fill};
 pub use crate::random::{Random, exp, ln, shuffled};
-pub use crate::script::{for_linux, runner};
-pub use crate::shell_line::line_in;
+pub use crate::script::{interpreter, to_unix_format};
+pub use crate::shell_line::script_index;

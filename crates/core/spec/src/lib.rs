@@ -82,9 +82,9 @@ pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, Vol
 pub use lines::Lines;
 pub use offload::{NameFilter, OffloadRules, OverflowRule};
 pub use output::{
-    METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, TrailingObject, is_json, last_beside_text,
-    last_in_words, last_object, last_object_for, last_with, nearest_metric, number,
-    object_beside_text, with_last_measured, with_metric,
+    METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, TrailingObject, embedded_object_line,
+    is_json, last_embedded_metric, last_object, last_object_for, last_plain_text_metric, last_with,
+    nearest_metric, number, with_last_measured, with_metric,
 };
 pub use pieces::{BATCH_BYTES, BATCH_PIECES, ContentRange};
 pub use placeholder::names as placeholders;
@@ -99,11 +99,11 @@ pub use project::{
     TreeSpec, is_beneath, is_digest,
 };
 pub use relimit::{NewLimits, REVISION_LABEL};
-pub use repeat::{SEED, mean_and_spread};
+pub use repeat::{SEED, mean_and_std_dev};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, field_texts, row_json};
 pub use sandbox::{PausePolicy, SandboxSpec};
 pub use schedule::ScheduleSpec;
-pub use script::is_of_windows;
+pub use script::has_windows_format;
 pub use search::{
     ChosenPoint, Condition, ExtendError, ExtendPolicy, Hyperband, Method, Plan, PointChooser,
     Population, SpecChange,

@@ -4,27 +4,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::is_digest;
 
-/// Bytes in a batch.
+/// Maximum number of bytes in a batch.
 pub const BATCH_BYTES: u64 = 2 << 20;
-/// Pieces in a batch.
+/// Maximum number of ranges in a batch.
 pub const BATCH_PIECES: usize = 256;
 
-/// A part of a content.
+/// A byte range of a file's content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ContentRange {
-    /// Of the whole.
+    /// SHA-256 of the complete content.
     pub sha256: String,
-    /// Of the whole.
+    /// Size of the complete content, in bytes.
     pub size: u64,
-    /// Where it begins.
+    /// Start of the range, in bytes.
     pub offset: u64,
-    /// Its bytes.
+    /// Length of the range, in bytes.
     pub length: u64,
 }
 
 impl ContentRange {
-    /// All of a content from an offset on.
+    /// Returns the range from `offset` to the end of the content.
     pub fn rest(sha256: &str, size: u64, offset: u64) -> Self {
         let offset = offset.min(size);
         Self {
@@ -35,37 +35,37 @@ impl ContentRange {
         }
     }
 
-    /// Cuts and groups them.
-    pub fn batches(all: impl IntoIterator<Item = Self>) -> impl Iterator<Item = Vec<Self>> {
-        let (mut all, mut cut) = (all.into_iter(), None::<Self>);
+    /// Groups ranges into batches, splitting those that do not fit.
+    pub fn batches(ranges: impl IntoIterator<Item = Self>) -> impl Iterator<Item = Vec<Self>> {
+        let (mut ranges, mut remainder) = (ranges.into_iter(), None::<Self>);
         std::iter::from_fn(move || {
-            let (mut batch, mut room) = (Vec::new(), BATCH_BYTES);
-            while room > 0
+            let (mut batch, mut bytes_left) = (Vec::new(), BATCH_BYTES);
+            while bytes_left > 0
                 && batch.len() < BATCH_PIECES
-                && let Some(mut piece) = cut.take().or_else(|| all.next())
+                && let Some(mut piece) = remainder.take().or_else(|| ranges.next())
             {
-                if piece.length > room {
-                    cut = Some(Self {
-                        offset: piece.offset + room,
-                        length: piece.length - room,
+                if piece.length > bytes_left {
+                    remainder = Some(Self {
+                        offset: piece.offset + bytes_left,
+                        length: piece.length - bytes_left,
                         ..piece.clone()
                     });
-                    piece.length = room;
+                    piece.length = bytes_left;
                 }
-                room -= piece.length;
+                bytes_left -= piece.length;
                 batch.push(piece);
             }
             (!batch.is_empty()).then_some(batch)
         })
     }
 
-    /// The bytes of a batch, if each piece is a part of its content.
+    /// Returns a batch's total length, or `None` if a range is invalid or there are too many.
     pub fn checked_length(batch: &[Self]) -> Option<u64> {
         batch.iter().try_fold(0_u64, |sum, piece| {
-            let is_part =
+            let is_valid =
                 is_digest(&piece.sha256) && piece.offset.checked_add(piece.length)? <= piece.size;
             sum.checked_add(piece.length)
-                .filter(|_| is_part && batch.len() <= BATCH_PIECES)
+                .filter(|_| is_valid && batch.len() <= BATCH_PIECES)
         })
     }
 }

@@ -61,14 +61,14 @@ fn name_in(text: &str) -> Option<&str> {
     let inner = text.strip_prefix('{')?;
     let end = inner.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?;
     // Metric names can contain any character, as in `val/loss` or `mAP@50`.
-    let end = match inner[..end].contains(crate::best::BEST) {
+    let end = match inner[..end].contains(crate::best::BEST_SEPARATOR) {
         true => inner.find(['{', '}', '\n'])?,
         false => end,
     };
     let name = &inner[..end];
     let ok = inner[end..].starts_with('}')
         && (name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-            || name.contains(crate::best::BEST));
+            || name.contains(crate::best::BEST_SEPARATOR));
     ok.then_some(name)
 }
 

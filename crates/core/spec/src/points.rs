@@ -45,7 +45,7 @@ impl SweepWork {
         let points = match &self.search {
             Search::Random { points, .. } => *points,
             Search::Planned(plan) if matches!(plan.method, Method::Hyperband(_)) => {
-                plan.open_beams(0)?
+                plan.runnable_beams(0)?
             }
             Search::Grid | Search::Planned(_) => return None,
         };

@@ -10,73 +10,74 @@ use crate::contents::digest;
 use crate::error::quoted;
 use crate::limits;
 
-/// The variable with a digest of what is installed in a job's environments, which may be shown in place.
+/// The environment variable with a digest of the packages in a job's environments, which may be
+/// mounted rather than uploaded.
 pub const PACKAGES_VARIABLE: &str = "INSTALLED_PACKAGES_SHA256";
 
-/// What a job has of that.
+/// A job's uploaded directories, outputs and repeat count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Project {
-    /// Folders that were uploaded.
+    /// Uploaded directories.
     #[serde(skip_serializing_if = "is_default")]
     pub trees: Vec<TreeSpec>,
-    /// What is kept of each task's working directory.
+    /// The files to save from each task's working directory.
     #[serde(skip_serializing_if = "is_default")]
     pub outputs: Outputs,
-    /// With how many seeds everything runs; 0 for no seed.
+    /// Number of seeds to run everything with; 0 disables seeding.
     #[serde(skip_serializing_if = "is_default")]
     pub repeat: u32,
 }
 
-/// An uploaded folder. At the working directory tasks can change it, each for itself; elsewhere it is read-only.
+/// An uploaded directory. At the working directory, each task gets its own writable view; elsewhere it is read-only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TreeSpec {
-    /// Where it is seen.
+    /// Mount path.
     pub at: String,
-    /// Of its [`Manifest`].
+    /// SHA-256 of the tree's [`Manifest`].
     pub sha256: String,
-    /// [`Manifest::version`]: results of trees that have the same can be compared.
+    /// The [`Manifest::version`]. Results are comparable if their trees have the same version.
     pub version: String,
-    /// The same without the script of a sweep's aggregate, which can be mended without the beams running again.
+    /// The version without the sweep's aggregate script, so that fixing the script does not rerun the beams.
     #[serde(default, skip_serializing_if = "is_default")]
     pub beam_version: Option<String>,
 }
 
-/// Which files are kept.
+/// The files to save as a task's outputs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Outputs {
-    /// Files, folders and patterns beneath the working directory.
+    /// Files, directories and patterns relative to the working directory.
     pub paths: Vec<String>,
-    /// Also those of a task that failed.
+    /// Whether to save the outputs of failed tasks too.
     pub on_failure: bool,
 }
 
-/// What a file names on the machine that submits it; the client makes trees or volumes of it.
+/// Paths on the submitting machine that a spec file refers to. The client converts them to trees or volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalInputs {
-    /// `project`
+    /// The directory from the spec's `project` field.
     pub project: Option<String>,
-    /// `python`
+    /// The directory from the spec's `python` field.
     pub python: Option<String>,
-    /// `environments`
+    /// The directories from the spec's `environments` field.
     pub environments: Vec<String>,
-    /// Search paths, each with a folder that is to come first in it.
-    pub searched: Vec<(&'static str, String)>,
-    /// The folder that each tree is read from, and what is in it.
+    /// Search path variables, each with a directory to prepend.
+    pub search_paths: Vec<(&'static str, String)>,
+    /// The source directory and manifest of each tree.
     pub uploads: Vec<(String, Arc<Manifest>)>,
 }
 
-/// The files of a folder.
+/// A listing of a directory tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// In the order of their paths. Folders that hold something need none.
+    /// Entries sorted by path. Non-empty directories need no entry.
     pub entries: Vec<ManifestEntry>,
-    /// Of outputs: what was asked for and not written.
+    /// For outputs: requested paths that the task did not write.
     #[serde(default, skip_serializing_if = "is_default")]
     pub missing: Vec<String>,
-    /// Of outputs: why something was not kept.
+    /// For outputs: the reasons why files were not saved.
     #[serde(default, skip_serializing_if = "is_default")]
     pub refused: Vec<String>,
     /// The attributes of a writable bind's entries by path; the empty path is the directory itself.
@@ -103,25 +104,25 @@ pub struct FileAttributes {
     pub nanos: u32,
 }
 
-/// A file, a symbolic link, or with neither content nor target a folder.
+/// A file, a symbolic link, or a directory if neither `sha256` nor `link` is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ManifestEntry {
-    /// Relative.
+    /// Path relative to the tree's root.
     pub path: String,
-    /// Of a file's content.
+    /// SHA-256 of a file's content.
     #[serde(skip_serializing_if = "is_default")]
     pub sha256: Option<String>,
-    /// In bytes.
+    /// Size in bytes.
     #[serde(skip_serializing_if = "is_default")]
     pub size: u64,
-    /// Whether it may be run.
+    /// Whether the file is executable.
     #[serde(skip_serializing_if = "is_default")]
     pub executable: bool,
-    /// Build tools and Python's caches go by it.
+    /// Modification time, which build tools and Python's caches rely on.
     #[serde(skip_serializing_if = "is_default")]
     pub modified: TimeMs,
-    /// Where a link leads.
+    /// Target of a symbolic link.
     #[serde(skip_serializing_if = "is_default")]
     pub link: Option<String>,
 }
@@ -131,7 +132,7 @@ pub fn is_digest(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// Whether a path is relative, and stays beneath its folder.
+/// Whether a path is relative and cannot escape its base directory.
 pub fn is_beneath(path: &str) -> bool {
     !path.contains('\0')
         && path
@@ -159,10 +160,10 @@ impl Manifest {
         Self::parse(&manifest.to_bytes())
     }
 
-    /// Reads one that may be anybody's. Its entries can be made in their order without ever going through a link.
+    /// Parses and validates an untrusted manifest. Creating its entries in order never follows a symlink.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Fails if the JSON or an entry is invalid, or there are too many entries.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let manifest: Self = serde_json::from_slice(bytes)
             .map_err(|e| format!("it is not a valid file manifest: {e}"))?;
@@ -197,7 +198,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// As it is sent and kept.
+    /// Serialises the manifest for transfer and storage.
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("it has only texts and numbers")
     }
@@ -209,18 +210,19 @@ impl Manifest {
             .filter_map(|entry| Some((entry.sha256.as_deref()?, entry)))
     }
 
-    /// A digest of what programs compute with: without times, empty folders and Python's caches.
+    /// Returns a digest of the content that can affect results, ignoring timestamps, empty
+    /// directories and Python's caches.
     pub fn version(&self) -> String {
-        let counted = self.entries.iter().filter(|e| {
+        let relevant = self.entries.iter().filter(|e| {
             !e.path.contains("__pycache__") && (e.sha256.is_some() || e.link.is_some())
         });
-        let counted: Vec<_> = counted
+        let relevant: Vec<_> = relevant
             .map(|e| (&e.path, &e.sha256, &e.link, e.executable))
             .collect();
-        digest(&serde_json::to_vec(&counted).expect("it has only texts"))
+        digest(&serde_json::to_vec(&relevant).expect("it has only texts"))
     }
 
-    /// It as a tree that is seen at a place.
+    /// Returns a spec that mounts this tree at `at`.
     pub fn tree_at(&self, at: &str) -> TreeSpec {
         TreeSpec {
             at: at.to_owned(),
@@ -232,16 +234,17 @@ impl Manifest {
 }
 
 impl Project {
-    /// Its own trees, to be compared from now on as those of a file that is the same for beams.
-    pub(crate) fn going_on_as(&self, file: &Self) -> Self {
+    /// Returns a copy with the beam versions of `file`, for later comparisons. Both projects must
+    /// be equivalent for beams.
+    pub(crate) fn with_beam_versions_of(&self, file: &Self) -> Self {
         let mut next = self.clone();
-        for (tree, theirs) in next.trees.iter_mut().zip(&file.trees) {
-            tree.beam_version.clone_from(&theirs.beam_version);
+        for (tree, other) in next.trees.iter_mut().zip(&file.trees) {
+            tree.beam_version.clone_from(&other.beam_version);
         }
         next
     }
 
-    /// Whether beams compute with the same in the trees of both.
+    /// Whether both projects give beams the same input files.
     pub fn is_same_for_beams(&self, other: &Self) -> bool {
         let has = |tree: &TreeSpec, version: &String| {
             tree.version == *version || tree.beam_version.as_ref() == Some(version)

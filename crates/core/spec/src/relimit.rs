@@ -4,35 +4,35 @@ use prism_types::{Bytes, Labels, MilliCpu, Millis};
 
 use crate::{JobSpec, limits};
 
-/// The label that counts how often a job got other limits. Nodes tell by it whether the spec that they hold is the last.
+/// The label that counts changes to a job's limits. Nodes use it to detect a stale spec.
 pub const REVISION_LABEL: &str = "prism-revision";
 
-/// What is to change; the rest stays.
+/// Changes to a job's limits. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewLimits {
-    /// Processor time of each task.
+    /// CPU per task.
     pub cpu: Option<MilliCpu>,
-    /// Its memory.
+    /// Memory per task.
     pub memory: Option<Bytes>,
-    /// Its room on disk.
+    /// Disk space per task.
     pub disk: Option<Bytes>,
-    /// The time of an attempt, or that it has no end.
+    /// Timeout per attempt; `Some(None)` removes it.
     pub timeout: Option<Option<Millis>>,
-    /// How many tasks run at once, or that there is no limit.
+    /// Maximum number of concurrent tasks; `Some(None)` removes the limit.
     pub concurrency: Option<Option<u32>>,
-    /// How often a task that fails is tried again.
+    /// Maximum number of retries for a failed task.
     pub retries: Option<u32>,
-    /// Its rank among jobs that wait.
+    /// Scheduling priority.
     pub priority: Option<i32>,
     /// New values for labels that the job has.
     pub labels: Labels,
 }
 
 impl JobSpec {
-    /// The next revision of a job, with these limits.
+    /// Returns the next revision of the spec with the new limits.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Fails if a value is invalid or the job is a sweep.
     pub fn with_limits(&self, new: NewLimits) -> Result<Self, String> {
         if self.sweep().is_some() {
             return Err(
@@ -59,14 +59,14 @@ impl JobSpec {
         if new.retries > Some(Self::RETRIES_MAX) {
             return Err(format!("retries: expected 0 to {}", Self::RETRIES_MAX));
         }
-        let most = Self::PRIORITY_MAX;
-        if new.priority.is_some_and(|p| !(-most..=most).contains(&p)) {
-            return Err(format!("priority: expected -{most} to {most}"));
+        let max = Self::PRIORITY_MAX;
+        if new.priority.is_some_and(|p| !(-max..=max).contains(&p)) {
+            return Err(format!("priority: expected -{max} to {max}"));
         }
-        let fits = |(key, value): (&String, &String)| {
+        let is_valid_label = |(key, value): (&String, &String)| {
             self.labels.contains_key(key) && value.len() <= 64 && !value.contains(char::is_control)
         };
-        if !new.labels.iter().all(fits) {
+        if !new.labels.iter().all(is_valid_label) {
             return Err(
                 "label: expected an existing label of the job, with a value of up to 64 bytes"
                     .to_owned(),

@@ -3,11 +3,11 @@
 use crate::SweepWork;
 use crate::values::Values;
 
-/// The parameter that it adds to each point; it counts from 0.
+/// The parameter that `repeat` adds to each point. Seeds start at 0.
 pub const SEED: &str = "seed";
 
 impl SweepWork {
-    /// How many beams each point has with each runner.
+    /// Returns the number of beams (trials) per point and runner.
     pub fn seeds(&self) -> u32 {
         self.repeat.0.max(1)
     }
@@ -17,13 +17,13 @@ impl SweepWork {
         self.beam_number(index)?.checked_rem(*self.repeat)
     }
 
-    /// The beams that differ from this one in their seed only, itself among them.
+    /// Returns the beams that differ from this one only by seed, including itself.
     pub fn repetitions(&self, index: u32) -> std::ops::Range<u32> {
         let first = index - self.seed(index).unwrap_or(0);
         first..first + self.seeds()
     }
 
-    /// The point of a beam with its seed, unless the search learns.
+    /// Returns a beam's point with its seed, or `None` for an adaptive search.
     pub(crate) fn seeded_point(&self, index: u32) -> Option<Values> {
         let mut point = self.values(self.beam(index)?.0)?;
         point.extend(
@@ -34,15 +34,15 @@ impl SweepWork {
     }
 }
 
-/// The mean of some numbers, and their sample standard deviation; that of one is 0.
-pub fn mean_and_spread(values: &[f64]) -> (f64, f64) {
+/// Returns the mean and sample standard deviation. The deviation of a single value is 0.
+pub fn mean_and_std_dev(values: &[f64]) -> (f64, f64) {
     let (mut count, mut mean, mut squares) = (0.0_f64, 0.0, 0.0);
-    // Welford's: equal values give that value, and no spread.
+    // Welford's algorithm: identical values give an exact mean and zero deviation.
     for value in values {
         count += 1.0;
-        let off = value - mean;
-        mean += off / count;
-        squares += off * (value - mean);
+        let delta = value - mean;
+        mean += delta / count;
+        squares += delta * (value - mean);
     }
     (mean, (squares / (count - 1.0).max(1.0)).sqrt())
 }

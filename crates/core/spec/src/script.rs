@@ -2,17 +2,17 @@
 
 use crate::paths;
 
-/// What runs a script with this name and content, without the script's path; `None` when it is run as the program that it is, and an
-/// error when nothing says how.
+/// Returns the interpreter command for a script, without the script's path, or `None` if the file
+/// can be executed directly. Fails if the interpreter cannot be determined.
 #[allow(clippy::result_unit_err, reason = "exported only for tests")]
-pub fn runner(path: &str, content: &[u8]) -> Result<Option<Vec<String>>, ()> {
-    let ending = paths::basename(path).rsplit_once('.').map(|(_, e)| e);
-    match ending {
+pub fn interpreter(path: &str, content: &[u8]) -> Result<Option<Vec<String>>, ()> {
+    let extension = paths::basename(path).rsplit_once('.').map(|(_, e)| e);
+    match extension {
         Some("py") => return Ok(Some(vec!["python3".to_owned()])),
-        // Nearly all of them are written for bash, and say so.
+        // Most `.sh` files need bash and say so in their shebang.
         Some("sh") => {
             return Ok(Some(
-                first_line(content).unwrap_or_else(|| vec!["sh".to_owned()]),
+                parse_shebang(content).unwrap_or_else(|| vec!["sh".to_owned()]),
             ));
         }
         _ => {}
@@ -23,8 +23,8 @@ pub fn runner(path: &str, content: &[u8]) -> Result<Option<Vec<String>>, ()> {
     }
 }
 
-/// The program that a first line with `#!` names, with its argument, which is one for the kernel.
-fn first_line(content: &[u8]) -> Option<Vec<String>> {
+/// Parses a shebang into the program and its argument. Like the kernel, treats the rest of the line as one argument.
+fn parse_shebang(content: &[u8]) -> Option<Vec<String>> {
     let line = content.strip_prefix(b"#!")?.split(|b| *b == b'\n').next()?;
     let line = std::str::from_utf8(line).ok()?.trim();
     let (program, argument) = line.split_once([' ', '\t']).unwrap_or((line, ""));
@@ -33,16 +33,16 @@ fn first_line(content: &[u8]) -> Option<Vec<String>> {
     Some(words.map(str::to_owned).collect()).filter(|words: &Vec<String>| !words.is_empty())
 }
 
-/// The same for Linux, if a shell or the kernel would stumble over it: every line ends as on Windows, or the first begins with a mark of
-/// Unicode. What runs it takes these for a part of its words.
-pub fn for_linux(path: &str, content: &[u8]) -> Option<Vec<u8>> {
+/// Converts a script that has only CRLF line endings or starts with a byte order mark, which shells
+/// and the kernel read as part of the command. Returns `None` if no conversion is needed.
+pub fn to_unix_format(path: &str, content: &[u8]) -> Option<Vec<u8>> {
     let text = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
     if !text.starts_with(b"#!") && !path.ends_with(".sh") {
         return None;
     }
-    let ends = text.iter().filter(|b| **b == b'\n').count();
-    let windows = text.windows(2).filter(|pair| pair == b"\r\n").count();
-    if ends == 0 || windows != ends {
+    let newlines = text.iter().filter(|b| **b == b'\n').count();
+    let crlf_count = text.windows(2).filter(|pair| pair == b"\r\n").count();
+    if newlines == 0 || crlf_count != newlines {
         return (text.len() < content.len()).then(|| text.to_vec());
     }
     let mut out = Vec::with_capacity(text.len());
@@ -58,7 +58,7 @@ pub fn for_linux(path: &str, content: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Whether it is a script that a shell or the kernel would stumble over.
-pub fn is_of_windows(path: &str, content: &[u8]) -> bool {
-    for_linux(path, content).is_some()
+/// Whether a script has CRLF line endings or a byte order mark that would break it on Linux.
+pub fn has_windows_format(path: &str, content: &[u8]) -> bool {
+    to_unix_format(path, content).is_some()
 }

@@ -3,14 +3,14 @@
 //! its value is the command.
 
 mod document;
-mod inner;
-mod place;
+mod nested;
 mod role;
+mod writer;
 
 use crate::placeholder::{TemplatePart, is_word, pieces};
-use place::ShellWriter;
+use writer::ShellWriter;
 
-/// Each word of a value in quotes where it needs some. JSON is one.
+/// Splits a value into words and quotes each as needed. JSON stays a single word.
 fn words(value: &str) -> String {
     let text = value.trim();
     if (text.starts_with('{') && text.ends_with('}'))
@@ -19,16 +19,16 @@ fn words(value: &str) -> String {
         return quoted(text);
     }
     let found = split(value).unwrap_or_else(|| {
-        // An apostrophe, most likely.
+        // The unclosed quote is probably an apostrophe.
         value.split_whitespace().map(str::to_owned).collect()
     });
     let quoted: Vec<String> = found.iter().map(|word| quoted(word)).collect();
     quoted.join(" ")
 }
 
-/// The same where the shell takes one word only: the next would be a command, or an argument of one.
-fn one_word(value: &str) -> String {
-    // Not a row of quoted fields, whose quotes are part of it.
+/// Quotes a value where the shell expects one word. A second word would become a command or an argument.
+fn quote_single_word(value: &str) -> String {
+    // Unquote only a single quoted word. In a row of quoted fields, the quotes are data.
     match split(value) {
         Some(found)
             if found.len() == 1
@@ -67,12 +67,13 @@ fn split(value: &str) -> Option<Vec<String>> {
     Some(out)
 }
 
-/// Whether a quote opens after so much of a word: not within a name, as in `5'UTR_vs_3'UTR.fa`, but in `-F','` and `name='a b'`.
+/// Whether a quote after this partial word opens a quotation. It does in `-F','` and `name='a b'`,
+/// but not inside a name such as `5'UTR_vs_3'UTR.fa`.
 fn may_open(word: Option<&str>) -> bool {
     word.is_none_or(|word| word.starts_with('-') || !word.ends_with(char::is_alphanumeric))
 }
 
-/// The value that has these words.
+/// Joins words into a value that splits back into the same words.
 pub(crate) fn joined(words: impl Iterator<Item = String>) -> String {
     let each = words.map(|word| quoted(&word).replace("'\\''", "'\"'\"'"));
     each.collect::<Vec<_>>().join(" ")
@@ -86,7 +87,7 @@ fn quoted(word: &str) -> String {
     }
 }
 
-/// Puts values into a line for the shell, as [`crate::placeholder::fill`] does elsewhere.
+/// Substitutes values into a shell script. This is the shell-aware version of [`crate::placeholder::fill`].
 pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<String>) -> String {
     if !text.contains('{') {
         return text.to_owned();
@@ -94,7 +95,7 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
     if let [TemplatePart::Name(name)] = pieces(text.trim()).collect::<Vec<_>>()[..] {
         return value(name).unwrap_or_else(|| text.to_owned());
     }
-    let mut place = ShellWriter::within(0);
+    let mut writer = ShellWriter::at_level(0);
     let mut all = pieces(text).peekable();
     while let Some(piece) = all.next() {
         let next = match all.peek() {
@@ -102,31 +103,32 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
             _ => None,
         };
         match piece {
-            TemplatePart::Text(text) => place.text(text),
+            TemplatePart::Text(text) => writer.text(text),
             TemplatePart::Name(name) => match value(name) {
-                Some(value) => place.value(&value, next),
-                None => place.text(&format!("{{{name}}}")),
+                Some(value) => writer.value(&value, next),
+                None => writer.text(&format!("{{{name}}}")),
             },
             TemplatePart::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
-                place.text(&format!("{{{name}}}"));
+                writer.text(&format!("{{{name}}}"));
             }
-            TemplatePart::Escaped(name) => place.text(&format!("{{{{{name}}}}}")),
+            TemplatePart::Escaped(name) => writer.text(&format!("{{{{{name}}}}}")),
         }
     }
-    place.finish()
+    writer.finish()
 }
 
 const SHELLS: &[&str] = &["sh", "bash", "dash", "zsh", "ksh"];
-/// Programs that hand what follows their `-c` to a shell.
-const START_SHELLS: &[&str] = &["flock", "runuser", "script", "sg", "su"];
-/// Programs to which a shell's name is text. Any other before `sh -c` is taken to run it: there is no end to those that do.
-const TAKE_TEXT: &[&str] = &[
+/// Programs that pass their `-c` argument to a shell.
+const SHELL_WRAPPERS: &[&str] = &["flock", "runuser", "script", "sg", "su"];
+/// Programs that treat a shell's name as plain text. Any other program before `sh -c` is assumed to
+/// run it, because wrappers are too many to list.
+const TEXT_PROGRAMS: &[&str] = &[
     "echo", "egrep", "fgrep", "grep", "pgrep", "printf", "rg", "zgrep",
 ];
 
-/// What runs a text for the shell: the one that its first line names with `#!`, else `sh`.
+/// Builds the command that runs a script with the shell named in its shebang, or with `sh`.
 pub(crate) fn command_of(text: &str) -> Vec<String> {
-    // Written on Windows. Among plain line ends such a one is meant.
+    // Convert CRLF only if every line has it. Mixed line endings are assumed to be intentional.
     let text = &*match text.matches('\n').count() == text.matches("\r\n").count() {
         true => text.replace("\r\n", "\n"),
         false => text.to_owned(),
@@ -135,69 +137,71 @@ pub(crate) fn command_of(text: &str) -> Vec<String> {
     let words = first.unwrap_or_default().split_whitespace();
     let words = words.filter(|word| *word != "-S").chain(["-c", text]);
     let named: Vec<String> = words.map(str::to_owned).collect();
-    match line_in(&named) == Some(named.len() - 1) {
+    match script_index(&named) == Some(named.len() - 1) {
         true => named,
         false => ["sh", "-c", text].map(str::to_owned).into(),
     }
 }
 
-/// The first of `lines_in`.
-pub fn line_in(command: &[String]) -> Option<usize> {
-    lines_in(command).next()
+/// Returns the index of the first argument that is a shell script.
+pub fn script_index(command: &[String]) -> Option<usize> {
+    script_indices(command).next()
 }
 
-/// Which arguments of a command are lines for a shell; `find` may have several.
-pub(crate) fn lines_in(command: &[String]) -> impl Iterator<Item = usize> {
-    let is = |names: &[&str], word: &str| names.contains(&word.rsplit('/').next().unwrap_or(word));
+/// Returns the indices of the arguments that are shell scripts. A `find` command can have several.
+pub(crate) fn script_indices(command: &[String]) -> impl Iterator<Item = usize> {
+    let is_one_of =
+        |names: &[&str], word: &str| names.contains(&word.rsplit('/').next().unwrap_or(word));
     let mut is_text = false;
     command.iter().enumerate().filter_map(move |(at, word)| {
-        // A script's options are its own, as in `lint.py --shell bash -c FILE`.
-        is_text |= is(TAKE_TEXT, word) || word.ends_with(".py");
+        // Options after a Python script belong to that script, as in `lint.py --shell bash -c FILE`.
+        is_text |= is_one_of(TEXT_PROGRAMS, word) || word.ends_with(".py");
         is_text &= !word.starts_with("-exec") && word != "--";
         match word {
             _ if is_text => None,
-            _ if is(SHELLS, word) => line_of_shell(command, at),
-            _ if is(START_SHELLS, word) => line_of_starter(command, at),
+            _ if is_one_of(SHELLS, word) => shell_script_index(command, at),
+            _ if is_one_of(SHELL_WRAPPERS, word) => wrapper_script_index(command, at),
             _ => None,
         }
     })
 }
 
-/// What follows `-c`, before which stand options and one name at most: a second is a program, and the `-c` is that one's.
-fn line_of_starter(command: &[String], program: usize) -> Option<usize> {
-    let mut names = 0;
+/// Returns the index of a wrapper's `-c` argument. At most one positional argument may precede it;
+/// a second is a program that owns the `-c`.
+fn wrapper_script_index(command: &[String], program: usize) -> Option<usize> {
+    let mut positionals = 0;
     for (at, word) in command.iter().enumerate().skip(program + 1) {
         match word.strip_prefix('-') {
             Some(option)
                 if option == "-command" || option.ends_with('c') && !option.starts_with('-') =>
             {
-                return Some(at + 1).filter(|at| names <= 1 && *at < command.len());
+                return Some(at + 1).filter(|at| positionals <= 1 && *at < command.len());
             }
             Some(_) => {}
-            // The shell and the groups of `su`.
+            // Skip the values of `su`'s shell and group options.
             None if !command[program].ends_with("flock")
                 && ["-s", "--shell", "-g", "--group", "-G"].contains(&&*command[at - 1]) => {}
-            None => names += usize::from(word.parse::<f64>().is_err()),
+            None => positionals += usize::from(word.parse::<f64>().is_err()),
         }
     }
     None
 }
 
-/// The first argument after a shell's own options, if `c` is among them.
-fn line_of_shell(command: &[String], shell: usize) -> Option<usize> {
-    let (mut at, mut has_line) = (shell + 1, false);
+/// Returns the index of the first argument after a shell's options, if they include `-c`.
+fn shell_script_index(command: &[String], shell: usize) -> Option<usize> {
+    let (mut at, mut has_script) = (shell + 1, false);
     loop {
         let word = command.get(at)?.as_str();
         at += match word {
-            "-" | "--" => return Some(at + 1).filter(|at| has_line && *at < command.len()),
+            "-" | "--" => return Some(at + 1).filter(|at| has_script && *at < command.len()),
             "--rcfile" | "--init-file" => 2,
             _ if word.starts_with("--") => 1,
             _ if word.starts_with(['-', '+']) => {
-                has_line |= word.contains('c');
-                // Each of these is followed by the name of an option.
+                has_script |= word.contains('c');
+                // Each `o` or `O` consumes the next argument as an option name.
                 1 + word.matches(['o', 'O']).count()
             }
-            _ => return has_line.then_some(at),
+            _ => return has_script.then_some(at),
         };
     }
 }

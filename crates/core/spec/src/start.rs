@@ -123,9 +123,9 @@ impl JobSpec {
         }
         let prefix = start.argv.len() - task.argv.len();
         let is_unquoted = |at: usize| {
-            at >= prefix && shell_line::lines_in(&task.argv).all(|own| own != at - prefix)
+            at >= prefix && shell_line::script_indices(&task.argv).all(|own| own != at - prefix)
         };
-        if shell_line::lines_in(&start.argv).any(is_unquoted) && self.substitutes_text() {
+        if shell_line::script_indices(&start.argv).any(is_unquoted) && self.substitutes_text() {
             return Err(
                 "the entrypoint is a shell, which would run substituted values as code; set `entrypoint: []` and write `command` as a string",
             );

@@ -12,14 +12,15 @@ use crate::{TASK_DIR, limits, shell_line};
 pub(crate) const DIRECTORY: &str = ".stdin/";
 /// The wrapper of a job with start settings. The worker puts it before the entrypoint.
 pub(crate) const OUTER_WRAPPER: &str = ".stdin/outer";
-/// Where the input lies beneath the working directory.
+/// Path of the input file, relative to the working directory.
 const INPUT: &str = ".stdin/input";
-/// Where a file of the machine is shown instead.
+/// Mount point of a host file that is used instead of uploaded input.
 pub const LARGE_INPUT: &str = ".stdin-data";
 
-/// Makes a pipe of standard input. `cat | command` would turn the command's signal into an exit code, and a named pipe cannot be opened as
-/// `/dev/stdin` once its writer is gone; so this takes the pipe that the shell makes for a here-document.
-const AS_PIPE: &str = "exec 3<&0 4<<E
+/// Shell code that turns standard input into a pipe. `cat | command` would turn the command's
+/// signal into an exit code, and a named pipe cannot be opened as `/dev/stdin` once its writer
+/// exits. This reuses the pipe that the shell creates for a here-document.
+const PIPE_SCRIPT: &str = "exec 3<&0 4<<E
 
 E
 if [ -p /dev/fd/4 ] && command -v cat >/dev/null; then
@@ -29,8 +30,9 @@ fi
 exec 3<&- 4<&-
 ";
 
-/// Names what is missing of the command: of a script without its interpreter the shell would say that the script is.
-const IS_THERE: &str = r#"lacks() { echo "program not found: $1" >&2; exit 127; }
+/// Shell code that reports a missing program or interpreter. For a missing interpreter, the shell
+/// itself would report the script as missing.
+const CHECK_PROGRAM_SCRIPT: &str = r#"lacks() { echo "program not found: $1" >&2; exit 127; }
 [ -e "$1" ] || command -v "$1" >/dev/null || lacks "$1"
 case $1 in ./*) (
     IFS='#! 	' read -r _ _ program _ <"$1"
@@ -39,37 +41,38 @@ case $1 in ./*) (
 "#;
 
 impl Submission {
-    /// Gives each task these bytes as its standard input: as a file, or as a pipe if they came by one.
+    /// Gives each task `input` as standard input, through a pipe if `is_pipe` is set and otherwise as a file.
     ///
     /// # Errors
-    /// When they are too large, or the job says itself what each task runs: in words that follow "standard input".
+    /// Fails if the input is too large or the job has no single command. The caller prefixes the
+    /// message with "standard input".
     pub fn with_stdin(mut self, input: Vec<u8>, is_pipe: bool) -> Result<Self, String> {
         self.add(INPUT, 0o644, input);
-        self.reading(INPUT, is_pipe)
+        self.wrap_command(INPUT, is_pipe)
     }
 
-    /// The same with a file of the machine that runs it, of any size.
+    /// Like [`Submission::with_stdin`], but mounts a file of any size from the node that runs the job.
     ///
     /// # Errors
-    /// As [`Submission::with_stdin`].
+    /// Fails if the uploads are too large or the job has no single command.
     pub fn with_stdin_at(mut self, path: &str, is_pipe: bool) -> Result<Self, String> {
-        // `has_stdin` goes by this file.
+        // `has_stdin` checks for this file.
         self.add(INPUT, 0o644, Vec::new());
         self.spec.volumes.push(VolumeSpec {
             path: path.to_owned(),
             at: format!("{TASK_DIR}/{LARGE_INPUT}"),
             read_only: true,
         });
-        self.reading(LARGE_INPUT, is_pipe)
+        self.wrap_command(LARGE_INPUT, is_pipe)
     }
 
-    fn reading(mut self, input: &str, is_pipe: bool) -> Result<Self, String> {
+    fn wrap_command(mut self, input: &str, is_pipe: bool) -> Result<Self, String> {
         let (Work::Array { command, .. } | Work::Map { command, .. }) = &mut self.spec.work else {
             return Err("can only be passed to a single command or script".to_owned());
         };
         let (program, root, shell) = if prism_types::is_default(&self.spec.attached.start) {
-            // Values are put into a line for a shell by what the program is called, so that this one is called the same.
-            let shell = shell_line::line_in(command).map(|_| command.remove(0));
+            // Shell-aware substitution depends on the program's name, so name the wrapper after the shell.
+            let shell = shell_line::script_index(command).map(|_| command.remove(0));
             let name = shell.as_deref().and_then(|shell| shell.rsplit('/').next());
             let program = format!("{DIRECTORY}{}", name.unwrap_or("run"));
             command.insert(0, program.clone());
@@ -78,11 +81,11 @@ impl Submission {
             (OUTER_WRAPPER.to_owned(), format!("{TASK_DIR}/"), None)
         };
         let shell = shell.map_or(String::new(), |shell| format!("set -- '{shell}' \"$@\"\n"));
-        let pipe = if is_pipe { AS_PIPE } else { "" };
-        let starts = format!(
-            "#!/bin/sh\nexec <{root}{input}\nrm -rf {root}.stdin 2>/dev/null\n{shell}{IS_THERE}{pipe}exec \"$@\"\n"
+        let pipe = if is_pipe { PIPE_SCRIPT } else { "" };
+        let wrapper = format!(
+            "#!/bin/sh\nexec <{root}{input}\nrm -rf {root}.stdin 2>/dev/null\n{shell}{CHECK_PROGRAM_SCRIPT}{pipe}exec \"$@\"\n"
         );
-        self.add(&program, 0o755, starts.into_bytes());
+        self.add(&program, 0o755, wrapper.into_bytes());
         let total: u64 = self.blobs.values().map(|blob| blob.len() as u64).sum();
         match total > limits::CONTENTS_MAX {
             true => Err(too_large()),
@@ -90,7 +93,7 @@ impl Submission {
         }
     }
 
-    /// Whether its tasks were given some.
+    /// Whether the job's tasks have standard input.
     pub fn has_stdin(&self) -> bool {
         self.spec.files.iter().any(|file| file.path == INPUT)
     }
@@ -104,7 +107,7 @@ impl Submission {
             sha256: sha256.clone(),
             size: bytes.len() as u64,
         });
-        // Files have times all together or not at all.
+        // Either every file has a timestamp or none does.
         if let Some(newest) = spec.file_times.iter().max().copied() {
             spec.file_times.push(newest);
         }
@@ -112,8 +115,8 @@ impl Submission {
     }
 }
 
-/// What is said of input that is too large to be sent along, after "standard input".
+/// Returns the error for input that is too large to upload. The caller prefixes it with "standard input".
 fn too_large() -> String {
-    let most = limits::CONTENTS_MAX >> 20;
-    format!("is too large: the limit is {most} MiB, including uploaded files")
+    let max_mib = limits::CONTENTS_MAX >> 20;
+    format!("is too large: the limit is {max_mib} MiB, including uploaded files")
 }

@@ -247,13 +247,13 @@ impl SweepWork {
 
     /// Whether the search chooses points based on earlier results.
     pub fn is_adaptive(&self) -> bool {
-        self.plan().is_some_and(|plan| plan.method.learns())
+        self.plan().is_some_and(|plan| plan.method.is_adaptive())
     }
 
     /// Whether beams resume from beams of a previous stage.
     pub fn has_stages(&self) -> bool {
         self.plan()
-            .is_some_and(|plan| plan.method.own_parameter().is_some())
+            .is_some_and(|plan| plan.method.injected_parameter().is_some())
     }
 
     /// The parameter names, including `seed` if `repeat` is set.

@@ -69,7 +69,7 @@ fn unset_rules_leave_a_jobs_encodings_unchanged() {
 #[test]
 fn rules_need_the_full_layout_but_no_staging() {
     let spec = submission("job: a\nconstraints: {a: b}").spec;
-    assert_eq!(spec.form(), JobSpec::FORMS);
+    assert_eq!(spec.min_layout(), JobSpec::LAYOUT_COUNT);
     assert!(!spec.needs_staging());
 }
 

@@ -6,11 +6,11 @@ use prism_spec::{WireKind, parse_wire};
 use prism_types::JobId;
 use serde_json::json;
 
-/// What `printf` gets, run by a real shell.
-fn given(line: &str, item: &str) -> String {
+/// Substitutes `item` into `line`, runs it in a real shell and returns its standard output.
+fn shell_output(line: &str, item: &str) -> String {
     let spec = json!({"job": "each", "map": {"lines": [item]}, "command": line});
-    let sent = parse_wire(WireKind::Job, spec.to_string()).expect("a job");
-    let task = sent
+    let submission = parse_wire(WireKind::Job, spec.to_string()).expect("a job");
+    let task = submission
         .spec
         .command_of(0, JobId::new(1, 2), 1)
         .expect("a task");
@@ -20,7 +20,7 @@ fn given(line: &str, item: &str) -> String {
     String::from_utf8(out.stdout).expect("text")
 }
 
-const HARD: [&str; 8] = [
+const TRICKY_VALUES: [&str; 8] = [
     "Paid $200, worth it",
     "The \"pro\" for $90",
     "it's",
@@ -32,8 +32,8 @@ const HARD: [&str; 8] = [
 ];
 
 #[test]
-fn between_quotes_a_value_is_itself() {
-    for item in HARD {
+fn a_quoted_value_is_literal() {
+    for item in TRICKY_VALUES {
         for line in [
             "printf '<%s>' \"{item}\"",
             "printf '<%s>' '{item}'",
@@ -54,14 +54,14 @@ fn between_quotes_a_value_is_itself() {
             "cat <<EOF | cat - >/dev/null; printf '<%s>' \"{item}\"\nEOF\n",
             "printf '<%s>' \"$(cat <<EOF\n{item}\nEOF\n)\"",
         ] {
-            assert_eq!(given(line, item), format!("<{item}>"), "{line}");
+            assert_eq!(shell_output(line, item), format!("<{item}>"), "{line}");
         }
     }
 }
 
 #[test]
-fn where_bash_takes_one_word_a_value_is_one() {
-    for item in HARD.into_iter().chain(["s1\ta.fq\tb.fq", "a}b c"]) {
+fn a_value_is_not_split_where_bash_expects_one_word() {
+    for item in TRICKY_VALUES.into_iter().chain(["s1\ta.fq\tb.fq", "a}b c"]) {
         for line in [
             "IFS= read -r s <<< {item}",
             "s+={item}",
@@ -76,13 +76,13 @@ fn where_bash_takes_one_word_a_value_is_one() {
             "s=\"${UNSET:-{item}}\"",
         ] {
             let line = format!("#!/bin/bash\n{line}\nprintf '<%s>' \"$s\"");
-            assert_eq!(given(&line, item), format!("<{item}>"), "{line}");
+            assert_eq!(shell_output(&line, item), format!("<{item}>"), "{line}");
         }
     }
 }
 
 #[test]
-fn outside_of_quotes_it_is_its_words() {
+fn an_unquoted_value_is_split_into_words() {
     for (item, words) in [
         ("--lr 0.1 --name 'a b'", "<--lr><0.1><--name><a b>"),
         ("in/R&D.csv", "<in/R&D.csv>"),
@@ -90,7 +90,7 @@ fn outside_of_quotes_it_is_its_words() {
         ("don't", "<don't>"),
         (r#"{"lr": [1, 2]}"#, r#"<{"lr": [1, 2]}>"#),
     ] {
-        assert_eq!(given("printf '<%s>' {item}", item), words);
+        assert_eq!(shell_output("printf '<%s>' {item}", item), words);
     }
     for before in [
         "[[ a ]] &&",
@@ -99,15 +99,15 @@ fn outside_of_quotes_it_is_its_words() {
         "echo [[ >/dev/null;",
     ] {
         let line = format!("#!/bin/bash\n{before} printf '<%s>' {{item}}");
-        assert_eq!(given(&line, "a b"), "<a><b>", "{line}");
+        assert_eq!(shell_output(&line, "a b"), "<a><b>", "{line}");
     }
-    assert_eq!(given("{item}", "echo a && echo b"), "a\nb\n");
+    assert_eq!(shell_output("{item}", "echo a && echo b"), "a\nb\n");
 }
 
 #[test]
-fn in_a_document_a_value_is_itself() {
+fn a_value_in_a_here_document_is_literal() {
     let lines = "EOF\nEOF_\n\tEOF\n'EOF'\n$HOME";
-    for item in HARD.into_iter().chain([lines, "EOF"]) {
+    for item in TRICKY_VALUES.into_iter().chain([lines, "EOF"]) {
         for line in [
             "cat <<EOF\n<{item}>\nEOF\n",
             "cat <<'EOF'\n<{item}>\nEOF",
@@ -116,28 +116,28 @@ fn in_a_document_a_value_is_itself() {
             "cat <<EOF\n$(printf '<%s>' \"{item}\")\nEOF",
             "cat <<A - <<B\nA\n<{item}>\nB",
         ] {
-            let told = given(line, item);
-            let told = told.trim_end_matches("end").trim_end_matches('\n');
-            assert_eq!(told, format!("<{item}>"), "{line}");
+            let output = shell_output(line, item);
+            let output = output.trim_end_matches("end").trim_end_matches('\n');
+            assert_eq!(output, format!("<{item}>"), "{line}");
         }
         for line in [
             "cat <<EOF\n{item}\nEOF\nprintf end",
             "cat <<'EOF'\n{item}\nEOF\nprintf end",
         ] {
-            assert_eq!(given(line, item), format!("{item}\nend"), "{line}");
+            assert_eq!(shell_output(line, item), format!("{item}\nend"), "{line}");
         }
     }
 }
 
 #[test]
-fn a_document_and_text_of_others_stay_as_they_are() {
+fn here_document_quotes_and_unknown_placeholders_are_preserved() {
     let line = "cat <<EOF\n\"{item}\"\nEOF\n";
-    assert_eq!(given(line, "it's \"x\""), "\"it's \"x\"\"\n");
-    assert_eq!(given("echo '{a}' {item}", "b"), "{a} b\n");
+    assert_eq!(shell_output(line, "it's \"x\""), "\"it's \"x\"\"\n");
+    assert_eq!(shell_output("echo '{a}' {item}", "b"), "{a} b\n");
 }
 
 #[test]
-fn a_value_does_not_join_the_syntax_beside_it() {
+fn a_value_does_not_merge_with_adjacent_syntax() {
     for line in [
         "P=a; echo $P{item}",
         "P=a; echo \"$P{item}\"",
@@ -148,7 +148,7 @@ fn a_value_does_not_join_the_syntax_beside_it() {
         "printf a; echo {item}>&1",
         "printf a; sh -c 'echo {item}>&1'",
     ] {
-        assert_eq!(given(line, "7"), "a7\n", "{line}");
+        assert_eq!(shell_output(line, "7"), "a7\n", "{line}");
     }
 }
 
@@ -159,7 +159,7 @@ fn a_value_in_a_trap_is_data() {
         r#"if :; then trap -- "printf %s '{item}'" EXIT; fi"#,
     ] {
         for item in ["Orders$Q1", "O'Brien", "a \"b\"; c"] {
-            assert_eq!(given(line, item), item, "{line}");
+            assert_eq!(shell_output(line, item), item, "{line}");
         }
     }
 }

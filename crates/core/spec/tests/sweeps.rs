@@ -285,7 +285,7 @@ fn the_script_type_selects_the_interpreter() {
 fn last_json(output: &[u8]) -> Option<Value> {
     match last_object(output) {
         TrailingObject::Object(found) => serde_json::from_str(&found.text).ok(),
-        TrailingObject::Broken(_) | TrailingObject::None => None,
+        TrailingObject::Invalid(_) | TrailingObject::None => None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Record formats written by earlier versions.
 
-use prism_types::{Scope, TimeMs, TokenId, without_last};
+use prism_types::{Scope, TimeMs, TokenId, without_trailing_fields};
 use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 
@@ -17,49 +17,49 @@ pub(crate) trait LegacyRecord: Serialize + DeserializeOwned {
 /// The first format predates the audit log.
 impl LegacyRecord for MetaRecord {
     fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 1)
+        without_trailing_fields(from, 1)
     }
 }
 
 /// The first format predates draining.
 impl LegacyRecord for NodeRecord {
     fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 1)
+        without_trailing_fields(from, 1)
     }
 }
 
 /// The first format predates finishing sweeps early.
 impl LegacyRecord for SweepRecord {
     fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 2)
+        without_trailing_fields(from, 2)
     }
 }
 
 /// The first format predates adaptive search.
 impl LegacyRecord for BeamRecord {
     fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 2)
+        without_trailing_fields(from, 2)
     }
 }
 
 /// The first format has no list of earlier roots.
 impl LegacyRecord for RotationRecord {
     fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 1)
+        without_trailing_fields(from, 1)
     }
 }
 
 /// The first format has no retention policy and identifies a namespace by name alone.
 impl LegacyRecord for crate::NamespaceRecord {
     fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 3)
+        without_trailing_fields(from, 3)
     }
 }
 
 /// The first format predates namespaces and the audit log.
 impl LegacyRecord for EventRecord {
     fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        without_last(from, 2)
+        without_trailing_fields(from, 2)
     }
 }
 

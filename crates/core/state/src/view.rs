@@ -153,7 +153,7 @@ impl State {
         let jobs = node.jobs.iter().filter_map(|id| self.jobs.get(id));
         let jobs = jobs.map(|job| DesiredJob {
             job: job.id(),
-            slots: job.lanes_on(no),
+            slots: job.slots_on(no),
             recall: job.record.paused || node.record.cordoned || job.preempted.contains_key(&no),
             tasks: job
                 .tasks_on(no)

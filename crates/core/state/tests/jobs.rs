@@ -14,14 +14,14 @@ fn a_job_runs_to_completion() {
     assert_eq!(w.job_state(job), JobState::Queued);
     assert_eq!(w.place(job, 0, 0..3), 3);
     assert_eq!(w.job_state(job), JobState::Running);
-    assert_eq!(w.job(job).lanes_total(), 3);
+    assert_eq!(w.job(job).slots_total(), 3);
     for i in 0..3 {
         w.start(job, 0, i);
         w.finish_with(job, 0, i, "{\"ok\":true}");
         w.check();
     }
     assert_eq!(w.job_state(job), JobState::Completed);
-    assert_eq!(w.job(job).lanes_total(), 0);
+    assert_eq!(w.job(job).slots_total(), 0);
     assert_eq!(w.state.node(node_id(0)).unwrap().reserved(), cores(0, 0));
     let results = w.results(job);
     assert_eq!(results.len(), 3);
@@ -392,22 +392,22 @@ fn slots_respect_capacity_and_concurrency() {
         20,
         "more tasks than lanes wait there"
     );
-    assert_eq!(w.job(job).lanes_total(), 4, "2 cores hold 4 lanes of 500m");
+    assert_eq!(w.job(job).slots_total(), 4, "2 cores hold 4 lanes of 500m");
     assert_eq!(w.place(job, 1, 20..40), 20);
-    assert_eq!(w.job(job).lanes_total(), 5, "concurrency");
+    assert_eq!(w.job(job).slots_total(), 5, "concurrency");
     w.check();
     for i in 0..17 {
         w.finish(job, 0, i, success());
     }
     assert_eq!(w.job(job).placed_on(NodeNo(0)), 3);
     assert_eq!(
-        w.job(job).lanes_on(NodeNo(0)),
+        w.job(job).slots_on(NodeNo(0)),
         3,
         "lanes shrink with the work"
     );
     let other = w.submit(2, array(9));
     assert_eq!(w.place(other, 0, 0..9), 9);
-    assert_eq!(w.job(other).lanes_total(), 1);
+    assert_eq!(w.job(other).slots_total(), 1);
     w.check();
 }
 
@@ -446,7 +446,7 @@ fn a_node_that_shrinks_loses_grants() {
     w.place(b, 0, 0..4);
     w.ok(ClusterCommand::RegisterNode(Box::new(registration(0, 1))));
     w.check();
-    assert_eq!(w.job(a).lanes_total(), 2);
+    assert_eq!(w.job(a).slots_total(), 2);
     assert_eq!(w.job(b).counts().of(TaskState::Queued), 4);
     assert_eq!(
         w.err(ClusterCommand::RemoveNode { id: node_id(0) }).reason,

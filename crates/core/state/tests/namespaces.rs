@@ -119,17 +119,17 @@ fn slots_are_capped_until_the_quota_is_raised() {
     let unlimited = w.submit(2, array(20));
     // At half a core each, three slots fit. The other tasks wait on the node.
     w.place(job, 0, 0..10);
-    assert_eq!(w.job(job).lanes_total(), 3);
+    assert_eq!(w.job(job).slots_total(), 3);
     w.place(job, 1, 10..14);
-    assert_eq!(w.job(job).lanes_total(), 3);
+    assert_eq!(w.job(job).slots_total(), 3);
     let used = w.state.usage(&name("team"));
     assert_eq!((used.instances, used.resources.cpu), (3, MilliCpu(1500)));
     w.place(unlimited, 1, 0..4);
-    assert_eq!(w.job(unlimited).lanes_total(), 4);
+    assert_eq!(w.job(unlimited).slots_total(), 4);
     w.check();
     w.ok(namespace("team", cpu(2000)));
     w.place(job, 1, 14..18);
-    assert_eq!(w.job(job).lanes_total(), 4);
+    assert_eq!(w.job(job).slots_total(), 4);
     w.check();
     w.ok(JobCommand::Cancel { id: job });
     let reply = w.state.desired_for(node_id(0));
@@ -156,7 +156,7 @@ fn placements_in_one_plan_share_the_remaining_quota() {
     let placement = |n: u32, from: u32| Placement {
         job,
         node: node_id(n),
-        lanes: 2,
+        slots: 2,
         tasks: vec![from, from + 1],
     };
     w.ok(JobCommand::Assign(Plan {
@@ -164,7 +164,7 @@ fn placements_in_one_plan_share_the_remaining_quota() {
         instances: Vec::new(),
         ..Plan::default()
     }));
-    assert_eq!(w.job(job).lanes_total(), 2);
+    assert_eq!(w.job(job).slots_total(), 2);
     w.check();
 }
 

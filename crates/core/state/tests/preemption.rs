@@ -43,7 +43,7 @@ fn capacity_is_freed_when_the_node_confirms_the_stop() {
     let (mut w, job) = preempted();
     let held = |w: &World| {
         (
-            w.job(job).lanes_total(),
+            w.job(job).slots_total(),
             w.state.preempting(node_id(0), job),
         )
     };

@@ -125,7 +125,7 @@ impl Run {
             placements: vec![Placement {
                 job,
                 node: node_id(u32::from(s.b) % (NODES + 1)),
-                lanes: u32::from(s.c % 5),
+                slots: u32::from(s.c % 5),
                 tasks,
             }],
             instances: Vec::new(),
@@ -325,7 +325,7 @@ impl Run {
             let placement = Placement {
                 job,
                 node,
-                lanes: 2,
+                slots: 2,
                 tasks: ready,
             };
             self.send(JobCommand::Assign(Plan {

@@ -389,7 +389,7 @@ proptest! {
                     w.submit(jobs, array(index + 1));
                 }
                 1 | 2 => drop(w.run(Command::Job(JobCommand::Assign(Plan {
-                    placements: vec![Placement { job, node: node_id(node), lanes: 2, tasks: vec![index] }],
+                    placements: vec![Placement { job, node: node_id(node), slots: 2, tasks: vec![index] }],
                     instances: vec![(sandbox_id(2), node_id(node))],
                     ..Plan::default()
                 })))),

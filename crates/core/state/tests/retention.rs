@@ -23,8 +23,8 @@ fn world(rule: Retention) -> World {
     w
 }
 
-/// A job of one task with a result of so many KiB, which is over a minute before the next.
-fn ran(w: &mut World, n: u64, spec: JobSpec, kib: usize) -> JobId {
+/// Runs a one-task job with a result of `kib` KiB, then advances the clock by a minute.
+fn run_job(w: &mut World, n: u64, spec: JobSpec, kib: usize) -> JobId {
     let id = w.submit(n, spec);
     w.place(id, 0, [0]);
     w.finish_with(
@@ -37,11 +37,11 @@ fn ran(w: &mut World, n: u64, spec: JobSpec, kib: usize) -> JobId {
     id
 }
 
-fn left(w: &World) -> Vec<u64> {
+fn remaining_jobs(w: &World) -> Vec<u64> {
     w.state.jobs().map(|job| job.id().0.unix_ms()).collect()
 }
 
-fn told(w: &World, text: &str) -> String {
+fn lookup_error(w: &World, text: &str) -> String {
     w.state
         .find_job(text, &Visibility::everything())
         .unwrap_err()
@@ -57,12 +57,12 @@ fn keys_of(w: &World, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_job_goes_after_thirty_days_with_all_its_keys_and_says_when_and_why() {
+fn a_job_expires_after_thirty_days_and_leaves_only_a_tombstone() {
     let mut w = world(Retention::default());
-    let id = ran(&mut w, 1, sweep(1, false, false), 1);
+    let id = run_job(&mut w, 1, sweep(1, false, false), 1);
     w.advance(29 * DAY);
     w.expire();
-    assert_eq!(left(&w), [1]);
+    assert_eq!(remaining_jobs(&w), [1]);
     w.advance(DAY);
     w.expire();
     assert_eq!(keys_of(&w, &id.to_string()), [format!("removed/{id}")]);
@@ -73,48 +73,48 @@ fn a_job_goes_after_thirty_days_with_all_its_keys_and_says_when_and_why() {
             id: id.0
         }]
     );
-    let said = format!(
+    let expected = format!(
         "job job ({id}) was removed at 1970-01-31 00:17:40Z by the retention policy: namespace default keeps finished work for 30d; it had ended as COMPLETED"
     );
     assert_eq!(
-        [told(&w, "job"), told(&w, &id.to_string())],
-        [said.clone(), said]
+        [lookup_error(&w, "job"), lookup_error(&w, &id.to_string())],
+        [expected.clone(), expected]
     );
     w.check();
 }
 
 #[test]
-fn count_and_size_are_of_each_namespace_and_the_largest_job_pushes_nothing_out() {
+fn limits_apply_per_namespace_and_ignore_the_largest_job() {
     let mut w = world(Retention {
         jobs: Some(3),
         size: Some(Bytes(40 << 10)),
         ..Retention::default()
     });
-    ran(&mut w, 1, in_namespace("birch", array(1)), 1);
+    run_job(&mut w, 1, in_namespace("birch", array(1)), 1);
     for n in 2..=6 {
-        ran(&mut w, n, in_namespace("amber", array(1)), 1);
+        run_job(&mut w, n, in_namespace("amber", array(1)), 1);
     }
     w.expire();
-    assert_eq!(left(&w), [1, 4, 5, 6]);
-    ran(&mut w, 7, in_namespace("birch", array(1)), 60);
+    assert_eq!(remaining_jobs(&w), [1, 4, 5, 6]);
+    run_job(&mut w, 7, in_namespace("birch", array(1)), 60);
     w.expire();
-    assert_eq!(left(&w), [1, 4, 5, 6, 7]);
-    ran(&mut w, 8, in_namespace("birch", array(1)), 50);
-    let counted = w.state.kept(&name("birch"));
+    assert_eq!(remaining_jobs(&w), [1, 4, 5, 6, 7]);
+    run_job(&mut w, 8, in_namespace("birch", array(1)), 50);
+    let counted = w.state.finished_job_usage(&name("birch"));
     w.state = w.reloaded();
     assert_eq!(
-        w.state.kept(&name("birch")),
+        w.state.finished_job_usage(&name("birch")),
         counted,
         "as a new leader counts"
     );
     w.expire();
-    assert_eq!(left(&w), [4, 5, 6, 8]);
-    assert!(told(&w, &job_id(1).to_string()).contains("birch keeps 40Ki of finished jobs"));
+    assert_eq!(remaining_jobs(&w), [4, 5, 6, 8]);
+    assert!(lookup_error(&w, &job_id(1).to_string()).contains("birch keeps 40Ki of finished jobs"));
     w.check();
 }
 
 #[test]
-fn a_small_memory_is_made_up_for_by_who_keeps_most_and_not_by_who_keeps_for_ever() {
+fn the_memory_budget_evicts_from_the_largest_expiring_namespace() {
     let mut w = world(Retention::default());
     let rule = Retention {
         age: Some(Retention::FOREVER),
@@ -125,20 +125,20 @@ fn a_small_memory_is_made_up_for_by_who_keeps_most_and_not_by_who_keeps_for_ever
         rule,
     });
     for (n, team) in (1..).zip([["birch"; 2].as_slice(), &["default"; 5], &["amber"; 5]].concat()) {
-        ran(&mut w, n, in_namespace(team, array(1)), 60);
+        run_job(&mut w, n, in_namespace(team, array(1)), 60);
     }
     w.ok(ClusterCommand::Expire(Expiry {
         budget: Bytes(200 << 10),
         ..expiry()
     }));
-    assert_eq!(left(&w), [1, 2, 3, 4, 5, 6, 7, 10, 11, 12]);
+    assert_eq!(remaining_jobs(&w), [1, 2, 3, 4, 5, 6, 7, 10, 11, 12]);
 }
 
 #[test]
-fn what_is_read_or_run_after_stays_and_a_removed_failure_is_not_taken_for_success() {
+fn jobs_in_use_are_retained_and_a_removed_failure_still_blocks() {
     let mut w = world(Retention::default());
-    let first = ran(&mut w, 1, array(1), 1);
-    let read = ran(&mut w, 2, array(1), 1);
+    let first = run_job(&mut w, 1, array(1), 1);
+    let read = run_job(&mut w, 2, array(1), 1);
     let second = w.submit(
         3,
         JobSpec {
@@ -151,7 +151,7 @@ fn what_is_read_or_run_after_stays_and_a_removed_failure_is_not_taken_for_succes
         in_use: [read].into(),
         ..expiry()
     }));
-    assert_eq!(left(&w), [1, 2, 3]);
+    assert_eq!(remaining_jobs(&w), [1, 2, 3]);
     for id in [first, second] {
         assert_eq!(w.err(JobCommand::Remove { id }).reason, Reason::WrongState);
     }
@@ -180,19 +180,19 @@ fn what_is_read_or_run_after_stays_and_a_removed_failure_is_not_taken_for_succes
 }
 
 #[test]
-fn the_newest_of_a_name_stays_as_long_as_an_older_one_does() {
+fn the_newest_job_with_a_name_outlives_older_ones() {
     let mut w = world(Retention::default());
-    let held = ran(&mut w, 1, array(1), 1);
-    ran(&mut w, 2, array(1), 1);
-    ran(&mut w, 3, array(1), 1);
+    let held = run_job(&mut w, 1, array(1), 1);
+    run_job(&mut w, 2, array(1), 1);
+    run_job(&mut w, 3, array(1), 1);
     w.advance(31 * DAY);
     w.ok(ClusterCommand::Expire(Expiry {
         in_use: [held].into(),
         ..expiry()
     }));
-    assert_eq!(left(&w), [1, 3]);
+    assert_eq!(remaining_jobs(&w), [1, 3]);
     w.expire();
-    assert_eq!(left(&w), [0; 0]);
+    assert_eq!(remaining_jobs(&w), [0; 0]);
 }
 
 #[test]
@@ -206,17 +206,17 @@ fn a_failure_stays_while_the_rest_of_its_group_does() {
     let id = w.submit(1, member("one"));
     w.ok(JobCommand::Cancel { id });
     w.advance(20 * DAY);
-    ran(&mut w, 2, member("two"), 1);
+    run_job(&mut w, 2, member("two"), 1);
     w.advance(20 * DAY);
     w.expire();
-    assert_eq!(left(&w), [1, 2]);
+    assert_eq!(remaining_jobs(&w), [1, 2]);
     w.advance(20 * DAY);
     (0..2).for_each(|_| w.expire());
-    assert_eq!(left(&w), [0; 0]);
+    assert_eq!(remaining_jobs(&w), [0; 0]);
 }
 
 #[test]
-fn a_file_goes_with_the_last_job_that_has_it_and_is_not_there_for_another_namespace() {
+fn blobs_are_reference_counted_and_hidden_from_other_namespaces() {
     let mut w = world(Retention::default());
     let sha256 = "ab".repeat(32);
     let submit = |n, team, is_sent: bool| {
@@ -251,21 +251,21 @@ fn a_file_goes_with_the_last_job_that_has_it_and_is_not_there_for_another_namesp
 }
 
 #[test]
-fn a_cluster_that_kept_everything_goes_on_so_for_thirty_days_after_its_upgrade() {
+fn an_upgraded_cluster_retains_everything_for_thirty_days() {
     let mut w = World::new(1, 4);
-    ran(&mut w, 1, array(1), 1);
+    run_job(&mut w, 1, array(1), 1);
     w.advance(365 * DAY);
     w.ok(ClusterCommand::SetDefaultRetention(Retention::default()));
     w.advance(29 * DAY);
     w.expire();
-    assert_eq!(left(&w), [1]);
+    assert_eq!(remaining_jobs(&w), [1]);
     w.advance(DAY);
     w.expire();
-    assert_eq!(left(&w), [0; 0]);
+    assert_eq!(remaining_jobs(&w), [0; 0]);
 }
 
 #[test]
-fn a_namespace_with_very_many_jobs_goes_in_bounded_steps() {
+fn a_large_namespace_is_removed_in_batches() {
     let mut w = world(Retention::default());
     for n in 1..=7_000 {
         let id = w.submit(n, in_namespace("amber", array(1)));
@@ -281,12 +281,12 @@ fn a_namespace_with_very_many_jobs_goes_in_bounded_steps() {
         name: name("amber"),
     });
     w.ok(remove());
-    assert_eq!(left(&w), [0; 0]);
+    assert_eq!(remaining_jobs(&w), [0; 0]);
     w.check();
 }
 
 #[test]
-fn one_callers_keys_push_out_none_of_anothers() {
+fn a_caller_cannot_evict_the_idempotency_keys_of_another() {
     let mut w = World::new(1, 1);
     let mut send = |key: String| {
         let key = Some(IdempotencyKey {
@@ -307,31 +307,31 @@ fn one_callers_keys_push_out_none_of_anothers() {
 }
 
 #[test]
-fn a_job_that_is_spared_pushes_out_no_newer_one() {
+fn an_exempt_job_does_not_evict_newer_jobs() {
     let mut w = world(Retention {
         jobs: Some(1),
         ..Retention::default()
     });
-    let called = |text| JobSpec {
+    let named = |text| JobSpec {
         name: name(text),
         ..array(1)
     };
-    let held = ran(&mut w, 1, called("one"), 1);
-    ran(&mut w, 2, called("two"), 1);
-    ran(&mut w, 3, called("three"), 1);
+    let held = run_job(&mut w, 1, named("one"), 1);
+    run_job(&mut w, 2, named("two"), 1);
+    run_job(&mut w, 3, named("three"), 1);
     w.advance(DAY);
     w.ok(ClusterCommand::Expire(Expiry {
         in_use: [held].into(),
         ..expiry()
     }));
-    assert_eq!(left(&w), [1, 3]);
+    assert_eq!(remaining_jobs(&w), [1, 3]);
 }
 
 #[test]
-fn a_group_of_which_nothing_is_left_is_told_as_removed() {
+fn a_fully_expired_group_is_reported_as_removed() {
     let mut w = world(Retention::default());
     let group = Some(name("samples"));
-    ran(&mut w, 1, JobSpec { group, ..array(1) }, 1);
+    run_job(&mut w, 1, JobSpec { group, ..array(1) }, 1);
     w.advance(31 * DAY);
     w.expire();
     let after = vec!["samples".to_owned()];
@@ -343,14 +343,14 @@ fn a_group_of_which_nothing_is_left_is_told_as_removed() {
 }
 
 #[test]
-fn a_job_with_large_files_pushes_nothing_out_while_it_runs_or_afterwards() {
+fn a_job_with_large_files_does_not_evict_others() {
     let mut w = world(Retention {
         size: Some(Bytes(40 << 10)),
         ..Retention::default()
     });
-    ran(&mut w, 1, array(1), 1);
-    ran(&mut w, 2, array(1), 1);
-    let before = w.state.kept(&name("default"));
+    run_job(&mut w, 1, array(1), 1);
+    run_job(&mut w, 2, array(1), 1);
+    let before = w.state.finished_job_usage(&name("default"));
     let (sha256, content) = ("ab".repeat(32), vec![0; 100 << 10]);
     let file = FileSpec {
         path: "a".into(),
@@ -368,12 +368,12 @@ fn a_job_with_large_files_pushes_nothing_out_while_it_runs_or_afterwards() {
         blobs: vec![(sha256, content.into())],
         seed: 0,
     }));
-    assert_eq!(w.state.kept(&name("default")), before);
+    assert_eq!(w.state.finished_job_usage(&name("default")), before);
     w.ok(JobCommand::Cancel { id });
     w.advance(DAY);
     w.expire();
-    assert_eq!(left(&w), [1, 2, 3]);
+    assert_eq!(remaining_jobs(&w), [1, 2, 3]);
     w.ok(JobCommand::Remove { id });
-    assert_eq!(w.state.kept(&name("default")), before);
+    assert_eq!(w.state.finished_job_usage(&name("default")), before);
     assert_eq!(w.state.footprint(), before.1);
 }

@@ -102,7 +102,7 @@ fn assert_retained(prepare: fn(Option<Millis>) -> World, extra: Millis) {
             let sandbox = w.instance(ID);
             assert!(sandbox.is_kept() && sandbox.awaits_restart(), "{number}");
             assert_eq!(sandbox.due(), promised, "{number}");
-            assert!(w.state.has_parked(node_id(0)), "{number}");
+            assert!(w.state.has_stopped_sandbox(node_id(0)), "{number}");
         }
     }
 }

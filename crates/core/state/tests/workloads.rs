@@ -308,7 +308,7 @@ fn a_namespace_with_a_workload_cannot_be_removed() {
 fn a_workload_keeps_its_owner_under_a_new_leader() {
     let mut w = in_team();
     w.ok(ClusterCommand::TakeOver);
-    assert!(w.state.owner(workload_id(1).0).unwrap().is("ci"));
+    assert!(w.state.owner(workload_id(1).0).unwrap().matches("ci"));
 }
 
 #[test]

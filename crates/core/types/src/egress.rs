@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::IpRange;
 
-/// What `internet` leaves out: private, local and reserved ranges, those that embed an IPv4 address, and Azure's host agent.
+/// Ranges that `internet` excludes: private, local and reserved ranges, those that embed an IPv4
+/// address, and Azure's host agent.
 static PRIVATE: LazyLock<Vec<IpRange>> = LazyLock::new(|| {
     let all = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 168.63.129.16 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 192.168.0.0/16 \
                198.18.0.0/15 224.0.0.0/3 ::/3 2001::/32 2002::/16 4000::/2 8000::/1";
@@ -19,19 +20,19 @@ static PRIVATE: LazyLock<Vec<IpRange>> = LazyLock::new(|| {
         .collect()
 });
 
-/// Whether an address is not one of the internet.
+/// Whether an address is outside the public internet.
 pub fn is_private(address: IpAddr) -> bool {
     PRIVATE.iter().any(|range| range.contains(address))
 }
 
-/// What a rule opens.
+/// The destination that an egress rule allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
     /// Every public address but the host's own.
     Internet,
-    /// These addresses, whatever they are.
+    /// An address range, public or private.
     Range(IpRange),
-    /// A host name in lower case; after `*.`, all beneath it.
+    /// A lowercase host name. A `*.` prefix matches all subdomains.
     Name(String),
 }
 
@@ -39,21 +40,21 @@ pub enum Destination {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct EgressRule {
-    /// Where to.
+    /// The allowed destination.
     pub to: Destination,
-    /// Only these ports.
+    /// The allowed ports. `None` allows all.
     pub ports: Option<RangeInclusive<u16>>,
 }
 
 impl EgressRule {
-    /// Whether it is for this port.
+    /// Whether the rule allows this port.
     pub fn has_port(&self, port: u16) -> bool {
         self.ports
             .as_ref()
             .is_none_or(|ports| ports.contains(&port))
     }
 
-    /// Whether it names this host, which is in lower case.
+    /// Whether the rule matches this lowercase host name.
     pub fn has_name(&self, host: &str) -> bool {
         let Destination::Name(name) = &self.to else {
             return false;
@@ -62,8 +63,8 @@ impl EgressRule {
             .map_or(name == host, |suffix| host.ends_with(suffix))
     }
 
-    /// Whether it opens something that `internet` leaves out.
-    pub fn opens_private(&self) -> bool {
+    /// Whether the rule allows a range that `internet` excludes.
+    pub fn allows_private(&self) -> bool {
         matches!(&self.to, Destination::Range(range) if PRIVATE.iter().any(|private| private.overlaps(range)))
     }
 }
@@ -117,7 +118,7 @@ fn destination(host: &str) -> Result<Destination, String> {
     }
 }
 
-/// What a run calls the loopback of its host.
+/// Names by which a sandbox reaches its host's loopback interface.
 pub const HOST_NAMES: [&str; 2] = ["host.prism.internal", "host.docker.internal"];
 
 impl FromStr for EgressRule {
@@ -185,14 +186,14 @@ crate::states::states! {
     }
 }
 
-/// A port of a run at an address of its node: `8080`, `9000:80` or `0.0.0.0:53:53/udp`. The defaults
-/// are loopback and TCP.
+/// Maps an address on the node to a port in a sandbox: `8080`, `9000:80` or `0.0.0.0:53:53/udp`.
+/// The defaults are loopback and TCP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PublishedPort {
-    /// On the node. Port 0, which only workloads can use, is allocated by the cluster.
+    /// The address on the node. For port 0, which only workloads can use, the cluster allocates a port.
     pub outside: SocketAddr,
-    /// In the run.
+    /// The port inside the sandbox.
     pub inside: u16,
     /// Only workloads support UDP.
     pub protocol: PortProtocol,
@@ -271,14 +272,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_come_back_and_say_whether_they_open_private_addresses() {
+    fn rules_round_trip_and_detect_private_ranges() {
         let public = "internet:443 PyPI.org. *.a.b:1-9 0.0.0.0/0 203.0.113.0/24:80 [2001:db8::1]:22 2001:db8::/32";
         let private =
             "host.prism.internal:5432 8.0.0.0/6 169.254.169.254 fd00::/8:80 64:ff9b::a00:1 ::1";
-        for (all, opens) in [(public, false), (private, true)] {
+        for (all, expected) in [(public, false), (private, true)] {
             for text in all.split(' ') {
                 let rule: EgressRule = text.parse().unwrap();
-                assert_eq!(rule.opens_private(), opens, "{text}");
+                assert_eq!(rule.allows_private(), expected, "{text}");
                 assert_eq!(rule.to_string().parse(), Ok(rule));
             }
         }
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_whole_labels() {
+    fn a_wildcard_matches_whole_labels() {
         let rule: EgressRule = "*.example.com".parse().unwrap();
         assert!(rule.has_name("a.b.example.com"));
         assert!(!rule.has_name("badexample.com") && !rule.has_name("example.com"));

@@ -6,9 +6,10 @@ use std::ops::Range;
 use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Variables, each name once, in the order in which they were first set. Serialized as a list of pairs.
+/// Environment variables with unique names, in insertion order. Serialized as a list of pairs.
 ///
-/// They share one buffer: a task has thirty, and two strings for each cost more than all else that Prism does for it.
+/// All variables share one buffer. A task has about thirty, and allocating two strings for each
+/// would cost more than the rest of Prism's per-task work.
 #[derive(Clone, Default)]
 pub struct Env {
     text: String,
@@ -17,7 +18,7 @@ pub struct Env {
 }
 
 impl Env {
-    /// An empty one with room for what a task usually has.
+    /// Creates an empty environment with capacity for a typical task.
     pub fn for_task() -> Self {
         Self {
             text: String::with_capacity(768),
@@ -27,7 +28,7 @@ impl Env {
 
     /// The value of a variable.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.position(name).map(|n| self.at(&self.spans[n][1]))
+        self.position(name).map(|n| self.slice(&self.spans[n][1]))
     }
 
     /// Sets a variable.
@@ -61,16 +62,16 @@ impl Env {
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
         self.spans
             .iter()
-            .map(|[name, value]| (self.at(name), self.at(value)))
+            .map(|[name, value]| (self.slice(name), self.slice(value)))
     }
 
     fn position(&self, name: &str) -> Option<usize> {
         self.spans
             .iter()
-            .position(|[own, _]| own.len() == name.len() && self.at(own) == name)
+            .position(|[key, _]| key.len() == name.len() && self.slice(key) == name)
     }
 
-    fn at(&self, span: &Range<u32>) -> &str {
+    fn slice(&self, span: &Range<u32>) -> &str {
         &self.text[span.start as usize..span.end as usize]
     }
 
@@ -175,7 +176,7 @@ impl<'de> Visitor<'de> for PairSeed<'_> {
         let name = name.ok_or_else(|| A::Error::missing_field("name"))?;
         let value = pair.next_element_seed(TextSeed(&mut *env))?;
         let value = value.ok_or_else(|| A::Error::missing_field("value"))?;
-        match env.position(env.at(&name)) {
+        match env.position(env.slice(&name)) {
             Some(n) => env.spans[n][1] = value,
             None => env.spans.push([name, value]),
         }
@@ -213,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_value_counts_in_the_first_place() {
+    fn overwriting_a_variable_keeps_its_position() {
         let mut env = Env::from_iter([("A", "1"), ("B", "ä"), ("C", ""), ("A", "22")]);
         env.set_default("C", 3);
         env.set_default("D", 4);

@@ -1,13 +1,14 @@
 //! Max-min fair sharing of capacity.
 
-/// The most that each may keep of its amount so that all fit into `room`: only the largest are cut. `u64::MAX` if all fit as they are.
-pub fn fair_limit(mut amounts: Vec<u64>, mut room: u64) -> u64 {
+/// Returns the highest per-entry cap under which `amounts` fit in `capacity`, so that only the
+/// largest are reduced. Returns `u64::MAX` if they already fit.
+pub fn fair_limit(mut amounts: Vec<u64>, mut capacity: u64) -> u64 {
     amounts.sort_unstable();
-    for (amount, left) in amounts.iter().zip((1..=amounts.len() as u64).rev()) {
-        if *amount > room / left {
-            return room / left;
+    for (amount, remaining_entries) in amounts.iter().zip((1..=amounts.len() as u64).rev()) {
+        if *amount > capacity / remaining_entries {
+            return capacity / remaining_entries;
         }
-        room -= amount;
+        capacity -= amount;
     }
     u64::MAX
 }

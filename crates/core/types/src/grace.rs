@@ -12,21 +12,21 @@ pub const SHUTDOWN_GRACE_MAX: Millis = Millis(8_000);
 /// The environment variable that holds a program's grace period in seconds.
 pub const GRACE_VARIABLE: &str = "PRISM_GRACE";
 
-/// The value of that variable.
+/// Formats a grace period for [`GRACE_VARIABLE`].
 pub fn grace_text(grace: Millis) -> String {
     match (grace.0 / 1_000, grace.0 % 1_000) {
-        (whole, 0) => whole.to_string(),
-        (whole, part) => format!("{whole}.{part:03}"),
+        (seconds, 0) => seconds.to_string(),
+        (seconds, millis) => format!("{seconds}.{millis:03}"),
     }
 }
 
-/// What a program with these variables has.
+/// Reads the grace period from a program's environment, or returns the default.
 pub fn grace_of(env: &Env) -> Millis {
     env.get(GRACE_VARIABLE)
         .and_then(|text| {
-            let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
+            let (seconds, millis) = text.split_once('.').unwrap_or((text, "0"));
             Some(Millis(
-                whole.parse::<u64>().ok()? * 1_000 + part.parse::<u64>().ok()?,
+                seconds.parse::<u64>().ok()? * 1_000 + millis.parse::<u64>().ok()?,
             ))
         })
         .unwrap_or(GRACE)
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_back() {
+    fn grace_period_round_trips() {
         for grace in [0, 30_000, 1_500, 7] {
             let env = Env::from_iter([(GRACE_VARIABLE, grace_text(Millis(grace)))]);
             assert_eq!(grace_of(&env), Millis(grace));

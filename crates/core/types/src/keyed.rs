@@ -6,28 +6,29 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A part with named fields, so that it can gain some: JSON within a positional record, and one byte while it is the default.
+/// An extensible part of a positional record. It is encoded as JSON with named fields, or as one
+/// byte if it has its default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keyed<T>(pub T);
 
-/// A part that a positional record leaves out, for one that is nested in others and cannot grow. Whoever writes the outermost record keeps it
-/// elsewhere. Formats with names have it in its place.
+/// A field that positional formats omit, for nested records that cannot gain fields. The outermost
+/// record's encoder stores it separately. Named formats encode it in place.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Detached<T>(pub T);
 
-/// Whether a value says nothing.
+/// Whether a value equals its type's default.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
 impl<T: Serialize + Default + PartialEq> Serialize for Keyed<T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        if to.is_human_readable() {
-            self.0.serialize(to)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            self.0.serialize(serializer)
         } else if is_default(&self.0) {
-            to.serialize_str("")
+            serializer.serialize_str("")
         } else {
-            to.serialize_str(&serde_json::to_string(&self.0).map_err(S::Error::custom)?)
+            serializer.serialize_str(&serde_json::to_string(&self.0).map_err(S::Error::custom)?)
         }
     }
 }
@@ -47,10 +48,10 @@ impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for Keyed<T> {
 }
 
 impl<T: Serialize> Serialize for Detached<T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        match to.is_human_readable() {
-            true => self.0.serialize(to),
-            false => to.serialize_unit(),
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match serializer.is_human_readable() {
+            true => self.0.serialize(serializer),
+            false => serializer.serialize_unit(),
         }
     }
 }

@@ -2,20 +2,18 @@
 
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-/// Reads a struct that was written, in a format without names, before its last `missing` fields came. They need `#[serde(default)]`.
-///
-/// # Errors
-/// Those of the format.
-pub fn without_last<'de, T, D>(from: D, missing: usize) -> Result<T, D::Error>
+/// Deserialises a struct that was stored in a positional format before its last `missing` fields
+/// were added. Those fields need `#[serde(default)]`.
+pub fn without_trailing_fields<'de, T, D>(inner: D, missing: usize) -> Result<T, D::Error>
 where
     T: Deserialize<'de>,
     D: Deserializer<'de>,
 {
-    T::deserialize(LegacyDecoder { from, missing })
+    T::deserialize(LegacyDecoder { inner, missing })
 }
 
 struct LegacyDecoder<D> {
-    from: D,
+    inner: D,
     missing: usize,
 }
 
@@ -29,12 +27,12 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for LegacyDecoder<D> {
         visitor: V,
     ) -> Result<V::Value, D::Error> {
         let written = fields.len().saturating_sub(self.missing);
-        self.from
+        self.inner
             .deserialize_struct(name, &fields[..written], visitor)
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.from.deserialize_any(visitor)
+        self.inner.deserialize_any(visitor)
     }
 
     serde::forward_to_deserialize_any! {
@@ -43,6 +41,6 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for LegacyDecoder<D> {
     }
 
     fn is_human_readable(&self) -> bool {
-        self.from.is_human_readable()
+        self.inner.is_human_readable()
     }
 }

@@ -72,7 +72,7 @@ pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user
 pub use instance::{DesiredState, Health, InstancePhase, InstanceStatus};
 pub use keyed::{Detached, Keyed, is_default};
 pub use lease::{LEASE, LEASE_GRACE, LEASE_KILL, LEASE_MARGIN, LEASE_WAIT};
-pub use legacy_decode::without_last;
+pub use legacy_decode::without_trailing_fields;
 pub use listening::{PortCheck, PortStatus, WATCHED_PORTS_MAX, is_ephemeral_port, ports_text};
 pub use login::{LOGIN_PATH_VARIABLE, LOGIN_USER, Login};
 pub use marker::{MessageMarker, reword_mount_failure};

@@ -65,7 +65,7 @@ impl JailRegistry {
             files.discard(dir.path())?;
         }
         self.runs.lock().insert(run.clone());
-        prism_runtime::make_own(&self.root)
+        prism_runtime::create_dir_with_own_group(&self.root)
             .and_then(|()| {
                 DirBuilder::new()
                     .recursive(true)

@@ -19,7 +19,7 @@ pub(crate) fn layer(dir: &Path) -> io::Result<PathBuf> {
     if layer.exists() {
         return Ok(layer);
     }
-    prism_runtime::make_own(dir)?;
+    prism_runtime::create_dir_with_own_group(dir)?;
     for entry in fs::read_dir(dir)?.flatten() {
         let created = entry.metadata().and_then(|meta| meta.modified());
         if created.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MIN_AGE)) {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use prism_runtime::{HostFiles, make_own, spread_subdirectories};
+use prism_runtime::{HostFiles, create_dir_with_own_group, spread_subdirectories};
 
 const MAX_SPARES: usize = 1024;
 const PRECREATED: usize = 64;
@@ -26,7 +26,7 @@ impl SparePool {
         {
             return Err(e);
         }
-        make_own(&dir)?;
+        create_dir_with_own_group(&dir)?;
         spread_subdirectories(&dir)?;
         Ok(Self {
             dir,

@@ -14,16 +14,16 @@ use prism_spec::{BATCH_BYTES, ContentRange, is_digest};
 
 use crate::error::invalid;
 
-/// So long what nobody needs is kept, for the next submission.
-pub(crate) const KEPT_UNUSED: Duration = Duration::from_secs(24 * 3_600);
-const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
+/// How long unused objects are retained for reuse by later submissions.
+pub(crate) const UNUSED_TTL: Duration = Duration::from_secs(24 * 3_600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// The other nodes, for one scope.
+/// Access to one scope's objects on the other nodes.
 pub trait Peers: Sync {
-    /// The size of a content.
+    /// Returns an object's size in bytes.
     ///
     /// # Errors
-    /// When none has it.
+    /// Fails if no node has the object.
     fn size(&self, sha256: &str) -> io::Result<u64>;
 
     /// Stores the missing objects, given by digest and size, and reports each batch's length.
@@ -38,19 +38,20 @@ pub trait Peers: Sync {
     ) -> io::Result<()>;
 }
 
-/// All scopes.
+/// The store's root directory, which contains all scopes.
 #[derive(Clone, Debug)]
 pub struct Store(pub PathBuf);
 
-/// The contents of one namespace. To know a digest gives nobody the file of another.
+/// The objects of one namespace. Scopes are separate so that knowing a digest gives no access to
+/// another namespace's file.
 #[derive(Clone, Debug)]
 pub struct Scope(pub(crate) PathBuf);
 
 impl Store {
-    /// A scope by its name.
+    /// Returns the scope with this name.
     ///
     /// # Errors
-    /// When it is no name.
+    /// Fails if the name is empty or contains `/` or `.`.
     pub fn scope(&self, name: &str) -> io::Result<Scope> {
         match name.is_empty() || name.contains(['/', '.']) {
             true => Err(invalid("no such namespace")),
@@ -58,20 +59,21 @@ impl Store {
         }
     }
 
-    /// Removes what nobody has needed for a day, unless that was done lately. What cannot be removed waits for the next time.
+    /// Removes objects that have been unused for a day. Runs at most hourly; failed removals are
+    /// retried on the next run.
     pub fn sweep(&self) {
         let stamp = self.0.join(".swept");
         if UseTime::Changed
             .idle_for(&stamp)
-            .is_some_and(|age| age < SWEEP_EVERY)
+            .is_some_and(|age| age < SWEEP_INTERVAL)
             || fs::write(&stamp, "\n").is_err()
         {
             return;
         }
         for (_, dir) in entries(&self.0) {
             Scope(dir.clone()).sweep_trees();
-            for part in ["objects", "partial"] {
-                let _ = ObjectDir::new(dir.join(part), UseTime::Changed).collect(KEPT_UNUSED);
+            for subdir in ["objects", "partial"] {
+                let _ = ObjectDir::new(dir.join(subdir), UseTime::Changed).collect(UNUSED_TTL);
             }
         }
     }
@@ -83,37 +85,39 @@ impl Scope {
         ObjectDir::new(self.0.join("objects"), UseTime::Changed)
     }
 
-    pub(crate) fn at(&self, part: &str, sha256: &str) -> io::Result<PathBuf> {
+    pub(crate) fn digest_path(&self, subdir: &str, sha256: &str) -> io::Result<PathBuf> {
         match is_digest(sha256) {
-            true => Ok(self.0.join(part).join(sha256)),
+            true => Ok(self.0.join(subdir).join(sha256)),
             false => Err(invalid("a digest must be 64 lower-case hexadecimal digits")),
         }
     }
 
-    /// Where a content is when it is whole.
+    /// Returns the path of a complete object.
     ///
     /// # Errors
-    /// When it is no digest.
+    /// Fails if the digest is invalid.
     pub fn object(&self, sha256: &str) -> io::Result<PathBuf> {
-        self.at("objects", sha256)
+        self.digest_path("objects", sha256)
     }
 
-    /// From which byte on a content is missing. One that is whole is kept for another day.
+    /// Returns the offset at which an object's upload resumes. If the object is complete, returns
+    /// `None` and retains it for another day.
     ///
     /// # Errors
-    /// When it is no digest.
+    /// Fails if the digest is invalid.
     pub fn missing_from(&self, sha256: &str) -> io::Result<Option<u64>> {
-        let partial = self.at("partial", sha256)?;
+        let partial = self.digest_path("partial", sha256)?;
         if self.objects().touch(sha256).is_ok() {
             return Ok(None);
         }
         Ok(Some(fs::metadata(partial).map_or(0, |meta| meta.len())))
     }
 
-    /// Takes a batch. Several may send the same content at once, and a piece may come twice.
+    /// Stores a batch of chunks. Concurrent uploads of one object and duplicate chunks are allowed.
     ///
     /// # Errors
-    /// `InvalidData` for a piece beyond what has come, and for a content that is not what its digest says, which is dropped.
+    /// Returns `InvalidData` if a chunk would leave a gap, or if a completed object does not match
+    /// its digest. Such an object is discarded.
     pub fn write(&self, batch: &[ContentRange], mut data: &[u8]) -> io::Result<()> {
         if ContentRange::checked_length(batch) != Some(data.len() as u64) {
             return Err(invalid(
@@ -122,25 +126,25 @@ impl Scope {
         }
         private_dir(&self.0.join("objects"))?;
         let _lock = FileLock::directory(&self.0.join("partial"))?;
-        let mut whole = BTreeMap::new();
+        let mut completed = BTreeMap::new();
         for piece in batch {
             let (sha256, bytes) = (
                 &piece.sha256,
                 data.split_off(..piece.length as usize).unwrap_or_default(),
             );
-            let Some(has) = self
+            let Some(received) = self
                 .missing_from(sha256)?
-                .filter(|_| !whole.contains_key(sha256))
+                .filter(|_| !completed.contains_key(sha256))
             else {
                 continue;
             };
-            if piece.offset > has {
+            if piece.offset > received {
                 return Err(invalid(format!(
-                    "received {has} bytes of {sha256}, but this chunk starts at offset {}",
+                    "received {received} bytes of {sha256}, but this chunk starts at offset {}",
                     piece.offset
                 )));
             }
-            let path = self.at("partial", sha256)?;
+            let path = self.digest_path("partial", sha256)?;
             let file = File::options()
                 .write(true)
                 .create(true)
@@ -150,19 +154,19 @@ impl Scope {
             file.write_all_at(bytes, piece.offset)?;
             if piece.offset + piece.length == piece.size {
                 prism_objects::verify(&path, sha256)?;
-                whole.insert(sha256, path);
+                completed.insert(sha256, path);
             }
         }
-        let files = whole
+        let files = completed
             .iter()
             .map(|(name, path)| (name.as_str(), path.as_path()));
         self.objects().publish(&Vec::from_iter(files))
     }
 
-    /// The bytes of a batch.
+    /// Reads a batch of ranges into one buffer.
     ///
     /// # Errors
-    /// `NotFound`.
+    /// Returns `NotFound` if an object is missing.
     pub fn read(&self, batch: &[ContentRange]) -> io::Result<Vec<u8>> {
         let length = ContentRange::checked_length(batch).filter(|length| *length <= BATCH_BYTES);
         let mut data = Vec::with_capacity(
@@ -203,20 +207,20 @@ impl Scope {
         ContentRange::batches(missing).try_for_each(|batch| self.write(&batch, &read(&batch)?))
     }
 
-    /// A content of at most so many bytes, from here or from the others.
+    /// Reads an object of at most `max_bytes`, fetching it from peers if necessary.
     pub(crate) fn document(
         &self,
         sha256: &str,
-        most: u64,
+        max_bytes: u64,
         peers: &dyn Peers,
     ) -> io::Result<Vec<u8>> {
         let path = self.object(sha256)?;
         let size = fs::metadata(&path)
             .map(|meta| meta.len())
             .or_else(|_| peers.size(sha256))?;
-        if size > most {
+        if size > max_bytes {
             return Err(invalid(format!(
-                "{sha256} is {size} bytes; the limit is {most}"
+                "{sha256} is {size} bytes; the limit is {max_bytes}"
             )));
         }
         peers.fetch(self, &[(sha256, size)], &|_| ())?;
@@ -229,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_upload_goes_on_where_it_ended_and_a_false_one_leaves_nothing() {
+    fn uploads_resume_and_corrupt_ones_are_discarded() {
         let dir = tempfile::tempdir().unwrap();
         let scope = Store(dir.path().into()).scope("a").unwrap();
         let (sha, size) = prism_objects::sha256_of(&b"abcdef"[..]).unwrap();
@@ -241,11 +245,11 @@ mod tests {
             [ContentRange::rest(&sha, size, 2)],
         );
         assert!(scope.write(&rest, b"cdef").is_err());
-        for (end, left) in [(b"cdeX", Some(0)), (b"cdef", None)] {
+        for (end, resume_at) in [(b"cdeX", Some(0)), (b"cdef", None)] {
             scope.write(&first, b"ab").unwrap();
             assert_eq!(scope.missing_from(&sha).unwrap(), Some(2));
-            assert_eq!(scope.write(&rest, end).is_ok(), left.is_none());
-            assert_eq!(scope.missing_from(&sha).unwrap(), left);
+            assert_eq!(scope.write(&rest, end).is_ok(), resume_at.is_none());
+            assert_eq!(scope.missing_from(&sha).unwrap(), resume_at);
         }
         assert_eq!(scope.read(&rest).unwrap(), b"cdef");
     }

@@ -12,9 +12,9 @@ use prism_objects::{UseTime, pin};
 use prism_spec::{Manifest, ManifestEntry, limits};
 
 use crate::error::invalid;
-use crate::store::{KEPT_UNUSED, Peers, Scope};
+use crate::store::{Peers, Scope, UNUSED_TTL};
 
-/// One whose contents are all here.
+/// A locked tree whose objects are all stored locally.
 #[derive(Debug)]
 pub struct Tree {
     scope: Scope,
@@ -24,15 +24,15 @@ pub struct Tree {
 }
 
 impl Scope {
-    /// Gets what it lacks of a tree.
+    /// Opens a tree, fetching its missing objects from peers.
     ///
     /// # Errors
-    /// When nobody has a part of it, or its manifest is none.
+    /// Fails if no node has one of the objects, or the manifest is invalid.
     pub fn tree(&self, sha256: &str, peers: &dyn Peers) -> io::Result<Tree> {
-        let dir = self.at("trees", sha256)?;
+        let dir = self.digest_path("trees", sha256)?;
         let _lock = FileLock::directory(&dir)?;
         if !dir.join("held").exists()
-            && let Err(e) = self.gather(sha256, &dir, peers)
+            && let Err(e) = self.fetch_tree(sha256, &dir, peers)
         {
             fs::remove_dir_all(&dir)?;
             return Err(e);
@@ -45,7 +45,7 @@ impl Scope {
         })
     }
 
-    fn gather(&self, sha256: &str, dir: &Path, peers: &dyn Peers) -> io::Result<()> {
+    fn fetch_tree(&self, sha256: &str, dir: &Path, peers: &dyn Peers) -> io::Result<()> {
         let manifest = Manifest::parse(&self.document(sha256, limits::MANIFEST_MAX, peers)?)
             .map_err(invalid)?;
         let files = manifest.files().map(|(sha256, file)| (sha256, file.size));
@@ -64,9 +64,9 @@ impl Scope {
             let (held, lock) = (dir.join("held"), FileLock::try_directory(&dir));
             if lock.is_some()
                 && UseTime::Changed.idle_for(if held.exists() { &held } else { &dir })
-                    > Some(KEPT_UNUSED)
+                    > Some(UNUSED_TTL)
             {
-                // In this order, what a crash leaves is not taken for whole.
+                // This order ensures that a tree left half removed by a crash does not look complete.
                 let _ = fs::rename(dir.join("layer"), dir.join("unfinished"));
                 let _ = fs::remove_file(held);
                 let _ = fs::remove_dir_all(&dir);
@@ -76,19 +76,13 @@ impl Scope {
 }
 
 impl Tree {
-    /// Keeps it for as long as the folder `holder` is there.
-    ///
-    /// # Errors
-    /// The disk's.
+    /// Pins the tree for as long as the directory `holder` exists.
     pub fn hold(&self, holder: &Path) -> io::Result<()> {
         private_dir(holder)?;
         pin(&self.dir.join("held"), &holder.join(&self.sha256))
     }
 
-    /// A folder that has it as `work`.
-    ///
-    /// # Errors
-    /// The disk's.
+    /// Returns a layer directory that contains the tree as `work`, building it on first use.
     pub fn layer(&self) -> io::Result<PathBuf> {
         let (layer, new, objects) = (
             self.dir.join("layer"),
@@ -99,20 +93,20 @@ impl Tree {
             return Ok(layer);
         }
         let manifest = Manifest::parse(&fs::read(objects.join(&self.sha256))?).map_err(invalid)?;
-        // Two trees must not give one content its time at once.
+        // Prevent two trees from setting a shared object's modification time concurrently.
         let _lock = FileLock::directory(&self.scope.0.join("objects"))?;
-        let _of_a_crash = fs::remove_dir_all(&new);
-        let (top, mut copies) = (new.join("work"), Vec::new());
-        open_dir(&top)?;
+        // Remove any leftovers from a crash.
+        let _ = fs::remove_dir_all(&new);
+        let (root, mut copies) = (new.join("work"), Vec::new());
+        create_readable_dir(&root)?;
         for entry in &manifest.entries {
-            let path = top.join(&entry.path);
-            open_dir(path.parent().unwrap_or(&top))?;
+            let path = root.join(&entry.path);
+            create_readable_dir(path.parent().unwrap_or(&root))?;
             match (&entry.sha256, &entry.link) {
-                (Some(sha256), _) => {
-                    copies.extend(place(&objects.join(sha256), entry, &path)?.then_some(path))
-                }
+                (Some(sha256), _) => copies
+                    .extend(link_or_copy(&objects.join(sha256), entry, &path)?.then_some(path)),
                 (None, Some(target)) => std::os::unix::fs::symlink(target, path)?,
-                (None, None) => open_dir(&path)?,
+                (None, None) => create_readable_dir(&path)?,
             }
         }
         prism_fs::sync_batch(&copies)?;
@@ -121,27 +115,29 @@ impl Tree {
     }
 }
 
-/// Makes a folder that everybody may read, whatever the umask.
-fn open_dir(dir: &Path) -> io::Result<()> {
+/// Creates a world-readable directory and its parents, regardless of the umask.
+fn create_readable_dir(dir: &Path) -> io::Result<()> {
     if fs::symlink_metadata(dir).is_ok_and(|meta| meta.is_dir()) {
         return Ok(());
     }
-    dir.parent().map_or(Ok(()), open_dir)?;
+    dir.parent().map_or(Ok(()), create_readable_dir)?;
     fs::create_dir(dir)?;
     fs::set_permissions(dir, Permissions::from_mode(0o755))
 }
 
-/// Links a content to its place, or copies it where it has another mode or time already. Answers whether it is a copy.
-fn place(object: &Path, entry: &ManifestEntry, to: &Path) -> io::Result<bool> {
+/// Hard-links an object to `to`, or copies it if it already has a different mode or time. Returns
+/// whether it was copied.
+fn link_or_copy(object: &Path, entry: &ManifestEntry, to: &Path) -> io::Result<bool> {
     let (mode, time) = (
         if entry.executable { 0o755 } else { 0o644 },
         UNIX_EPOCH + Duration::from_millis(entry.modified.0),
     );
     let mut file = File::open(object)?;
     let meta = file.metadata()?;
-    let has = meta.permissions().mode() & 0o777;
-    let suits = has == prism_objects::INITIAL_MODE || (has, meta.modified()?) == (mode, time);
-    let is_copy = !suits || fs::hard_link(object, to).is_err();
+    let current_mode = meta.permissions().mode() & 0o777;
+    let can_link = current_mode == prism_objects::INITIAL_MODE
+        || (current_mode, meta.modified()?) == (mode, time);
+    let is_copy = !can_link || fs::hard_link(object, to).is_err();
     if is_copy {
         let mut copy = File::create_new(to)?;
         io::copy(&mut file, &mut copy)?;

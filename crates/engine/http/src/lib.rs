@@ -31,7 +31,7 @@ pub use retry::{Retry, retrying};
 pub use status::error_status;
 pub use tls_settings::{TlsSettings, parse_certificates};
 
-/// An answer whose body is yet to be read.
+/// An HTTP response with an unread body.
 pub type Response = ureq::http::Response<Body>;
 
 static ROOTS: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
@@ -42,7 +42,7 @@ static ROOTS: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
         .collect()
 });
 
-/// The roots that this machine trusts, in PEM.
+/// Returns the system's trusted root certificates as PEM.
 pub fn roots_pem() -> String {
     let pem = |root: &Certificate<'_>| {
         let lines: Vec<String> = root
@@ -58,7 +58,7 @@ pub fn roots_pem() -> String {
     ROOTS.iter().map(pem).collect()
 }
 
-/// The address of a URL that needs no lookup.
+/// Returns a URL's IP address if its host is an IP literal or `localhost`.
 pub fn address_of(url: &url::Url) -> Option<IpAddr> {
     match url.host()? {
         url::Host::Domain(name) => (name == "localhost").then_some([127, 0, 0, 1].into()),
@@ -67,12 +67,12 @@ pub fn address_of(url: &url::Url) -> Option<IpAddr> {
     }
 }
 
-/// Whether it names this machine.
+/// Whether a URL's host is a loopback address or `localhost`.
 pub fn is_loopback(url: &url::Url) -> bool {
     address_of(url).is_some_and(|address| address.is_loopback())
 }
 
-/// A client for a server, which trusts these roots too. It follows no redirect by itself.
+/// Creates a client for `server` that trusts `roots` in addition to the system's. It does not follow redirects.
 pub fn agent(server: &url::Url, roots: Vec<Certificate<'static>>) -> Agent {
     tls::agent(settings(server, roots).build(), DefaultResolver::default())
 }
@@ -95,29 +95,29 @@ fn settings(
         .timeout_per_write(long)
 }
 
-/// A header that is text.
+/// Returns a header's value if it is valid text.
 pub fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
     response.headers().get(name)?.to_str().ok()
 }
 
-/// A body of at most so many bytes.
-pub fn body(response: Response, most: u64) -> io::Result<Vec<u8>> {
+/// Reads a response body. Fails if it exceeds `max_bytes`.
+pub fn body(response: Response, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     response
         .into_body()
         .into_reader()
-        .take(most + 1)
+        .take(max_bytes + 1)
         .read_to_end(&mut bytes)?;
-    match bytes.len() as u64 > most {
+    match bytes.len() as u64 > max_bytes {
         true => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("the response is larger than {most} bytes"),
+            format!("the response is larger than {max_bytes} bytes"),
         )),
         false => Ok(bytes),
     }
 }
 
-/// An error for an answer that is no success, with the server's own words.
+/// Converts a non-2xx response to an error that includes the server's message.
 pub fn success(response: Response) -> io::Result<Response> {
     let status = response.status();
     let kind = match status.as_u16() {
@@ -131,10 +131,10 @@ pub fn success(response: Response) -> io::Result<Response> {
         .and_then(|value| retry::parse_delay(value, std::time::SystemTime::now()));
     let text = String::from_utf8(body(response, 64 << 10).unwrap_or_default()).unwrap_or_default();
     let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-    let said = json["errors"][0]["message"]
+    let detail = json["errors"][0]["message"]
         .as_str()
         .or_else(|| text.split_once("<Message>")?.1.split('<').next());
-    let said: String = said
+    let detail: String = detail
         .unwrap_or_default()
         .chars()
         .filter(|c| !c.is_control())
@@ -144,7 +144,7 @@ pub fn success(response: Response) -> io::Result<Response> {
         kind,
         status::StatusError {
             status,
-            detail: said,
+            detail,
             retry_after,
         },
     ))

@@ -10,22 +10,22 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver
 use ureq::unversioned::transport::NextTimeout;
 use url::Url;
 
-/// From the connection to the head of the answer.
+/// Time limit from connecting until the response headers arrive.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A URL that may be called, with the addresses of its host; none if this machine knows none.
+/// A permitted URL with its host's resolved addresses, which are empty if the lookup failed.
 #[derive(Debug)]
 pub struct Destination {
     url: Url,
     addresses: Vec<SocketAddr>,
 }
 
-/// What the receiver said.
+/// The receiver's response.
 #[derive(Debug)]
 pub struct PostResponse {
-    /// Its status.
+    /// HTTP status code.
     pub status: u16,
-    /// Its `Retry-After`.
+    /// The `Retry-After` header.
     pub retry_after: Option<String>,
 }
 
@@ -35,11 +35,11 @@ fn is_internal(address: IpAddr) -> bool {
 }
 
 impl Destination {
-    /// Looks its host up; blocks.
+    /// Resolves the URL's host. Blocking.
     ///
     /// # Errors
-    /// When it has an address that is not one of the internet, unless that is allowed.
-    pub fn find(url: Url, allow_private: bool) -> Result<Self, String> {
+    /// Fails if any address is private or local, unless `allow_private` is set.
+    pub fn lookup(url: Url, allow_private: bool) -> Result<Self, String> {
         let addresses = url.socket_addrs(|| None).unwrap_or_default();
         let mut ips = addresses.iter().map(|address| address.ip().to_canonical());
         match !allow_private && ips.any(is_internal) {
@@ -50,10 +50,10 @@ impl Destination {
         }
     }
 
-    /// Sends it; blocks.
+    /// Sends the POST request. Blocking.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Fails if no response is received.
     pub fn post(self, headers: &[(&str, String)], body: &[u8]) -> Result<PostResponse, String> {
         let uri = self
             .url
@@ -72,10 +72,10 @@ impl Destination {
             .fold(agent.post(uri), |request, (name, value)| {
                 request.header(*name, value)
             });
-        let answer = request.send(body).map_err(|e| e.to_string())?;
+        let response = request.send(body).map_err(|e| e.to_string())?;
         Ok(PostResponse {
-            status: answer.status().as_u16(),
-            retry_after: crate::header(&answer, "retry-after").map(str::to_owned),
+            status: response.status().as_u16(),
+            retry_after: crate::header(&response, "retry-after").map(str::to_owned),
         })
     }
 }
@@ -88,7 +88,7 @@ impl Resolver for Destination {
         _: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
         let mut found = self.empty();
-        // As many as it holds.
+        // `ResolvedSocketAddrs` holds at most 16 addresses.
         self.addresses
             .iter()
             .take(16)
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_private_address_is_known_however_it_is_written() {
+    fn detects_private_addresses_in_any_notation() {
         for host in [
             "localhost",
             "127.1",
@@ -115,8 +115,8 @@ mod tests {
             "a@192.168.0.1",
         ] {
             let url = Url::parse(&format!("http://{host}/")).unwrap();
-            assert!(Destination::find(url.clone(), false).is_err(), "{host}");
-            assert!(Destination::find(url, true).is_ok(), "{host}");
+            assert!(Destination::lookup(url.clone(), false).is_err(), "{host}");
+            assert!(Destination::lookup(url, true).is_ok(), "{host}");
         }
     }
 }

@@ -16,15 +16,15 @@ fn load(store: &ImageStore, layers: &[Vec<u8>], name: &str) -> LoadedImage {
     store.load(&dir.path().join("layout"), None).unwrap()
 }
 
-/// What an overlay shows of a directory itself: what the topmost layer has.
-fn shown(image: &LoadedImage, path: &str) -> Metadata {
+/// Returns a path's metadata as overlayfs shows it, which is from the topmost layer that has the path.
+fn overlay_metadata(image: &LoadedImage, path: &str) -> Metadata {
     let all = image.layers.iter().map(|layer| layer.join(path));
     let found = all.filter_map(|path| fs::symlink_metadata(path).ok());
     found.into_iter().next().unwrap()
 }
 
 fn mode(image: &LoadedImage, path: &str) -> u32 {
-    shown(image, path).mode() & 0o7777
+    overlay_metadata(image, path).mode() & 0o7777
 }
 
 fn base(tmp: u32) -> Vec<u8> {
@@ -39,7 +39,8 @@ fn base(tmp: u32) -> Vec<u8> {
         .end()
 }
 
-/// It has files in directories below, in a new one, in one that the next layer removes, and in one that it empties.
+/// A layer without directory entries. It writes to lower layers' directories, a new one, one that
+/// the next layer removes, and an opaque one.
 fn top() -> Vec<u8> {
     Tar::new()
         .file("var/tmp/x", b"x")
@@ -51,7 +52,7 @@ fn top() -> Vec<u8> {
 }
 
 #[test]
-fn directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them() {
+fn implied_directories_inherit_metadata_from_lower_layers() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
     let last = Tar::new().file(".wh.gone", b"").end();
@@ -60,20 +61,23 @@ fn directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them() {
     assert_eq!(mode(&one, "root"), 0o700);
     assert_eq!(mode(&one, "emptied"), 0o711);
     assert_eq!(mode(&one, "new/place"), 0o755);
-    assert!(!shown(&one, "gone").is_dir(), "what is removed stays away");
-    let (is, was) = (
-        shown(&one, "root"),
+    assert!(
+        !overlay_metadata(&one, "gone").is_dir(),
+        "what is removed stays away"
+    );
+    let (actual, original) = (
+        overlay_metadata(&one, "root"),
         fs::metadata(one.layers.last().unwrap().join("root")).unwrap(),
     );
     assert_eq!(
-        (is.uid(), is.gid(), is.mtime()),
-        (was.uid(), was.gid(), was.mtime())
+        (actual.uid(), actual.gid(), actual.mtime()),
+        (original.uid(), original.gid(), original.mtime())
     );
     let mut note = [0; 8];
     let length = rustix::fs::getxattr(one.layers[0].join("root"), "user.note", &mut note);
     assert_eq!(&note[..length.unwrap()], b"kept");
 
-    // The same layer above another one, and by itself.
+    // Use the same layer on a different base, and then alone.
     let two = load(&store, &[base(0o700), top()], "two:1");
     assert_eq!(mode(&two, "var/tmp"), 0o700);
     assert_eq!(mode(&one, "var/tmp"), 0o1777);
@@ -88,7 +92,7 @@ fn directories_that_a_layer_leaves_out_are_as_the_layers_below_have_them() {
 }
 
 #[test]
-fn an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again() {
+fn an_image_from_an_older_version_opens_and_is_fixed_by_reloading() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
     let layers = dir.path().join("store/layers");
@@ -98,16 +102,19 @@ fn an_image_that_an_earlier_version_stored_opens_and_is_right_once_loaded_again(
     }
     assert_eq!(store.resolve("old:1").unwrap(), image);
     fs::remove_dir_all(image.layers[0].parent().unwrap()).unwrap();
-    let used = fs::metadata(&image.layers[1]).unwrap().ino();
-    let again = load(&store, &[base(0o1777), top()], "old:1");
-    assert_eq!(again, image);
-    assert_eq!(mode(&again, "var/tmp"), 0o1777);
-    let now = fs::metadata(&again.layers[1]).unwrap().ino();
-    assert_eq!(now, used, "what somebody may be using stays");
+    let inode_before = fs::metadata(&image.layers[1]).unwrap().ino();
+    let reloaded = load(&store, &[base(0o1777), top()], "old:1");
+    assert_eq!(reloaded, image);
+    assert_eq!(mode(&reloaded, "var/tmp"), 0o1777);
+    let inode_after = fs::metadata(&reloaded.layers[1]).unwrap().ino();
+    assert_eq!(
+        inode_after, inode_before,
+        "what somebody may be using stays"
+    );
 }
 
 #[test]
-fn names_that_begin_with_a_slash_are_beneath_the_layers_root() {
+fn absolute_paths_stay_inside_the_layer() {
     let dir = kit::scratch();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
     let layer = Tar::new()

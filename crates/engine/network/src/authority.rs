@@ -21,11 +21,11 @@ pub(crate) type BoxedResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// To real servers.
+    /// Connects to upstream servers.
     pub connector: TlsConnector,
 }
 
-fn root() -> CertificateParams {
+fn ca_params() -> CertificateParams {
     let mut params = CertificateParams::default();
     params
         .distinguished_name
@@ -35,10 +35,10 @@ fn root() -> CertificateParams {
     params
 }
 
-/// A key and its certificate, in PEM.
+/// Generates a CA key and its self-signed certificate, both as PEM.
 pub(crate) fn generate() -> Result<(String, String), rcgen::Error> {
     let key = KeyPair::generate()?;
-    Ok((key.serialize_pem(), root().self_signed(&key)?.pem()))
+    Ok((key.serialize_pem(), ca_params().self_signed(&key)?.pem()))
 }
 
 impl Authority {
@@ -49,18 +49,18 @@ impl Authority {
         let client = prism_http::TlsSettings::default().trusting(Some(&roots))?;
         let key = KeyPair::from_pem(&std::fs::read_to_string(dir.join(KEY))?)?;
         Ok(Self {
-            issuer: Issuer::new(root(), key),
+            issuer: Issuer::new(ca_params(), key),
             connector: Arc::new(client).into(),
         })
     }
 
-    /// Stands in for a host.
+    /// Creates a TLS acceptor with a certificate issued for `host`.
     pub(crate) fn acceptor(&self, host: &str) -> BoxedResult<TlsAcceptor> {
         let (mut params, key) = (
             CertificateParams::new([host.to_owned()])?,
             KeyPair::generate()?,
         );
-        // Python asks for it since 3.13.
+        // Python 3.13 and later require this extension.
         params.use_authority_key_identifier_extension = true;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let chain = vec![params.signed_by(&key, &self.issuer)?.der().clone()];

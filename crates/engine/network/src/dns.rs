@@ -15,12 +15,12 @@ use crate::name_servers;
 use crate::namespace::{Addresses, V4};
 use crate::relay::Relay;
 
-const SECONDS_GOOD: u32 = 30;
-/// The egress policy remembers each address of an outside name.
+const TTL_SECONDS: u32 = 30;
+/// Maximum number of addresses per reply, because the egress policy stores each one.
 const ADDRESSES_MAX: usize = 64;
 /// Behind a proxy, queries for public names may get no answer.
-const PROXIED_LOOKUP: Duration = Duration::from_secs(2);
-const TCP_IDLE: Duration = Duration::from_secs(10);
+const PROXIED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+const TCP_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn answer_udp(relay: &Relay, query: &[u8]) -> Option<Vec<u8>> {
     fit_datagram(query, answer(relay, query).await?)
@@ -28,10 +28,11 @@ pub(crate) async fn answer_udp(relay: &Relay, query: &[u8]) -> Option<Vec<u8>> {
 
 /// Answers queries until the client closes the connection or falls silent.
 pub(crate) async fn serve_tcp(relay: &Relay, mut client: TcpStream) {
-    while let Ok(Ok(query)) = timeout(TCP_IDLE, read_message(&mut client)).await
+    while let Ok(Ok(query)) = timeout(TCP_IDLE_TIMEOUT, read_message(&mut client)).await
         && let Some(reply) = answer(relay, &query).await
-        && let Ok(Ok(())) = timeout(TCP_IDLE, write_message(&mut client, &reply)).await
-    {}
+        && let Ok(Ok(())) = timeout(TCP_IDLE_TIMEOUT, write_message(&mut client, &reply)).await
+    {
+    }
 }
 
 async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
@@ -43,7 +44,7 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     reply.set_flags(PacketFlag::RECURSION_DESIRED | PacketFlag::RECURSION_AVAILABLE);
     reply.questions.push(question.clone());
     *reply.opt_mut() = query.opt().map(|_| edns_record());
-    let is_plain = question.qname.get_labels().len() == name.split('.').count()
+    let is_valid_name = question.qname.get_labels().len() == name.split('.').count()
         && name
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
@@ -56,26 +57,31 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
         }
         is_gateway_down = reply.is_none();
     }
-    // Asked anew, with nothing else that the run has written.
-    let mut alone = Packet::new_query(query.id());
-    alone.set_flags(PacketFlag::RECURSION_DESIRED);
-    alone.questions.push(question.clone());
-    *alone.opt_mut() = query.opt().map(|_| edns_record());
-    let alone = alone.build_bytes_vec().ok()?;
+    // Rebuild the query from only its question, so that no other data from the sandbox is forwarded.
+    let mut sanitized = Packet::new_query(query.id());
+    sanitized.set_flags(PacketFlag::RECURSION_DESIRED);
+    sanitized.questions.push(question.clone());
+    *sanitized.opt_mut() = query.opt().map(|_| edns_record());
+    let sanitized = sanitized.build_bytes_vec().ok()?;
     let found = if is_host {
         Ok(vec![V4.host])
     } else if is_gateway_down && looks_like_service(&name) {
         // Another resolver could return an unrelated host, or an NXDOMAIN that clients cache.
         Err(RCODE::ServerFailure)
-    } else if !is_plain || !policy.may_look_up(&name) {
-        policy.note_refused(name.clone());
+    } else if !is_valid_name || !policy.may_look_up(&name) {
+        policy.record_denial(name.clone());
         Err(RCODE::NameError)
     } else if matches!(question.qtype, QTYPE::TYPE(TYPE::A | TYPE::AAAA)) {
-        look_up(relay, &name, &alone).await
+        look_up(relay, &name, &sanitized).await
     } else if relay.name_servers.is_empty() {
-        return forward(&prism_dns::host_servers(), &alone, Transport::UdpThenTcp).await;
+        return forward(
+            &prism_dns::host_servers(),
+            &sanitized,
+            Transport::UdpThenTcp,
+        )
+        .await;
     } else {
-        return forward(&relay.name_servers, &alone, Transport::UdpThenTcp).await;
+        return forward(&relay.name_servers, &sanitized, Transport::UdpThenTcp).await;
     };
     *reply.rcode_mut() = found.as_ref().err().copied().unwrap_or(RCODE::NoError);
     for address in found.unwrap_or_default() {
@@ -85,11 +91,11 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
             (IpAddr::V6(address), QTYPE::TYPE(TYPE::AAAA)) => RData::AAAA(address.into()),
             _ => continue,
         };
-        policy.note_resolved(&name, address);
+        policy.record_lookup(&name, address);
         reply.answers.push(ResourceRecord::new(
             question.qname.clone(),
             CLASS::IN,
-            SECONDS_GOOD,
+            TTL_SECONDS,
             data,
         ));
     }
@@ -101,9 +107,9 @@ fn looks_like_service(name: &str) -> bool {
         || name.ends_with(prism_types::service_net::DOMAIN)
 }
 
-fn for_run(address: IpAddr) -> IpAddr {
+fn map_loopback(address: IpAddr) -> IpAddr {
     if address.is_loopback() {
-        Addresses::like(address).host
+        Addresses::for_family(address).host
     } else {
         address
     }
@@ -117,13 +123,13 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
         let found = prism_dns::addresses(&reply.ok_or(RCODE::ServerFailure)?)?;
         return Ok(found
             .iter()
-            .map(|found| for_run(found.to_canonical()))
+            .map(|found| map_loopback(found.to_canonical()))
             .collect());
     }
     if !relay.policy.may_proxy(name) {
         return look_up_on_host(name).await;
     }
-    let found = timeout(PROXIED_LOOKUP, look_up_on_host(name)).await;
+    let found = timeout(PROXIED_LOOKUP_TIMEOUT, look_up_on_host(name)).await;
     // The late answer could be a private address, which the proxy would then connect to.
     if found.is_err()
         && !relay
@@ -132,7 +138,7 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
             .iter()
             .any(|rule| names_exactly(rule, name))
     {
-        relay.policy.note_refused(format!(
+        relay.policy.record_denial(format!(
             "{name} (the node's DNS lookup timed out; list the exact name)"
         ));
         return Err(RCODE::ServerFailure);
@@ -149,7 +155,7 @@ fn names_exactly(rule: &EgressRule, name: &str) -> bool {
 async fn look_up_on_host(name: &str) -> Result<Vec<IpAddr>, RCODE> {
     match tokio::net::lookup_host((name, 0)).await {
         Ok(found) => Ok(found
-            .map(|found| for_run(found.ip().to_canonical()))
+            .map(|found| map_loopback(found.ip().to_canonical()))
             .collect()),
         // The standard library keeps only the text of EAI_AGAIN, which is glibc's or musl's.
         Err(e)

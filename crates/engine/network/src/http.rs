@@ -25,38 +25,40 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// The way to the server, and with TLS the name that it has proved.
-type Server<'a> = (&'a Route, Option<&'a str>);
+/// The route to the upstream server and, for TLS, its verified host name.
+type Upstream<'a> = (&'a Route, Option<&'a str>);
 
-/// Makes a request fit to be sent; `None` if it may not be.
+/// Checks a request against the policy and injects credentials. Returns `None` if it is not allowed.
 fn admit(
     policy: &Policy,
-    (route, proved): Server<'_>,
+    (route, verified_host): Upstream<'_>,
     request: &mut Request<Incoming>,
 ) -> Option<()> {
-    let named = request.headers().get(HOST)?.clone();
-    let authority = Authority::try_from(named.as_bytes())
+    let host_header = request.headers().get(HOST)?.clone();
+    let authority = Authority::try_from(host_header.as_bytes())
         .ok()
         .filter(|it| !it.as_str().contains('@'))?;
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
     // CONNECT leads to other hosts, and TRACE echoes credentials. Some proxies ignore case.
     let method = request.method().as_str().to_ascii_uppercase();
-    let is_plain = !matches!(method.as_str(), "CONNECT" | "TRACE")
+    let is_safe = !matches!(method.as_str(), "CONNECT" | "TRACE")
         && request.uri().authority().is_none_or(|it| *it == authority);
-    (is_plain && proved.is_none_or(|proved| proved == host) && policy.admits(route, &host))
-        .then_some(())?;
+    (is_safe
+        && verified_host.is_none_or(|verified_host| verified_host == host)
+        && policy.admits(route, &host))
+    .then_some(())?;
     let headers = request.headers_mut();
-    headers.insert(HOST, named);
-    // HTTP/2 would name hosts where they are not seen.
-    if let Some(wanted) = headers
+    headers.insert(HOST, host_header);
+    // Allow only WebSocket upgrades. HTTP/2 would hide the host names of later requests.
+    if let Some(protocol) = headers
         .remove(UPGRADE)
         .filter(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
     {
-        headers.insert(UPGRADE, wanted);
+        headers.insert(UPGRADE, protocol);
     }
     for credential in policy
         .credentials(route, &host)
-        .filter(|credential| credential.tls == proved.is_some())
+        .filter(|credential| credential.tls == verified_host.is_some())
     {
         let (name, value) = credential.header.split_once(": ")?;
         headers.insert(HeaderName::try_from(name).ok()?, value.try_into().ok()?);
@@ -67,7 +69,7 @@ fn admit(
     }
 }
 
-async fn response_for_run(
+async fn response_for_client(
     route: &Route,
     mut response: Response<Incoming>,
 ) -> Response<Either<Full<Bytes>, UpstreamBody>> {
@@ -89,10 +91,10 @@ async fn response_for_run(
     })
 }
 
-pub(crate) async fn carry(
+pub(crate) async fn proxy_connection(
     policy: &Policy,
-    to: Server<'_>,
-    run: Box<dyn Stream>,
+    to: Upstream<'_>,
+    client: Box<dyn Stream>,
     server: Box<dyn Stream>,
 ) -> BoxedResult<()> {
     let (sender, upstream) = hyper::client::conn::http1::Builder::new()
@@ -115,27 +117,27 @@ pub(crate) async fn carry(
                     .body(Either::Left(why))?,
             );
         }
-        let (asked, mut sender) = (hyper::upgrade::on(&mut request), sender.lock().await);
+        let (client_upgrade, mut sender) = (hyper::upgrade::on(&mut request), sender.lock().await);
         sender.ready().await?;
         let mut response = sender.send_request(request).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            upgraded.set(Some((asked, hyper::upgrade::on(&mut response))));
+            upgraded.set(Some((client_upgrade, hyper::upgrade::on(&mut response))));
         }
-        Ok(response_for_run(to.0, response).await)
+        Ok(response_for_client(to.0, response).await)
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
     builder
         .preserve_header_case(true)
         .auto_date_header(false)
-        // Such as `nc` close their side once they have asked.
+        // Clients such as `nc` close their write side after sending the request.
         .half_close(to.1.is_none())
         .header_read_timeout(None);
     let mut downstream = pin!(
         builder
-            .serve_connection(TokioIo::new(run), service)
+            .serve_connection(TokioIo::new(client), service)
             .with_upgrades()
     );
-    // It ends with this, so that a server sees a client give up.
+    // Dropping the set aborts the upstream connection, so the server notices when the client disconnects.
     let mut task = tokio::task::JoinSet::new();
     task.spawn_local(upstream.with_upgrades());
     tokio::select! {
@@ -146,9 +148,9 @@ pub(crate) async fn carry(
             downstream.await?;
         }
     }
-    if let Some((run, server)) = upgraded.take() {
+    if let Some((client, server)) = upgraded.take() {
         tokio::io::copy_bidirectional(
-            &mut TokioIo::new(run.await?),
+            &mut TokioIo::new(client.await?),
             &mut TokioIo::new(server.await?),
         )
         .await?;
@@ -156,7 +158,8 @@ pub(crate) async fn carry(
     Ok(())
 }
 
-/// A server's. Many close without TLS's own end, which clients take as that of a body without a length.
+/// An upstream response body. Many servers close without a TLS `close_notify`, which clients accept
+/// as the end of a body that has no length.
 struct UpstreamBody {
     body: Incoming,
     ends_by_closing: bool,

@@ -11,27 +11,27 @@ use crate::policy::Route;
 use crate::relay::Relay;
 use crate::{http, tcp};
 
-/// Most bytes before the protocol is known.
-const OPENING_MAX: usize = 64 << 10;
+/// Maximum number of bytes to buffer while detecting the protocol.
+const SNIFF_BYTES_MAX: usize = 64 << 10;
 
-const UNDECIDED: std::time::Duration = std::time::Duration::from_secs(5);
+const SNIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 #[derive(Debug, PartialEq)]
 enum Protocol {
-    /// With the server's name; empty if it has none or cannot be read.
+    /// TLS with its SNI host name, which is empty if absent or unreadable.
     Tls(String),
     Http,
-    /// It names no host, or the server speaks first.
+    /// A protocol that names no host, or in which the server speaks first.
     Other,
 }
 
-/// `None` while more is needed.
-fn protocol(mut opening: &[u8]) -> Option<Protocol> {
-    match opening.first()? {
-        // Every kind of record: servers pass over some before the greeting.
+/// Detects the protocol from a connection's first bytes. Returns `None` if more are needed.
+fn protocol(mut prefix: &[u8]) -> Option<Protocol> {
+    match prefix.first()? {
+        // Match every TLS record type, because servers skip some before the `ClientHello`.
         20..=24 => {
             let mut acceptor = rustls::server::Acceptor::default();
-            while acceptor.read_tls(&mut opening).is_ok_and(|read| read > 0) {}
+            while acceptor.read_tls(&mut prefix).is_ok_and(|read| read > 0) {}
             let hello = acceptor.accept().transpose()?.ok();
             Some(Protocol::Tls(
                 hello
@@ -42,12 +42,12 @@ fn protocol(mut opening: &[u8]) -> Option<Protocol> {
             ))
         }
         first => {
-            let line = opening
+            let line = prefix
                 .split_inclusive(|byte| *byte == b'\n')
                 .next()?
                 .to_ascii_lowercase();
             let has = |text: &[u8]| line.windows(text.len()).any(|part| part == text);
-            // All that some web server takes for a blank before a request.
+            // These are the bytes that some web servers skip as whitespace before a request.
             if matches!(first, 9..=13 | 28..=32 | 0x85 | 0xa0) && !line.contains(&0)
                 || has(b"http/")
                 || line.starts_with(b"get") && has(b"/")
@@ -61,62 +61,63 @@ fn protocol(mut opening: &[u8]) -> Option<Protocol> {
     }
 }
 
-/// Ends a connection in which no host can be read.
-fn unknown(relay: &Relay, route: &Route, what: &str) -> BoxedResult<()> {
-    relay
-        .policy
-        .note_refused(format!("{} ({what} needs its address listed)", route.to));
+/// Rejects a connection whose target host cannot be determined.
+fn reject_unknown_host(relay: &Relay, route: &Route, description: &str) -> BoxedResult<()> {
+    relay.policy.record_denial(format!(
+        "{} ({description} needs its address listed)",
+        route.to
+    ));
     Ok(())
 }
 
-pub(crate) async fn carry(
+pub(crate) async fn inspect_and_forward(
     relay: &Relay,
     route: &Route,
-    mut run: TcpStream,
+    mut client: TcpStream,
     server: TcpStream,
 ) -> BoxedResult<()> {
-    let (mut opening, mut greeting) = (Vec::with_capacity(4_096), [0]);
+    let (mut prefix, mut greeting) = (Vec::with_capacity(4_096), [0]);
     let protocol = loop {
         tokio::select! {
-            read = run.read_buf(&mut opening) => if read? == 0 { break Protocol::Other },
-            () = tokio::time::sleep(UNDECIDED), if !opening.is_empty() => return unknown(relay, route, "a protocol that may be HTTP"),
+            read = client.read_buf(&mut prefix) => if read? == 0 { break Protocol::Other },
+            () = tokio::time::sleep(SNIFF_TIMEOUT), if !prefix.is_empty() => return reject_unknown_host(relay, route, "a protocol that may be HTTP"),
             _ = server.peek(&mut greeting) => break Protocol::Other,
         }
-        match protocol(&opening) {
+        match protocol(&prefix) {
             Some(known) => break known,
-            None if opening.len() > OPENING_MAX => return Ok(()),
+            None if prefix.len() > SNIFF_BYTES_MAX => return Ok(()),
             None => {}
         }
     };
-    if opening.starts_with(b"PRI * HTTP/2") {
-        return unknown(relay, route, "HTTP/2 without TLS");
+    if prefix.starts_with(b"PRI * HTTP/2") {
+        return reject_unknown_host(relay, route, "HTTP/2 without TLS");
     }
-    carry_as(protocol, (relay, route), opening, run, server).await
+    forward_as(protocol, (relay, route), prefix, client, server).await
 }
 
-async fn carry_as(
+async fn forward_as(
     protocol: Protocol,
     (relay, route): (&Relay, &Route),
-    opening: Vec<u8>,
-    run: TcpStream,
+    prefix: Vec<u8>,
+    client: TcpStream,
     mut server: TcpStream,
 ) -> BoxedResult<()> {
-    let replayed = |opening: Vec<u8>, run: TcpStream| {
-        let (from, to) = run.into_split();
-        tokio::io::join(Cursor::new(opening).chain(from), to)
+    let replayed = |prefix: Vec<u8>, client: TcpStream| {
+        let (from, to) = client.into_split();
+        tokio::io::join(Cursor::new(prefix).chain(from), to)
     };
     match (protocol, &relay.authority) {
         (Protocol::Http, _) => {
-            http::carry(
+            http::proxy_connection(
                 &relay.policy,
                 (route, None),
-                Box::new(replayed(opening, run)),
+                Box::new(replayed(prefix, client)),
                 Box::new(server),
             )
             .await
         }
         (Protocol::Tls(host), _) if !relay.policy.admits(route, &host) => {
-            Ok(run.set_zero_linger()?)
+            Ok(client.set_zero_linger()?)
         }
         (Protocol::Tls(host), Some(authority))
             if relay
@@ -129,30 +130,30 @@ async fn carry_as(
                 .connect(host.clone().try_into()?, server)
                 .await;
             let server =
-                server.inspect_err(|e| relay.policy.note_refused(format!("{host} ({e})")))?;
-            let run = authority
+                server.inspect_err(|e| relay.policy.record_denial(format!("{host} ({e})")))?;
+            let client = authority
                 .acceptor(&host)?
-                .accept(replayed(opening, run))
+                .accept(replayed(prefix, client))
                 .await?;
-            http::carry(
+            http::proxy_connection(
                 &relay.policy,
                 (route, Some(&host)),
-                Box::new(run),
+                Box::new(client),
                 Box::new(server),
             )
             .await
         }
         (Protocol::Other, _)
             if matches!(route.to.port(), 80 | 443)
-                && !route.is_open
-                && !opening.starts_with(b"SSH-")
-                && !opening.is_empty() =>
+                && !route.allows_any_host
+                && !prefix.starts_with(b"SSH-")
+                && !prefix.is_empty() =>
         {
-            Ok(run.set_zero_linger()?)
+            Ok(client.set_zero_linger()?)
         }
         _ => {
-            server.write_all(&opening).await?;
-            tcp::carry(run, server).await;
+            server.write_all(&prefix).await?;
+            tcp::forward(client, server).await;
             Ok(())
         }
     }
@@ -163,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_web_server_would_answer_is_never_passed_unread() {
+    fn possible_http_requests_are_always_inspected() {
         for text in [
             "GET / HTTP/1.1\r\n",
             "\r\n",

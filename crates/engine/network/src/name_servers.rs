@@ -17,7 +17,7 @@ pub(crate) fn configured(policy: &Policy) -> Result<Vec<SocketAddr>, String> {
         .iter()
         .filter_map(|server| policy.route((*server, PORT).into()));
     let allowed: Vec<_> = routes
-        .filter(|route| route.is_open)
+        .filter(|route| route.allows_any_host)
         .map(|route| route.to)
         .collect();
     match wanted.first() {

@@ -12,16 +12,16 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 
 const INTERFACE: &str = "eth0";
-/// Each packet passes through the relay, so they are as large as can be.
+/// Close to the maximum IP packet size, because every packet passes through the relay.
 pub(crate) const MTU: u32 = 65_520;
 
-/// The addresses of one family. Those of IPv4 are of a range that is for such use, and on no network (RFC 7335).
+/// The relay's addresses for one IP family. The IPv4 addresses come from a reserved, unrouted range (RFC 7335).
 #[derive(Clone, Copy)]
 pub(crate) struct Addresses {
-    pub run: IpAddr,
-    /// Stands for the host's loopback.
+    pub sandbox: IpAddr,
+    /// The address that maps to the host's loopback.
     pub host: IpAddr,
-    /// Where the run's connections seem to come from when they reach the relay's listener.
+    /// The source address of the sandbox's connections after translation to the relay's listener.
     pub translated: IpAddr,
 }
 
@@ -35,18 +35,18 @@ const fn v6(last: u16) -> IpAddr {
 
 pub(crate) const RESOLVER: IpAddr = v4(1);
 pub(crate) const V4: Addresses = Addresses {
-    run: IpAddr::V4(prism_runtime::RELAY_RUN_ADDRESS),
+    sandbox: IpAddr::V4(prism_runtime::RELAY_RUN_ADDRESS),
     host: IpAddr::V4(prism_runtime::HOST_GATEWAY),
     translated: IpAddr::V4(prism_runtime::RELAY_TRANSLATED_ADDRESS),
 };
 pub(crate) const V6: Addresses = Addresses {
-    run: v6(2),
+    sandbox: v6(2),
     host: v6(3),
     translated: v6(4),
 };
 
 impl Addresses {
-    pub(crate) fn like(address: IpAddr) -> Self {
+    pub(crate) fn for_family(address: IpAddr) -> Self {
         if address.is_ipv4() { V4 } else { V6 }
     }
 }
@@ -60,17 +60,18 @@ pub(crate) struct SocketFactory {
     pub member: Option<Ipv4Addr>,
 }
 
-/// Sets a namespace up. Answers its device and a listener for each family too.
+/// Configures the namespace. Returns a socket factory, the TUN device and a listener for each IP family.
 pub(crate) fn enter(namespace: OwnedFd) -> io::Result<(SocketFactory, File, Vec<TcpListener>)> {
-    let ((tell, told), (jobs, queue)) = (mpsc::channel(), mpsc::channel::<NamespaceJob>());
+    let ((ready_tx, ready_rx), (jobs, queue)) = (mpsc::channel(), mpsc::channel::<NamespaceJob>());
     std::thread::Builder::new().spawn(move || {
         let ready = set_up(&namespace).map(|parts| (parts, prism_runtime::member_address()));
-        let _relay_is_gone = tell.send(ready);
+        // The relay may have stopped waiting.
+        let _ = ready_tx.send(ready);
         for job in queue {
             job();
         }
     })?;
-    let ((device, listeners), member) = told.recv().map_err(io::Error::other)??;
+    let ((device, listeners), member) = ready_rx.recv().map_err(io::Error::other)??;
     Ok((SocketFactory { jobs, member }, device, listeners))
 }
 
@@ -80,22 +81,22 @@ impl SocketFactory {
         &self,
         socket: fn() -> io::Result<T>,
     ) -> Option<T> {
-        let (answer, answered) = oneshot::channel();
+        let (result_tx, result_rx) = oneshot::channel();
         self.jobs
-            .send(Box::new(move || drop(answer.send(socket()))))
+            .send(Box::new(move || drop(result_tx.send(socket()))))
             .ok()?;
-        answered.await.ok()?.ok()
+        result_rx.await.ok()?.ok()
     }
 
-    /// Connects to a port of the run, at whichever of its addresses that listens.
+    /// Connects to a port in the sandbox, trying each of its addresses.
     pub(crate) async fn connect(&self, port: u16) -> Option<TcpStream> {
-        let own: [IpAddr; 4] = [
+        let addresses: [IpAddr; 4] = [
             Ipv4Addr::LOCALHOST.into(),
             Ipv6Addr::LOCALHOST.into(),
             [127, 0, 1, 1].into(),
-            V4.run,
+            V4.sandbox,
         ];
-        for address in own.into_iter().chain(self.member.map(IpAddr::V4)) {
+        for address in addresses.into_iter().chain(self.member.map(IpAddr::V4)) {
             let new = if address.is_ipv4() {
                 TcpSocket::new_v4
             } else {
@@ -125,9 +126,9 @@ fn set_up(namespace: &OwnedFd) -> io::Result<(File, Vec<TcpListener>)> {
         &[[0; 4], index, up, up].concat(),
         (libc::IFLA_MTU, &MTU.to_ne_bytes()),
     )?;
-    let mut listeners = vec![add_family(&netlink, index, V4.run)?];
-    // A kernel may be without it.
-    listeners.extend(add_family(&netlink, index, V6.run));
+    let mut listeners = vec![add_family(&netlink, index, V4.sandbox)?];
+    // The kernel may lack IPv6 support.
+    listeners.extend(add_family(&netlink, index, V6.sandbox));
     crate::relay::drop_privileges()?;
     Ok((device, listeners))
 }
@@ -166,7 +167,7 @@ fn add_family(netlink: &NetlinkSocket, index: [u8; 4], address: IpAddr) -> io::R
     Ok(listener)
 }
 
-/// One message of rtnetlink(7) with one attribute, and its acknowledgement.
+/// Sends an rtnetlink(7) message with one attribute and waits for its acknowledgement.
 fn request(
     netlink: &NetlinkSocket,
     kind: u16,

@@ -10,10 +10,10 @@ use etherparse::{
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Where a packet is from, and where it goes.
+/// A packet's source and destination.
 pub(crate) type AddressPair = (SocketAddr, SocketAddr);
 
-/// One of TCP, with its header, or of UDP.
+/// Parses a TCP or UDP packet into its addresses, TCP header (`None` for UDP) and payload.
 pub(crate) fn parse(bytes: &[u8]) -> Option<(AddressPair, Option<TcpHeader>, &[u8])> {
     let packet = SlicedPacket::from_ip(bytes).ok()?;
     let (from, to): (IpAddr, IpAddr) = match packet.net? {
@@ -27,7 +27,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<(AddressPair, Option<TcpHeader>, &[u
         ),
         _ => return None,
     };
-    let ends = |source, destination| {
+    let endpoints = |source, destination| {
         (
             SocketAddr::new(from, source),
             SocketAddr::new(to, destination),
@@ -35,12 +35,12 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<(AddressPair, Option<TcpHeader>, &[u
     };
     match packet.transport? {
         TransportSlice::Tcp(tcp) => Some((
-            ends(tcp.source_port(), tcp.destination_port()),
+            endpoints(tcp.source_port(), tcp.destination_port()),
             Some(tcp.to_header()),
             tcp.payload(),
         )),
         TransportSlice::Udp(udp) => Some((
-            ends(udp.source_port(), udp.destination_port()),
+            endpoints(udp.source_port(), udp.destination_port()),
             None,
             udp.payload(),
         )),
@@ -48,7 +48,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<(AddressPair, Option<TcpHeader>, &[u
     }
 }
 
-fn between((from, to): AddressPair) -> Option<PacketBuilderStep<IpHeaders>> {
+fn ip_builder((from, to): AddressPair) -> Option<PacketBuilderStep<IpHeaders>> {
     match (from.ip(), to.ip()) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
             Some(PacketBuilder::ipv4(from.octets(), to.octets(), 64))
@@ -60,7 +60,7 @@ fn between((from, to): AddressPair) -> Option<PacketBuilderStep<IpHeaders>> {
     }
 }
 
-/// The run's interface. A packet that cannot be written is lost, as on any network.
+/// The sandbox's TUN device. Packets that cannot be written are dropped, as on any network.
 pub(crate) struct Device(pub AsyncFd<File>);
 
 impl Device {
@@ -70,12 +70,13 @@ impl Device {
             .await
     }
 
-    pub(crate) fn send_tcp(&self, ends: AddressPair, mut header: TcpHeader, payload: &[u8]) {
-        (header.source_port, header.destination_port) = (ends.0.port(), ends.1.port());
+    pub(crate) fn send_tcp(&self, endpoints: AddressPair, mut header: TcpHeader, payload: &[u8]) {
+        (header.source_port, header.destination_port) = (endpoints.0.port(), endpoints.1.port());
         let mut bytes = Vec::with_capacity(payload.len() + 100);
-        if between(ends).is_some_and(|ip| ip.tcp_header(header).write(&mut bytes, payload).is_ok())
+        if ip_builder(endpoints)
+            .is_some_and(|ip| ip.tcp_header(header).write(&mut bytes, payload).is_ok())
         {
-            let _lost = self.0.get_ref().write(&bytes);
+            let _ = self.0.get_ref().write(&bytes);
         }
     }
 
@@ -87,14 +88,14 @@ impl Device {
         self.send_tcp((to, from), header, &[]);
     }
 
-    pub(crate) fn send_udp(&self, ends: AddressPair, payload: &[u8]) {
+    pub(crate) fn send_udp(&self, endpoints: AddressPair, payload: &[u8]) {
         let mut bytes = Vec::new();
-        if between(ends).is_some_and(|ip| {
-            ip.udp(ends.0.port(), ends.1.port())
+        if ip_builder(endpoints).is_some_and(|ip| {
+            ip.udp(endpoints.0.port(), endpoints.1.port())
                 .write(&mut bytes, payload)
                 .is_ok()
         }) {
-            let _lost = self.0.get_ref().write(&bytes);
+            let _ = self.0.get_ref().write(&bytes);
         }
     }
 }

@@ -15,14 +15,14 @@ use crate::placeholders::{Placeholders, ProxiedHost, is_public_name};
 use crate::{Credential, Settings};
 
 const ADDRESSES_MAX: usize = 16_384;
-const NAMES_EACH_MAX: usize = 16;
-const REFUSALS_TOLD: usize = 4;
+const NAMES_PER_ADDRESS_MAX: usize = 16;
+const REPORTED_DENIALS_MAX: usize = 4;
 
 pub(crate) struct Policy {
     pub settings: Settings,
     /// The current rules, including the hosts of credentials.
     rules: watch::Sender<Rc<[EgressRule]>>,
-    /// The names of the rules that the run has looked up, by the addresses that it was told.
+    /// The host names that the sandbox resolved, keyed by the addresses returned to it.
     resolved: RefCell<HashMap<IpAddr, Vec<String>>>,
     placeholders: RefCell<Placeholders>,
     refused: RefCell<BTreeSet<String>>,
@@ -32,11 +32,11 @@ pub(crate) struct Policy {
 /// A connection that is allowed.
 #[derive(Clone)]
 pub(crate) struct Route {
-    /// As the host knows it.
+    /// The destination as seen from the host.
     pub to: SocketAddr,
-    /// Whether it is allowed by its address, whatever host is asked for there.
-    pub is_open: bool,
-    /// The names of the rules that lead there.
+    /// Whether the address itself is allowed, regardless of the host name in requests.
+    pub allows_any_host: bool,
+    /// The allowed host names that resolved to this address.
     pub names: Vec<String>,
     /// The proxy that carries TCP.
     pub proxy: Option<ProxyHop>,
@@ -44,11 +44,12 @@ pub(crate) struct Route {
     pub needs_proxy: bool,
 }
 
-/// Whether an address is this machine's, or with IPv6 a neighbour's: a home or office network has public addresses there.
+/// Whether an address belongs to this host or to one of its IPv6 /64 prefixes. Home and office
+/// networks use public IPv6 addresses.
 fn is_local(address: IpAddr) -> bool {
-    let is_its = |own: &if_addrs::Interface| match (own.ip(), address) {
-        (IpAddr::V6(own), IpAddr::V6(other)) => own.segments()[..4] == other.segments()[..4],
-        (own, other) => own == other,
+    let matches_interface = |local: &if_addrs::Interface| match (local.ip(), address) {
+        (IpAddr::V6(local), IpAddr::V6(other)) => local.segments()[..4] == other.segments()[..4],
+        (local, other) => local == other,
     };
     // A route can make addresses local that no interface has.
     let source = || {
@@ -58,7 +59,7 @@ fn is_local(address: IpAddr) -> bool {
             .map(UdpSocket::local_addr)?
             .ok()
     };
-    if_addrs::get_if_addrs().map_or(true, |all| all.iter().any(is_its))
+    if_addrs::get_if_addrs().map_or(true, |all| all.iter().any(matches_interface))
         || source().is_some_and(|source| source.ip() == address)
 }
 
@@ -96,22 +97,23 @@ impl Policy {
     }
 
     /// Completes when new rules no longer allow everything that `route` can carry.
-    pub(crate) async fn revoked(&self, asked: SocketAddr, route: &Route) {
+    pub(crate) async fn revoked(&self, requested: SocketAddr, route: &Route) {
         let covers = |new: Route| {
-            new.is_open || !route.is_open && route.names.iter().all(|name| new.names.contains(name))
+            new.allows_any_host
+                || !route.allows_any_host && route.names.iter().all(|name| new.names.contains(name))
         };
         let mut changes = self.rules.subscribe();
-        while changes.changed().await.is_ok() && self.route(asked).is_some_and(covers) {}
+        while changes.changed().await.is_ok() && self.route(requested).is_some_and(covers) {}
     }
 
-    /// A question for any other name could carry data out.
+    /// Whether the sandbox may resolve a name. Queries for other names could exfiltrate data.
     pub(crate) fn may_look_up(&self, name: &str) -> bool {
         self.rules()
             .iter()
             .any(|rule| rule.to == Destination::Internet || rule.has_name(name))
     }
 
-    pub(crate) fn note_resolved(&self, name: &str, address: IpAddr) {
+    pub(crate) fn record_lookup(&self, name: &str, address: IpAddr) {
         let bypasses_proxy = self
             .settings
             .proxy
@@ -127,7 +129,7 @@ impl Policy {
         let names = resolved.entry(address).or_default();
         names.retain(|known| known != name);
         names.insert(0, name.to_owned());
-        names.truncate(NAMES_EACH_MAX);
+        names.truncate(NAMES_PER_ADDRESS_MAX);
     }
 
     /// Whether connections to a name may go through the egress proxy.
@@ -169,48 +171,48 @@ impl Policy {
         }
     }
 
-    fn route_by_name(&self, host: ProxiedHost, asked: SocketAddr) -> Option<Route> {
-        let (name, port) = (host.name, asked.port());
+    fn route_by_name(&self, host: ProxiedHost, requested: SocketAddr) -> Option<Route> {
+        let (name, port) = (host.name, requested.port());
         let all = self.rules();
         let mut rules = all.iter().filter(|rule| rule.has_port(port));
-        let is_open = rules.clone().any(|rule| rule.to == Destination::Internet);
-        if !is_open && !rules.any(|rule| rule.has_name(&name)) {
-            self.note_refused(format!("{name}:{port}"));
+        let allows_any_host = rules.clone().any(|rule| rule.to == Destination::Internet);
+        if !allows_any_host && !rules.any(|rule| rule.has_name(&name)) {
+            self.record_denial(format!("{name}:{port}"));
             return None;
         }
         let proxy = self.settings.proxy.as_ref()?.hop(&name, port);
         if proxy.is_none() && host.address.is_none() {
-            self.note_refused(format!(
+            self.record_denial(format!(
                 "{name}:{port} (the node cannot resolve it and has no proxy for this port)"
             ));
             return None;
         }
         Some(Route {
-            to: SocketAddr::new(host.address.unwrap_or(asked.ip()), port),
-            is_open,
+            to: SocketAddr::new(host.address.unwrap_or(requested.ip()), port),
+            allows_any_host,
             names: vec![name],
             proxy,
             needs_proxy: host.address.is_none(),
         })
     }
 
-    /// The way to where the run wants to go, if it may.
-    pub(crate) fn route(&self, asked: SocketAddr) -> Option<Route> {
-        if let Some(host) = self.placeholders.borrow().get(asked.ip()) {
-            return self.route_by_name(host, asked);
+    /// Returns the route to a destination, or `None` if the rules deny it.
+    pub(crate) fn route(&self, requested: SocketAddr) -> Option<Route> {
+        if let Some(host) = self.placeholders.borrow().get(requested.ip()) {
+            return self.route_by_name(host, requested);
         }
-        let address = match asked.ip().to_canonical() {
+        let address = match requested.ip().to_canonical() {
             address if address == V4.host => Ipv4Addr::LOCALHOST.into(),
             address if address == V6.host => Ipv6Addr::LOCALHOST.into(),
             address => address,
         };
-        let to = SocketAddr::new(address, asked.port());
+        let to = SocketAddr::new(address, requested.port());
         let all = self.rules();
         let rules = all.iter().filter(|rule| rule.has_port(to.port()));
         let mut names = self
             .resolved
             .borrow()
-            .get(&asked.ip())
+            .get(&requested.ip())
             .cloned()
             .unwrap_or_default();
         let known_as = names
@@ -220,17 +222,18 @@ impl Policy {
         let is_listed = rules
             .clone()
             .any(|rule| matches!(&rule.to, Destination::Range(range) if range.contains(address)));
-        let is_open = is_listed || rules.clone().any(|rule| rule.to == Destination::Internet);
-        if !is_open && names.is_empty() {
-            self.note_refused(format!("{known_as}{to}"));
+        let allows_any_host =
+            is_listed || rules.clone().any(|rule| rule.to == Destination::Internet);
+        if !allows_any_host && names.is_empty() {
+            self.record_denial(format!("{known_as}{to}"));
         } else if !is_listed && !is_public(address) {
-            self.note_refused(format!(
+            self.record_denial(format!(
                 "{known_as}{to} (a private or local address must be listed explicitly)"
             ));
         } else {
             return Some(Route {
                 to,
-                is_open,
+                allows_any_host,
                 names,
                 proxy: self.proxy_for(to),
                 needs_proxy: false,
@@ -239,20 +242,20 @@ impl Policy {
         None
     }
 
-    /// Whether a host may be asked for on a route.
+    /// Whether requests on this route may name `host`.
     pub(crate) fn admits(&self, route: &Route, host: &str) -> bool {
-        let may = route.is_open
+        let is_allowed = route.allows_any_host
             || self
                 .rules()
                 .iter()
                 .any(|rule| rule.has_name(host) && rule.has_port(route.to.port()));
-        if !may {
-            self.note_refused(format!("{host:?} at {}", route.to));
+        if !is_allowed {
+            self.record_denial(format!("{host:?} at {}", route.to));
         }
-        may
+        is_allowed
     }
 
-    /// The credentials for a host, if the route was found by its name.
+    /// Returns a host's credentials, but only if the route's address was resolved from that host's name.
     pub(crate) fn credentials<'a>(
         &'a self,
         route: &'a Route,
@@ -269,16 +272,23 @@ impl Policy {
             .filter(move |credential| is_for(&credential.host))
     }
 
-    pub(crate) fn note_refused(&self, what: String) {
+    pub(crate) fn record_denial(&self, description: String) {
         let mut refused = self.refused.borrow_mut();
-        // They were told, with the end of a command.
+        // A missing file means that the earlier denials were reported when a command exited.
         if !self.refusals_file.exists() {
             refused.clear();
         }
-        if refused.len() < REFUSALS_TOLD
-            && refused.insert(what.chars().filter(|c| !c.is_control()).take(160).collect())
+        if refused.len() < REPORTED_DENIALS_MAX
+            && refused.insert(
+                description
+                    .chars()
+                    .filter(|c| !c.is_control())
+                    .take(160)
+                    .collect(),
+            )
         {
-            let _only_a_hint = std::fs::write(
+            // The file is only a diagnostic hint.
+            let _ = std::fs::write(
                 &self.refusals_file,
                 Vec::from_iter(refused.iter().cloned()).join(", "),
             );

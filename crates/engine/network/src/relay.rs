@@ -27,21 +27,21 @@ use crate::packet::{self, Device};
 use crate::policy::Policy;
 use crate::{Settings, settings, tcp, udp};
 
-/// How long a run may take to come.
-const ARRIVAL: Duration = Duration::from_secs(60);
-/// How long what a run has sent last may take to leave.
+/// How long to wait for the sandbox's init to connect.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long open connections may drain after the sandbox exits.
 const LINGER: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PATH_BYTES_MAX: u64 = 8192;
 
 pub(crate) struct Relay {
     pub device: Device,
     pub policy: Policy,
     pub inside: SocketFactory,
-    /// Replace the host's resolver unless empty.
+    /// Name servers that replace the host's resolver, if any.
     pub name_servers: Vec<SocketAddr>,
     pub authority: Option<Authority>,
-    /// In the run's namespace.
+    /// Addresses of the relay's listeners in the sandbox's namespace.
     pub listeners: Vec<SocketAddr>,
     pub tcp: RefCell<tcp::Flows>,
 }
@@ -65,14 +65,15 @@ fn serve() -> BoxedResult<()> {
     let path = PathBuf::from(OsString::from_vec(path));
     let parts = path.parent().zip(path.file_name());
     let (dir, run) = parts.ok_or_else(|| io::Error::other("the supervisor sent no run"))?;
-    live(&listener, dir, &run.to_string_lossy())
+    serve_run(&listener, dir, &run.to_string_lossy())
 }
 
-fn live(listener: &UnixListener, dir: &Path, run: &str) -> BoxedResult<()> {
-    set_socket_timeout(listener, Timeout::Recv, Some(ARRIVAL))?;
-    let (mut first, _) = listener.accept()?;
-    let _goes_with_its_folder = std::fs::remove_file(dir.join(run));
-    let (namespace, process) = (receive(&first)?, receive(&first)?);
+fn serve_run(listener: &UnixListener, dir: &Path, run: &str) -> BoxedResult<()> {
+    set_socket_timeout(listener, Timeout::Recv, Some(ACCEPT_TIMEOUT))?;
+    let (mut init, _) = listener.accept()?;
+    // On failure, the socket is removed with its directory.
+    let _ = std::fs::remove_file(dir.join(run));
+    let (namespace, process) = (receive(&init)?, receive(&init)?);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(16)
@@ -80,7 +81,7 @@ fn live(listener: &UnixListener, dir: &Path, run: &str) -> BoxedResult<()> {
     LocalSet::new().block_on(&runtime, async {
         let started = start(dir, run, namespace).await;
         writeln!(
-            first,
+            init,
             "{}",
             started
                 .as_ref()
@@ -90,11 +91,11 @@ fn live(listener: &UnixListener, dir: &Path, run: &str) -> BoxedResult<()> {
         let (relay, published) = started?;
         watch(process)?.readable().await?.retain_ready();
         drop(published);
-        let ended = Instant::now();
+        let exited_at = Instant::now();
         loop {
-            sleep(PAUSE).await;
-            if relay.tcp.borrow().open == 0 || ended.elapsed() > LINGER {
-                // Without waiting for names that are being looked up.
+            sleep(POLL_INTERVAL).await;
+            if relay.tcp.borrow().open == 0 || exited_at.elapsed() > LINGER {
+                // Exit directly to avoid waiting for pending DNS lookups.
                 std::process::exit(0);
             }
         }
@@ -110,12 +111,12 @@ fn watch<T: std::os::fd::AsRawFd + Into<OwnedFd>>(fd: T) -> io::Result<AsyncFd<T
 }
 
 fn receive(from: &UnixStream) -> io::Result<OwnedFd> {
-    // Waits for it, which taking it does not.
+    // Peek to wait for the message, because `receive_fd` does not block.
     rustix::net::recv(from, &mut [0], rustix::net::RecvFlags::PEEK)?;
     prism_sys::stdio::receive_fd(from.as_fd())?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
-/// Of this thread and those that it starts.
+/// Drops the privileges of this thread and of the threads that it starts later.
 pub(crate) fn drop_privileges() -> io::Result<()> {
     prism_sys::creds::keep_capabilities(0)?;
     prism_sys::creds::no_new_privs()
@@ -190,12 +191,13 @@ async fn read_packets(relay: Rc<Relay>, mut rules: Option<RulesFile>) {
             udp.close_revoked(&relay);
         }
         match packet {
-            Some((ends, Some(header), payload)) => {
-                relay.tcp.borrow_mut().take(&relay, ends, header, payload)
-            }
-            Some((ends, None, payload)) => {
-                udp.take(&relay, ends, payload.to_vec());
-                // Its queue is short.
+            Some((endpoints, Some(header), payload)) => relay
+                .tcp
+                .borrow_mut()
+                .handle_segment(&relay, endpoints, header, payload),
+            Some((endpoints, None, payload)) => {
+                udp.handle_datagram(&relay, endpoints, payload.to_vec());
+                // Let the flow's task drain its short queue.
                 tokio::task::yield_now().await;
             }
             None => {}
@@ -203,11 +205,11 @@ async fn read_packets(relay: Rc<Relay>, mut rules: Option<RulesFile>) {
     }
 }
 
-/// The relay of the run before may hold the port a moment longer.
+/// Binds a port, retrying briefly because the previous run's relay may still hold it.
 async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     for _ in 0..25 {
         match TcpListener::bind(address).await {
-            Err(e) if e.kind() == io::ErrorKind::AddrInUse => sleep(PAUSE).await,
+            Err(e) if e.kind() == io::ErrorKind::AddrInUse => sleep(POLL_INTERVAL).await,
             bound => return bound,
         }
     }
@@ -218,8 +220,8 @@ async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
-            // Out of descriptors, until a connection ends.
-            Err(_) => sleep(PAUSE).await,
+            // Out of file descriptors: wait for a connection to close.
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -233,8 +235,8 @@ async fn publish(relay: Rc<Relay>, listener: TcpListener, port: u16) {
         relay.tcp.borrow_mut().open += 1;
         spawn_local(async move {
             if let Some(run) = relay.inside.connect(port).await {
-                tcp::prepare([&client, &run]);
-                tcp::carry(client, run).await;
+                tcp::set_socket_options([&client, &run]);
+                tcp::forward(client, run).await;
             }
             relay.tcp.borrow_mut().open -= 1;
         });

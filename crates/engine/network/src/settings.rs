@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 use crate::{authority, namespace};
 
 const FILE: &str = "settings.json";
-/// The machine's trusted roots, by which servers are checked that get a credential.
+/// File with the host's root certificates, used to verify the servers that receive credentials.
 pub(crate) const ROOTS: &str = "roots.pem";
 pub(crate) const KEY: &str = "authority.key";
 
-/// The rules.
+/// The network rules that a relay enforces.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Settings {
-    /// Where it may connect to.
+    /// Allowed outbound destinations.
     pub allow: Vec<EgressRule>,
-    /// What it publishes.
+    /// Ports published on the node.
     pub publish: Vec<PublishedPort>,
-    /// What is added to its requests; their hosts are allowed too.
+    /// Credentials to inject into requests. Their hosts are implicitly allowed.
     pub credentials: Vec<Credential>,
     /// Name servers to use instead of the host's resolver. The rules must allow their port 53.
     #[serde(default)]
@@ -34,12 +34,12 @@ pub struct Settings {
     pub proxy: Option<crate::EgressProxy>,
 }
 
-/// A header for the requests to one host.
+/// A header to inject into the requests to one host.
 #[derive(Serialize, Deserialize)]
 pub struct Credential {
-    /// Its name and port.
+    /// The host name and port.
     pub host: EgressRule,
-    /// Whether it is for HTTPS, or else for plain HTTP.
+    /// `true` for HTTPS requests, `false` for plain HTTP.
     pub tls: bool,
     /// `NAME: VALUE`
     pub header: String,
@@ -51,22 +51,19 @@ impl std::fmt::Debug for Credential {
     }
 }
 
-/// What a run is to see.
+/// Files to mount in the sandbox.
 #[derive(Debug)]
 pub struct GuestFiles {
-    /// Its `/etc/resolv.conf`.
+    /// The sandbox's `/etc/resolv.conf`.
     pub resolver: PathBuf,
-    /// The roots that it has to trust, if the relay stands in for a server.
+    /// The CA bundle that the sandbox must trust if the relay intercepts TLS.
     pub roots: Option<PathBuf>,
 }
 
 impl Settings {
-    /// Writes them into a folder. `roots` gives the machine's in PEM.
-    ///
-    /// # Errors
-    /// The disk's.
+    /// Writes the settings to `dir`. `roots` returns the host's root certificates as PEM.
     pub fn write(&self, dir: &Path, roots: impl FnOnce() -> String) -> io::Result<GuestFiles> {
-        // By another name first: a run from before a restart keeps the file that it has.
+        // Replace files by renaming, so that a run started before a restart keeps its version.
         let put = |name: &str, text: &str| {
             let path = dir.join(name);
             AtomicWrite::new(&path)
@@ -103,10 +100,11 @@ pub(crate) fn refusals_file(dir: &Path, run: &str) -> PathBuf {
     dir.join(format!("{run}.refused"))
 }
 
-/// The first few places that a run was kept from, for people.
+/// Returns and clears a human-readable list of the first few destinations that were denied to a run.
 pub fn take_refusals(dir: &Path, run: &RunId) -> Option<String> {
     let path = refusals_file(dir, run.as_str());
     let text = fs::read_to_string(&path).ok()?;
-    let _goes_with_its_folder = fs::remove_file(path);
+    // On failure, the file is removed with its directory.
+    let _ = fs::remove_file(path);
     Some(text)
 }

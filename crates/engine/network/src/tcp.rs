@@ -18,21 +18,22 @@ use crate::packet::AddressPair;
 use crate::policy::Route;
 use crate::relay::Relay;
 
-/// The ports of translated connections are taken in turn. One that is over keeps its own until then, for its last segments.
+/// Number of ports for translated connections, allocated round-robin. A closed connection keeps its
+/// port until it is reused, so its last segments are still delivered.
 const PORTS: u16 = 16_384;
 pub(crate) const OPEN_MAX: usize = 2_048;
-const HANDSHAKE: Duration = Duration::from_secs(30);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 enum State {
     Connecting,
     Accepting(oneshot::Sender<TcpStream>),
     Open,
-    Over,
+    Closed,
 }
 
 struct Flow {
-    ends: AddressPair,
-    /// The sequence number of its first segment; another one begins a new connection.
+    endpoints: AddressPair,
+    /// The sequence number of the SYN. A SYN with a different number starts a new connection.
     first: u32,
     state: State,
 }
@@ -41,19 +42,19 @@ struct Flow {
 pub(crate) struct Flows {
     by_port: HashMap<u16, Flow>,
     ports: HashMap<AddressPair, u16>,
-    last: u16,
+    last_port: u16,
     pub open: usize,
 }
 
 impl Flows {
-    pub(crate) fn take(
+    pub(crate) fn handle_segment(
         &mut self,
         relay: &Rc<Relay>,
-        ends @ (from, to): AddressPair,
+        endpoints @ (from, to): AddressPair,
         header: TcpHeader,
         payload: &[u8],
     ) {
-        let translated = Addresses::like(to.ip()).translated;
+        let translated = Addresses::for_family(to.ip()).translated;
         let Some(listener) = relay
             .listeners
             .iter()
@@ -64,17 +65,17 @@ impl Flows {
         };
         if from == listener && to.ip() == translated {
             if let Some(Flow {
-                ends: (run, server),
+                endpoints: (client, server),
                 ..
             }) = self.by_port.get(&to.port())
             {
-                relay.device.send_tcp((*server, *run), header, payload);
+                relay.device.send_tcp((*server, *client), header, payload);
             }
             return;
         }
         let known = self
             .ports
-            .get(&ends)
+            .get(&endpoints)
             .and_then(|port| self.by_port.get_key_value(port));
         match known.filter(|(_, flow)| !header.syn || flow.first == header.sequence_number) {
             Some((
@@ -91,81 +92,90 @@ impl Flows {
             }
             None if header.syn && self.open < OPEN_MAX => {
                 let port = self.add(Flow {
-                    ends,
+                    endpoints,
                     first: header.sequence_number,
                     state: State::Connecting,
                 });
                 let relay = relay.clone();
                 spawn_local(async move {
-                    if connect(&relay, ends, ((translated, port).into(), listener), &header)
-                        .await
-                        .is_none()
+                    if connect(
+                        &relay,
+                        endpoints,
+                        ((translated, port).into(), listener),
+                        &header,
+                    )
+                    .await
+                    .is_none()
                     {
-                        relay.device.reset(ends, &header);
+                        relay.device.reset(endpoints, &header);
                     }
                     let mut flows = relay.tcp.borrow_mut();
-                    flows.set(port, State::Over);
+                    flows.set_state(port, State::Closed);
                     flows.open -= 1;
                 });
             }
             None if header.rst => {}
-            None => relay.device.reset(ends, &header),
+            None => relay.device.reset(endpoints, &header),
         }
     }
 
     fn add(&mut self, flow: Flow) -> u16 {
         loop {
-            self.last = self.last % PORTS + 1;
+            self.last_port = self.last_port % PORTS + 1;
             if self
                 .by_port
-                .get(&self.last)
-                .is_none_or(|old| matches!(old.state, State::Over))
+                .get(&self.last_port)
+                .is_none_or(|old| matches!(old.state, State::Closed))
             {
                 break;
             }
         }
-        let ends = flow.ends;
-        if let Some(old) = self.by_port.insert(self.last, flow)
-            && self.ports.get(&old.ends) == Some(&self.last)
+        let endpoints = flow.endpoints;
+        if let Some(old) = self.by_port.insert(self.last_port, flow)
+            && self.ports.get(&old.endpoints) == Some(&self.last_port)
         {
-            self.ports.remove(&old.ends);
+            self.ports.remove(&old.endpoints);
         }
-        self.ports.insert(ends, self.last);
+        self.ports.insert(endpoints, self.last_port);
         self.open += 1;
-        self.last
+        self.last_port
     }
 
-    fn set(&mut self, port: u16, state: State) -> Option<State> {
+    fn set_state(&mut self, port: u16, state: State) -> Option<State> {
         Some(std::mem::replace(
             &mut self.by_port.get_mut(&port)?.state,
             state,
         ))
     }
 
-    /// The listener has a connection. One that the run has made to it directly is dropped.
+    /// Hands an accepted connection to its flow. Direct connections from the sandbox to the listener are dropped.
     pub(crate) fn accepted(&mut self, stream: TcpStream, from: SocketAddr) {
         let is_awaited = self
             .by_port
             .get(&from.port())
             .is_some_and(|flow| matches!(flow.state, State::Accepting(_)));
         if is_awaited
-            && from.ip() == Addresses::like(from.ip()).translated
-            && let Some(State::Accepting(waiting)) = self.set(from.port(), State::Open)
+            && from.ip() == Addresses::for_family(from.ip()).translated
+            && let Some(State::Accepting(sender)) = self.set_state(from.port(), State::Open)
         {
-            let _given_up = waiting.send(stream);
+            // The handshake may have timed out.
+            let _ = sender.send(stream);
         }
     }
 }
 
 /// Releases the held SYN to the listener, and returns the accepted connection.
-async fn handshake(relay: &Relay, translated: AddressPair, first: &TcpHeader) -> Option<TcpStream> {
-    let (waiting, accepted) = oneshot::channel();
+async fn handshake(relay: &Relay, translated: AddressPair, syn: &TcpHeader) -> Option<TcpStream> {
+    let (sender, accepted) = oneshot::channel();
     relay
         .tcp
         .borrow_mut()
-        .set(translated.0.port(), State::Accepting(waiting));
-    relay.device.send_tcp(translated, first.clone(), &[]);
-    tokio::time::timeout(HANDSHAKE, accepted).await.ok()?.ok()
+        .set_state(translated.0.port(), State::Accepting(sender));
+    relay.device.send_tcp(translated, syn.clone(), &[]);
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted)
+        .await
+        .ok()?
+        .ok()
 }
 
 async fn dial(relay: &Relay, route: &Route) -> Option<TcpStream> {
@@ -173,11 +183,11 @@ async fn dial(relay: &Relay, route: &Route) -> Option<TcpStream> {
         return proxy
             .connect()
             .await
-            .map_err(|why| relay.policy.note_refused(why))
+            .map_err(|why| relay.policy.record_denial(why))
             .ok();
     }
     match TcpStream::connect(route.to).await {
-        // Some servers take `localhost` for the other loopback alone.
+        // Some servers bind `localhost` to the IPv6 loopback only.
         Err(_) if route.to.ip() == std::net::Ipv4Addr::LOCALHOST => {
             TcpStream::connect((std::net::Ipv6Addr::LOCALHOST, route.to.port()))
                 .await
@@ -187,26 +197,26 @@ async fn dial(relay: &Relay, route: &Route) -> Option<TcpStream> {
     }
 }
 
-/// The life of a connection; `None` if it never came about.
+/// Handles a connection until it closes. Returns `None` if it could not be established or was revoked.
 async fn connect(
     relay: &Rc<Relay>,
-    ends: AddressPair,
+    endpoints: AddressPair,
     translated: AddressPair,
-    first: &TcpHeader,
+    syn: &TcpHeader,
 ) -> Option<()> {
-    if ends.1 == SocketAddr::new(RESOLVER, 53) {
-        crate::dns::serve_tcp(relay, handshake(relay, translated, first).await?).await;
+    if endpoints.1 == SocketAddr::new(RESOLVER, 53) {
+        crate::dns::serve_tcp(relay, handshake(relay, translated, syn).await?).await;
         return Some(());
     }
-    let route = relay.policy.route(ends.1)?;
+    let route = relay.policy.route(endpoints.1)?;
     tokio::select! {
         biased;
-        () = relay.policy.revoked(ends.1, &route) => {
+        () = relay.policy.revoked(endpoints.1, &route) => {
             // The run's next segment is then answered with a reset.
-            relay.tcp.borrow_mut().ports.remove(&ends);
+            relay.tcp.borrow_mut().ports.remove(&endpoints);
             None
         }
-        served = serve(relay, &route, translated, first) => served,
+        served = serve(relay, &route, translated, syn) => served,
     }
 }
 
@@ -214,41 +224,44 @@ async fn serve(
     relay: &Rc<Relay>,
     route: &Route,
     translated: AddressPair,
-    first: &TcpHeader,
+    syn: &TcpHeader,
 ) -> Option<()> {
     let server = dial(relay, route).await?;
-    let run = handshake(relay, translated, first).await?;
-    prepare([&run, &server]);
+    let client = handshake(relay, translated, syn).await?;
+    set_socket_options([&client, &server]);
     if route
         .proxy
         .as_ref()
         .is_some_and(ProxyHop::forwards_requests)
     {
-        let _both_ends_see_it_closed = crate::http::carry(
+        // On error, both peers see the connection close.
+        let _ = crate::http::proxy_connection(
             &relay.policy,
             (route, None),
-            Box::new(run),
+            Box::new(client),
             Box::new(server),
         )
         .await;
-    } else if route.is_open
+    } else if route.allows_any_host
         && route
             .names
             .iter()
             .all(|name| relay.policy.credentials(route, name).next().is_none())
     {
-        carry(run, server).await;
+        forward(client, server).await;
     } else {
-        let _both_ends_see_it_closed = crate::inspect::carry(relay, route, run, server).await;
+        // On error, both peers see the connection close.
+        let _ = crate::inspect::inspect_and_forward(relay, route, client, server).await;
     }
     Some(())
 }
 
-/// The run's own options end at the relay: so nothing is held back, and a dead peer is noticed.
-pub(crate) fn prepare(streams: [&TcpStream; 2]) {
+/// Enables `TCP_NODELAY` and keepalive, because the sandbox's own socket options apply only as far as the relay.
+pub(crate) fn set_socket_options(streams: [&TcpStream; 2]) {
     use rustix::net::sockopt::{set_socket_keepalive, set_tcp_keepidle};
     for stream in streams {
-        let _closed_already = (
+        // The connection may already be closed.
+        let _ = (
             stream.set_nodelay(true),
             set_socket_keepalive(stream, true),
             set_tcp_keepidle(stream, Duration::from_secs(60)),
@@ -256,12 +269,14 @@ pub(crate) fn prepare(streams: [&TcpStream; 2]) {
     }
 }
 
-/// Copies both ways. What breaks off at one end does so at the other, and does not look complete.
-pub(crate) async fn carry(mut one: TcpStream, mut other: TcpStream) {
+/// Copies data in both directions. An error resets both connections, so that a truncated stream
+/// does not look complete.
+pub(crate) async fn forward(mut one: TcpStream, mut other: TcpStream) {
     if tokio::io::copy_bidirectional_with_sizes(&mut one, &mut other, 32 << 10, 32 << 10)
         .await
         .is_err()
     {
-        let _closed_already = (one.set_zero_linger(), other.set_zero_linger());
+        // The connection may already be closed.
+        let _ = (one.set_zero_linger(), other.set_zero_linger());
     }
 }

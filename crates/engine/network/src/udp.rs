@@ -14,13 +14,13 @@ use crate::packet::AddressPair;
 use crate::relay::Relay;
 
 const FLOWS_MAX: usize = 256;
-const QUEUE: usize = 32;
-const IDLE: Duration = Duration::from_secs(120);
+const QUEUE_CAPACITY: usize = 32;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(crate) struct Flows {
     open: HashMap<AddressPair, mpsc::Sender<Vec<u8>>>,
-    questions: JoinSet<()>,
+    dns_queries: JoinSet<()>,
 }
 
 pub(crate) fn connected(to: SocketAddr) -> io::Result<UdpSocket> {
@@ -38,21 +38,25 @@ pub(crate) fn connected(to: SocketAddr) -> io::Result<UdpSocket> {
 impl Flows {
     /// Closes the flows that the current rules do not allow.
     pub(crate) fn close_revoked(&mut self, relay: &Relay) {
-        self.open
-            .retain(|(_, to), _| relay.policy.route(*to).is_some_and(|route| route.is_open));
+        self.open.retain(|(_, to), _| {
+            relay
+                .policy
+                .route(*to)
+                .is_some_and(|route| route.allows_any_host)
+        });
     }
 
-    pub(crate) fn take(
+    pub(crate) fn handle_datagram(
         &mut self,
         relay: &Rc<Relay>,
-        ends @ (from, to): AddressPair,
+        endpoints @ (from, to): AddressPair,
         payload: Vec<u8>,
     ) {
         let relay = relay.clone();
         if to == (RESOLVER, 53).into() {
-            while self.questions.try_join_next().is_some() {}
-            if self.questions.len() < FLOWS_MAX {
-                self.questions.spawn_local(async move {
+            while self.dns_queries.try_join_next().is_some() {}
+            if self.dns_queries.len() < FLOWS_MAX {
+                self.dns_queries.spawn_local(async move {
                     if let Some(reply) = crate::dns::answer_udp(&relay, &payload).await {
                         relay.device.send_udp((to, from), &reply);
                     }
@@ -60,38 +64,43 @@ impl Flows {
             }
             return;
         }
-        if self.open.get(&ends).is_none_or(mpsc::Sender::is_closed) {
-            // Not by name: nothing in a datagram says which host at that address it is for.
+        if self
+            .open
+            .get(&endpoints)
+            .is_none_or(mpsc::Sender::is_closed)
+        {
+            // Rules by host name do not apply, because a datagram does not identify the host it is for.
             let Some(route) = relay
                 .policy
                 .route(to)
-                .filter(|route| route.is_open && !route.needs_proxy)
+                .filter(|route| route.allows_any_host && !route.needs_proxy)
             else {
                 return;
             };
             self.open.retain(|_, flow| !flow.is_closed());
-            if let Some(any) = self.open.keys().nth(FLOWS_MAX).copied() {
-                self.open.remove(&any);
+            if let Some(evicted) = self.open.keys().nth(FLOWS_MAX).copied() {
+                self.open.remove(&evicted);
             }
-            let (flow, queue) = mpsc::channel(QUEUE);
-            spawn_local(carry(relay, ends, route.to, queue));
-            self.open.insert(ends, flow);
+            let (flow, queue) = mpsc::channel(QUEUE_CAPACITY);
+            spawn_local(forward(relay, endpoints, route.to, queue));
+            self.open.insert(endpoints, flow);
         }
-        let _lost = self.open[&ends].try_send(payload);
+        // Drop the datagram if the queue is full.
+        let _ = self.open[&endpoints].try_send(payload);
     }
 }
 
-async fn carry(
+async fn forward(
     relay: Rc<Relay>,
     (from, to): AddressPair,
-    real: SocketAddr,
+    upstream: SocketAddr,
     mut queue: mpsc::Receiver<Vec<u8>>,
 ) -> Option<()> {
-    let socket = tokio::net::UdpSocket::from_std(connected(real).ok()?).ok()?;
+    let socket = tokio::net::UdpSocket::from_std(connected(upstream).ok()?).ok()?;
     let mut buffer = vec![0; MTU as usize];
     loop {
         tokio::select! {
-            payload = tokio::time::timeout(IDLE, queue.recv()) => { socket.send(&payload.ok()??).await.ok()?; }
+            payload = tokio::time::timeout(IDLE_TIMEOUT, queue.recv()) => { socket.send(&payload.ok()??).await.ok()?; }
             length = socket.recv(&mut buffer) => relay.device.send_udp((to, from), &buffer[..length.ok()?]),
         }
     }

@@ -23,7 +23,7 @@ use prism_types::{Backoff, Millis, RunId, RunReport};
 
 use crate::hints;
 use crate::login::{self, RunLifetime};
-use crate::supervisor::{moved_from, still_runs};
+use crate::supervisor::{has_running_work, moved_from};
 use crate::wire::{ProtocolVersion, QueryResponse, Reply, Request, SupervisorQuery};
 
 /// Options for opening a [`ProcessRuntime`].
@@ -132,7 +132,7 @@ fn start(dir: &Path, idle: Duration, run_lifetime: RunLifetime) -> Result<(), Ru
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
-        crate::reaper::adopting(|| command.output())
+        crate::reaper::with_subreaper(|| command.output())
     };
     // If the systemd user manager cannot start it, the supervisor runs without cgroups and reports that.
     let managed_output =
@@ -198,7 +198,7 @@ fn stop_if_dir_moved(dir: &Path) -> Result<(), RuntimeError> {
     let (Ok(socket), Some(old)) = (dial(dir), moved_from(dir)) else {
         return Ok(());
     };
-    if still_runs(dir) {
+    if has_running_work(dir) {
         let (old, data) = (old.display(), dir.parent().unwrap_or(dir).display());
         return Err(RuntimeError::Unsupported(format!(
             "the data directory was moved while work started from {old} is still running: move it back, or stop that work with `prismd end --data-dir={data}`"
@@ -249,7 +249,7 @@ impl ProcessRuntime {
     /// Stops the supervisor of `dir` if it has no runs. Its replacement runs the current version
     /// and probes the host again.
     pub fn retire_idle(dir: &Path) {
-        if still_runs(dir) || dial(dir).is_err() {
+        if has_running_work(dir) || dial(dir).is_err() {
             return;
         }
         // Leave an unresponsive supervisor for the next `open` to handle.
@@ -619,7 +619,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn user_namespace(&self) -> Option<PathBuf> {
-        if crate::supervisor::has_powers_over_files() {
+        if crate::supervisor::has_file_capabilities() {
             return None;
         }
         let writer = self.shared.writer();

@@ -8,36 +8,37 @@ use std::path::Path;
 use prism_runtime::Capability;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 
-/// Owners, which only root may keep.
+/// Detects lost file ownership, which only a copy made by root preserves.
 pub fn owners_lost(home: &Path) -> Option<Capability> {
     let file = home.join("owners");
-    let found = witness(&file, || std::os::unix::fs::chown(&file, Some(1), None))?;
-    let what = "in existing sandboxes, files of other users are now owned by root or missing";
-    (found.uid() == 0).then(|| lost("owners", what, &file))
+    let found = existing_marker(&file, || std::os::unix::fs::chown(&file, Some(1), None))?;
+    let impact = "in existing sandboxes, files of other users are now owned by root or missing";
+    (found.uid() == 0).then(|| lost("owners", impact, &file))
 }
 
-/// Extended attributes, by which an overlay knows a directory that was removed and made anew. Root's are of another class.
+/// Detects lost extended attributes, which overlayfs uses to mark recreated directories as opaque.
+/// Root uses the `trusted` namespace and other users use `user`.
 pub fn attributes_lost(home: &Path, is_root: bool) -> Option<Capability> {
-    let class = if is_root { "trusted" } else { "user" };
-    let file = home.join(format!("{class}-attributes"));
-    let name = format!("{class}.prism");
-    witness(&file, || {
+    let namespace = if is_root { "trusted" } else { "user" };
+    let file = home.join(format!("{namespace}-attributes"));
+    let name = format!("{namespace}.prism");
+    existing_marker(&file, || {
         Ok(setxattr(&file, &name, b"1", XattrFlags::empty())?)
     })?;
-    let what = "in existing sandboxes, files in deleted image directories may reappear";
+    let impact = "in existing sandboxes, files in deleted image directories may reappear";
     getxattr(&file, &name, &mut [0; 1])
         .is_err()
-        .then(|| lost("attributes", what, &file))
+        .then(|| lost("attributes", impact, &file))
 }
 
-/// The same where they are there, but of the class that this supervisor's overlays do not read.
-pub fn powers_changed(home: &Path, is_root: bool) -> Option<Capability> {
-    let (class, had) = if is_root {
+/// Detects attributes that were written in the namespace that this supervisor's overlays do not read.
+pub fn privileges_changed(home: &Path, is_root: bool) -> Option<Capability> {
+    let (namespace, had) = if is_root {
         ("user", "lacked")
     } else {
         ("trusted", "had")
     };
-    let file = home.join(format!("{class}-attributes"));
+    let file = home.join(format!("{namespace}-attributes"));
     file.exists().then(|| Capability {
         name: "same-powers".into(),
         works: false,
@@ -52,27 +53,28 @@ pub fn powers_changed(home: &Path, is_root: bool) -> Option<Capability> {
     })
 }
 
-/// The file, if it is there from before. Else it is made and marked, where that can be done.
-fn witness(file: &Path, mark: impl FnOnce() -> io::Result<()>) -> Option<fs::Metadata> {
+/// Returns the marker file's metadata if it exists. Otherwise tries to create and mark it, and returns `None`.
+fn existing_marker(file: &Path, mark: impl FnOnce() -> io::Result<()>) -> Option<fs::Metadata> {
     let found = fs::metadata(file).ok();
     if found.is_none() {
-        let made = fs::write(file, "")
+        let created = fs::write(file, "")
             .and_then(|()| fs::set_permissions(file, fs::Permissions::from_mode(0o644)))
             .and_then(|()| mark());
-        if made.is_err() {
-            let _it_would_mislead = fs::remove_file(file);
+        if created.is_err() {
+            // An unmarked file would later look like lost metadata.
+            let _ = fs::remove_file(file);
         }
     }
     found
 }
 
-fn lost(kind: &str, what: &str, file: &Path) -> Capability {
+fn lost(kind: &str, impact: &str, file: &Path) -> Capability {
     Capability {
         name: format!("same-{kind}"),
         works: false,
         found: format!("the data directory was copied or transferred without its {kind}"),
         lost: format!(
-            "{what}: copy the data again as root (cp -a, or rsync -aHX), or remove {} if you do not need these sandboxes",
+            "{impact}: copy the data again as root (cp -a, or rsync -aHX), or remove {} if you do not need these sandboxes",
             file.display()
         ),
         required: false,

@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
-/// Written for sandboxes.
-const OWN: &[(&str, &str)] = &[
+/// Files generated for sandboxes, as (name, content).
+const GENERATED_FILES: &[(&str, &str)] = &[
     (
         "passwd",
         "root:x:0:0:root:/root:/bin/sh\nwww-data:x:33:33::/var/www:/usr/sbin/nologin\nuser:x:900:900::/home/user:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n",
@@ -16,7 +16,7 @@ const OWN: &[(&str, &str)] = &[
         "group",
         "root:x:0:\ntty:x:5:\nsudo:x:27:\nwww-data:x:33:\nusers:x:100:\nuser:x:900:\nnogroup:x:65534:\n",
     ),
-    // Nobody has a password. `su` wants to find that, and the limits that it is to set.
+    // No account has a password, but `su` requires the shadow and limits files.
     (
         "shadow",
         "root:*:19000:0:99999:7:::\nwww-data:*:19000:0:99999:7:::\nuser:*:19000:0:99999:7:::\nnobody:*:19000:0:99999:7:::\n",
@@ -24,9 +24,9 @@ const OWN: &[(&str, &str)] = &[
     ("security/limits.conf", ""),
     ("hosts", "127.0.0.1 localhost\n::1 localhost\n"),
     ("resolv.conf", ""),
-    // Root and the other users share their repositories.
+    // Let root and other users share Git repositories.
     ("gitconfig", "[safe]\n\tdirectory = *\n"),
-    // A login forgets the PATH that has `sudo`, and the encoding.
+    // A login shell resets the locale and the `PATH` entry for `sudo`, so restore them.
     (
         "profile",
         r#"PATH=/run/prism/bin:${PATH#/run/prism/bin:}
@@ -42,8 +42,9 @@ unset part
     ),
 ];
 
-/// Settings of programs and libraries, many of which look for them by a link in `/usr`. None of these is a place for passwords.
-const SETTINGS: &[&str] = &[
+/// Program and library configuration copied from the host, often the target of symlinks in `/usr`.
+/// None of these normally holds passwords.
+const HOST_CONFIGS: &[&str] = &[
     "ImageMagick-6",
     "ImageMagick-7",
     "OpenCL",
@@ -102,19 +103,20 @@ const SETTINGS: &[&str] = &[
     "xml",
 ];
 
-/// The same with versions in their names.
-const SETTINGS_OF: &[&str] = &["java-", "python2", "python3"];
+/// Prefixes of copied entries that have a version in their name.
+const HOST_CONFIG_PREFIXES: &[&str] = &["java-", "python2", "python3"];
 
-/// Most files and links that are copied, and the largest.
-const MANY: usize = 8_000;
-const LARGE: u64 = 4 << 20;
+/// Maximum number of entries to copy. `FILE_BYTES_MAX` limits the size of each file.
+const ENTRIES_MAX: usize = 8_000;
+const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// When that of this was last changed which tells where programs and libraries are, and what is mounted beneath `/usr`. Differs once something was installed.
+/// Modification times of the files that locate programs and libraries, and a digest of the mounts
+/// under `/usr`. It changes when software is installed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HostFingerprint([(i64, i64); 4], u64);
 
 impl HostFingerprint {
-    /// That of the host now.
+    /// Returns the host's current fingerprint.
     pub fn now() -> Self {
         let all = ["alternatives", "ld.so.cache", "localtime", "ssl/certs"];
         let changed = all.map(|name| {
@@ -125,77 +127,80 @@ impl HostFingerprint {
     }
 }
 
-/// Fills it from the host's.
-pub fn fill(etc: &Path) -> io::Result<()> {
+/// Populates `etc` with generated files and copies from the host's `/etc`.
+pub fn populate(etc: &Path) -> io::Result<()> {
     for dir in ["security", "nginx", "profile.d", "sudoers.d"] {
         fs::create_dir(etc.join(dir))?;
         fs::set_permissions(etc.join(dir), fs::Permissions::from_mode(0o755))?;
     }
-    for (name, text) in OWN {
+    for (name, text) in GENERATED_FILES {
         fs::write(etc.join(name), text)?;
-        // `passwd` keeps the mode when it puts hashes there.
+        // `passwd` preserves this mode when it writes password hashes.
         let mode = if *name == "shadow" { 0o640 } else { 0o644 };
         fs::set_permissions(etc.join(name), fs::Permissions::from_mode(mode))?;
     }
     symlink("/proc/self/mounts", etc.join("mtab"))?;
     let host = Path::new("/etc");
-    let mut left = MANY;
-    for name in SETTINGS {
-        copy(&host.join(name), &etc.join(name), &mut left);
+    let mut entries_left = ENTRIES_MAX;
+    for name in HOST_CONFIGS {
+        copy(&host.join(name), &etc.join(name), &mut entries_left);
     }
     let all = fs::read_dir(host).into_iter().flatten().flatten();
     for name in all.filter_map(|entry| entry.file_name().into_string().ok()) {
-        if SETTINGS_OF.iter().any(|prefix| name.starts_with(prefix)) {
-            copy(&host.join(&name), &etc.join(&name), &mut left);
+        if HOST_CONFIG_PREFIXES
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        {
+            copy(&host.join(&name), &etc.join(&name), &mut entries_left);
         }
     }
     php_extensions(host, etc)
 }
 
-/// Of PHP's settings only the lines that load its extensions: others in these files may hold passwords and licence keys.
+/// Copies only the lines of PHP's configuration that load extensions. Other lines may hold passwords and licence keys.
 fn php_extensions(host: &Path, etc: &Path) -> io::Result<()> {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
     for version in entries(&host.join("php")) {
-        let place = Path::new("php")
+        let conf_dir = Path::new("php")
             .join(version.file_name())
             .join("cli/conf.d");
-        fs::create_dir_all(etc.join(&place))?;
-        for dir in place.ancestors().take(4) {
+        fs::create_dir_all(etc.join(&conf_dir))?;
+        for dir in conf_dir.ancestors().take(4) {
             fs::set_permissions(etc.join(dir), fs::Permissions::from_mode(0o755))?;
         }
-        for file in entries(&host.join(&place)) {
+        for file in entries(&host.join(&conf_dir)) {
             let text = fs::read_to_string(file.path()).unwrap_or_default();
             let loads = |line: &&str| {
                 let key = line.split('=').next().unwrap_or_default();
                 ["extension", "zend_extension"].contains(&key.trim())
             };
-            let own = etc.join(&place).join(file.file_name());
+            let target = etc.join(&conf_dir).join(file.file_name());
             fs::write(
-                &own,
+                &target,
                 text.split_inclusive('\n').filter(loads).collect::<String>(),
             )?;
-            fs::set_permissions(own, fs::Permissions::from_mode(0o644))?;
+            fs::set_permissions(target, fs::Permissions::from_mode(0o644))?;
         }
     }
     Ok(())
 }
 
-/// Copies what everybody may read. A host without it gives a sandbox without it.
-fn copy(from: &Path, to: &Path, left: &mut usize) {
-    let in_usr = fs::canonicalize(from).is_ok_and(|place| place.starts_with("/usr"));
+/// Copies world-readable files. Anything that the host lacks is skipped.
+fn copy(from: &Path, to: &Path, entries_left: &mut usize) {
+    let in_usr = fs::canonicalize(from).is_ok_and(|resolved| resolved.starts_with("/usr"));
     match fs::read_link(from) {
         Ok(target) if in_usr => drop(symlink(target, to)),
-        _ => copy_content(from, to, left),
+        _ => copy_content(from, to, entries_left),
     }
 }
 
-fn copy_content(from: &Path, to: &Path, left: &mut usize) {
+fn copy_content(from: &Path, to: &Path, entries_left: &mut usize) {
     let Ok(meta) = fs::metadata(from) else { return };
     let mode = meta.permissions().mode();
-    if meta.is_file() && mode & 0o4 != 0 && meta.len() <= LARGE {
+    if meta.is_file() && mode & 0o4 != 0 && meta.len() <= FILE_BYTES_MAX {
         let written = fs::read(from)
             .and_then(|content| fs::write(to, content))
-            // With another time, Python compiles its `sitecustomize.py` anew at every start.
+            // Preserve the modification time, or Python recompiles `sitecustomize.py` on every start.
             .and_then(|()| fs::File::open(to)?.set_modified(meta.modified()?))
             .and_then(|()| fs::set_permissions(to, fs::Permissions::from_mode(mode & 0o755)));
         if written.is_err() {
@@ -204,15 +209,15 @@ fn copy_content(from: &Path, to: &Path, left: &mut usize) {
     } else if meta.is_dir() && mode & 0o5 == 0o5 && fs::create_dir(to).is_ok() {
         let _ = fs::set_permissions(to, fs::Permissions::from_mode(0o755));
         for entry in fs::read_dir(from).into_iter().flatten().flatten() {
-            if *left == 0 {
+            if *entries_left == 0 {
                 return;
             }
-            *left -= 1;
+            *entries_left -= 1;
             let (from, to) = (entry.path(), to.join(entry.file_name()));
-            // Links stay what they are, wherever they lead: most into `/usr`.
+            // Copy symlinks unchanged. Most point into `/usr`.
             match fs::read_link(&from) {
                 Ok(target) => drop(symlink(target, to)),
-                Err(_) => copy_content(&from, &to, left),
+                Err(_) => copy_content(&from, &to, entries_left),
             }
         }
     }
@@ -223,14 +228,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_has_the_time_that_compiled_files_know_it_by() {
+    fn a_copy_preserves_the_modification_time() {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("a.py"), dir.path().join("b.py"));
-        let then = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_700_000_000);
-        fs::File::create(&from).unwrap().set_modified(then).unwrap();
+        let mtime = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_700_000_000);
+        fs::File::create(&from)
+            .unwrap()
+            .set_modified(mtime)
+            .unwrap();
         fs::set_permissions(&from, fs::Permissions::from_mode(0o644)).unwrap();
         copy(&from, &to, &mut 1);
-        assert_eq!(fs::metadata(to).unwrap().modified().unwrap(), then);
+        assert_eq!(fs::metadata(to).unwrap().modified().unwrap(), mtime);
     }
 
     #[test]
@@ -241,7 +249,7 @@ mod tests {
         fs::write(&real, "; a\nextension = a.so\na.license=secret\n").unwrap();
         symlink(real, host.path().join(name)).unwrap();
         php_extensions(host.path(), etc.path()).unwrap();
-        let own = fs::read_to_string(etc.path().join(name)).unwrap();
-        assert_eq!(own, "extension = a.so\n");
+        let copied = fs::read_to_string(etc.path().join(name)).unwrap();
+        assert_eq!(copied, "extension = a.so\n");
     }
 }

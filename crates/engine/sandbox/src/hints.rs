@@ -7,26 +7,26 @@ use rustix::fs::StatVfsMountFlags;
 
 use crate::container::in_container;
 
-/// Where a command for a task's processes or files is to be given.
-pub fn where_it_ran() -> &'static str {
+/// Tells the user where to run a command that acts on a task's processes or files.
+pub fn run_location() -> &'static str {
     match in_container() {
         true => "in the container where it ran",
         false => "on the node where it ran",
     }
 }
 
-/// What is lost where a sandbox cannot have its files on disk.
+/// Hint for a data directory that cannot hold disk-backed sandbox files.
 pub const NO_DISK: &str = "long-lived sandboxes and tasks with `resources.disk` need a data directory \
     that supports overlayfs: in a container, mount a writable volume there \
     (docker run -v, or an emptyDir), or choose another directory with \
     PRISM_DATA_DIR (server only) or XDG_STATE_HOME (also `prismctl run`)";
 
-/// What to do where a sandbox is made, and finds no programs.
+/// Hint for a sandbox that starts but finds no basic tools.
 pub const NO_TOOLS: &str = "the sandbox check needs sh, grep and coreutils on this host or container \
     image: install them, or use a base image that has them, such as \
     debian:stable-slim";
 
-/// What to do where a sandbox is made, and its program cannot work with files.
+/// Hint for a sandbox that starts but whose file operations fail.
 pub const NO_FILES: &str = "sandboxes start but cannot use their files: put the data directory on a regular local file system (XDG_STATE_HOME, prismd --data-dir)";
 
 const CONTAINER: &str = "cannot create sandboxes; allow them in this container with docker run \
@@ -49,11 +49,11 @@ const APPARMOR: &str = "cannot create sandboxes; this distribution requires an A
 
 const USERNS: &str = "cannot create sandboxes as a non-root user; allow user namespaces: sudo sysctl kernel.unprivileged_userns_clone=1";
 
-const OLD: &str = "cannot create sandboxes as a non-root user before Linux 5.11; run Prism as \
+const OLD_KERNEL: &str = "cannot create sandboxes as a non-root user before Linux 5.11; run Prism as \
     root; alternatively, run unsandboxed with `prismctl run`, or with \
     `isolation: none` on a server started with --allow-plain";
 
-const NONE: &str = "cannot create sandboxes; user namespaces are disabled: run sudo sysctl \
+const USERNS_DISABLED: &str = "cannot create sandboxes; user namespaces are disabled: run sudo sysctl \
     user.max_user_namespaces=15000 (for a container, on its host); \
     alternatively, run unsandboxed with `prismctl run`, or with `isolation: \
     none` on a server started with --allow-plain";
@@ -63,17 +63,17 @@ const CHROOT: &str = "cannot create sandboxes; the kernel does not allow user na
     (systemd-nspawn -D DIR); alternatively, run unsandboxed with `prismctl \
     run`, or with `isolation: none` on a server started with --allow-plain";
 
-/// Why there are no sandboxes where the data is in a home whose key is in the keyring of the login.
+/// Error for a data directory encrypted with a key from the login session's keyring.
 pub const NO_KEY: &str = "the data directory is encrypted with a login session key (fscrypt v1) that sandboxes cannot access";
 
-/// What to do then.
+/// Hint for a data directory encrypted with a login session key.
 pub const NO_KEY_ADVICE: &str = "cannot create sandboxes; move the data directory (XDG_STATE_HOME, prismd --data-dir) and volumes elsewhere, or switch to fscrypt v2";
 
-/// What to do where no program may be run in the data directory.
-pub const ELSEWHERE: &str =
+/// Hint for a data directory mounted `noexec`.
+pub const NOEXEC_ADVICE: &str =
     "mount it with exec, or move the data directory (XDG_STATE_HOME, prismd --data-dir)";
 
-const FILTER: &str = "cannot create sandboxes; this process has a seccomp filter, typically from \
+const SECCOMP_FILTER: &str = "cannot create sandboxes; this process has a seccomp filter, typically from \
     a container, Flatpak or a service with RestrictNamespaces=, \
     ProtectHostname= or SystemCallFilter=: remove the filter; alternatively, \
     run unsandboxed with `prismctl run`, or with `isolation: none` on a server \
@@ -85,13 +85,13 @@ const EMULATED: &str = "cannot create sandboxes under a CPU emulator: build Pris
 
 const OTHER: &str = "cannot create sandboxes; see the failed checks below";
 
-/// What is lost without any sandbox, and what would help.
+/// Explains why sandboxes cannot be created on this host and suggests a fix.
 pub fn no_sandbox() -> String {
-    let is = |path: &str, value: &str| {
+    let sysctl_is = |path: &str, value: &str| {
         std::fs::read_to_string(Path::new("/proc/sys").join(path))
             .is_ok_and(|found| found.trim() == value)
     };
-    let user = !rustix::process::getuid().is_root() || !is_first_namespace();
+    let is_rootless = !rustix::process::getuid().is_root() || !in_initial_user_namespace();
     if let Some(setting) = forbidden_namespace() {
         return format!(
             "cannot create sandboxes; a required namespace type is disabled: sudo sysctl {setting}=15000"
@@ -101,38 +101,38 @@ pub fn no_sandbox() -> String {
         EMULATED
     } else if in_chroot() {
         CHROOT
-    } else if is("user/max_user_namespaces", "0") {
-        NONE
-    } else if in_container() && !has_filter() {
+    } else if sysctl_is("user/max_user_namespaces", "0") {
+        USERNS_DISABLED
+    } else if in_container() && !has_seccomp_filter() {
         UNFILTERED
     } else if in_container() {
         CONTAINER
-    } else if user && is("kernel/apparmor_restrict_unprivileged_userns", "1") {
+    } else if is_rootless && sysctl_is("kernel/apparmor_restrict_unprivileged_userns", "1") {
         APPARMOR
-    } else if user && is("kernel/unprivileged_userns_clone", "0") {
+    } else if is_rootless && sysctl_is("kernel/unprivileged_userns_clone", "0") {
         USERNS
-    } else if user && is_older_than((5, 11)) {
-        OLD
-    } else if has_filter() {
-        FILTER
+    } else if is_rootless && is_older_than((5, 11)) {
+        OLD_KERNEL
+    } else if has_seccomp_filter() {
+        SECCOMP_FILTER
     } else {
         OTHER
     };
     hint.to_owned()
 }
 
-/// Whether accounts have a service for a server of their own, which cargo does not install.
+/// Whether the `prismd` systemd user unit is installed. `cargo install` does not provide it.
 pub fn has_user_unit() -> bool {
     Path::new("/usr/lib/systemd/user/prismd.service").exists()
 }
 
-/// What would bring control groups.
-pub fn no_groups() -> &'static str {
-    let of_kernel = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers");
-    let has_systemd = Path::new("/run/systemd/system").exists() && of_kernel.is_ok();
+/// Explains how to make cgroups available.
+pub fn no_cgroups() -> &'static str {
+    let controllers = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers");
+    let has_systemd = Path::new("/run/systemd/system").exists() && controllers.is_ok();
     if in_container() {
         "the container's own limits still apply to all tasks together; per-task limits need a writable /sys/fs/cgroup"
-    } else if of_kernel.is_ok_and(|all| !all.split_whitespace().any(|c| c == "memory")) {
+    } else if controllers.is_ok_and(|all| !all.split_whitespace().any(|c| c == "memory")) {
         "the kernel's memory controller is disabled: add cgroup_enable=memory to \
          the kernel command line (/boot/firmware/cmdline.txt on a Raspberry Pi), \
          remove cgroup_disable=memory, and reboot"
@@ -148,8 +148,8 @@ pub fn no_groups() -> &'static str {
     }
 }
 
-/// What to add where a process of ours has died with this wait status.
-pub fn how_it_died(status: Option<i32>) -> String {
+/// Returns an error suffix that explains the wait status of a Prism process killed by a signal.
+pub fn signal_suffix(status: Option<i32>) -> String {
     match status.filter(|raw| libc::WIFSIGNALED(*raw)).map(|raw| libc::WTERMSIG(raw)) {
         Some(libc::SIGSYS) => ": killed by a seccomp filter that blocks system calls needed for sandboxes; check the service's SystemCallFilter= (systemctl cat prismd)".to_owned(),
         Some(signal) => format!(": {}", prism_types::signal_text(signal)),
@@ -157,9 +157,9 @@ pub fn how_it_died(status: Option<i32>) -> String {
     }
 }
 
-/// What to add to an error that a service's filter of system calls may be the cause of.
-pub fn of_refusal(error: &str) -> &'static str {
-    match error.contains("Operation not permitted") && has_filter() && !in_container() {
+/// Returns an error suffix if the service's seccomp filter may have caused `error`.
+pub fn seccomp_suffix(error: &str) -> &'static str {
+    match error.contains("Operation not permitted") && has_seccomp_filter() && !in_container() {
         true => {
             "; the service's RestrictSUIDSGID= or SystemCallFilter= setting blocks this (systemctl cat prismd)"
         }
@@ -167,21 +167,21 @@ pub fn of_refusal(error: &str) -> &'static str {
     }
 }
 
-/// The setting that forbids a kind of namespace, other than those of users.
+/// Returns the sysctl that disables a required namespace type, other than user namespaces.
 fn forbidden_namespace() -> Option<String> {
     let all =
         ["cgroup", "ipc", "mnt", "net", "pid", "uts"].map(|kind| format!("max_{kind}_namespaces"));
     let is_zero = |name: &String| {
         std::fs::read_to_string(Path::new("/proc/sys/user").join(name))
-            .is_ok_and(|most| most.trim() == "0")
+            .is_ok_and(|max| max.trim() == "0")
     };
     all.into_iter()
         .find(is_zero)
         .map(|name| format!("user.{name}"))
 }
 
-/// Why a namespace was not made. The kernel says "no space" of a limit on their number.
-pub fn of_namespace(error: &std::io::Error) -> String {
+/// Describes a failure to create a namespace. The kernel reports the count limit as `ENOSPC`.
+pub fn namespace_error(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::StorageFull => {
             "namespace limit reached (user.max_*_namespaces)".to_owned()
@@ -190,10 +190,10 @@ pub fn of_namespace(error: &std::io::Error) -> String {
     }
 }
 
-/// Why another namespace was refused.
+/// Error for reaching the limit on user namespaces.
 pub const NO_MORE_NAMESPACES: &str = "namespace limit reached (user.max_user_namespaces)";
 
-/// Why there can be no user namespace. The kernel says "no space" of a limit on their number.
+/// Describes a failure to create a user namespace. The kernel reports the count limit as `ENOSPC`.
 pub fn no_user_namespace(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::StorageFull => {
@@ -217,21 +217,21 @@ pub fn no_user_namespace(error: &std::io::Error) -> String {
     }
 }
 
-/// Whether this is root without the power to be root in a namespace of its own.
+/// Whether this is root without `CAP_SETFCAP`, which it needs to map root in a new user namespace.
 fn lacks_setfcap() -> bool {
     const SETFCAP: u32 = 31;
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let has = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-    let has = has.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
-    rustix::process::geteuid().is_root() && has.is_some_and(|bits| bits & (1 << SETFCAP) == 0)
+    let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
+    let effective = effective.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
+    rustix::process::geteuid().is_root() && effective.is_some_and(|bits| bits & (1 << SETFCAP) == 0)
 }
 
-/// Whether all ids of the host are there, as in no user namespace but its own.
-fn is_first_namespace() -> bool {
+/// Whether the full UID range is mapped, as in the initial user namespace.
+fn in_initial_user_namespace() -> bool {
     std::fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| map.contains("4294967295"))
 }
 
-/// Why no supervisor can begin here: it is this program started again, and reads `/proc`.
+/// Returns the reason a supervisor cannot start here, if any. It has to re-execute this program and read `/proc`.
 pub fn no_supervisor() -> Option<&'static str> {
     if Path::new("/proc/self").symlink_metadata().is_err() {
         return Some("/proc is not mounted here: mount -t proc proc /proc");
@@ -248,41 +248,41 @@ pub fn no_supervisor() -> Option<&'static str> {
     )
 }
 
-/// Whether no program may be run from the file system of a path.
+/// Whether `path` is on a file system mounted `noexec`.
 pub fn is_noexec(path: &Path) -> bool {
     let flags = rustix::fs::statvfs(path).map(|found| found.f_flag);
     flags.is_ok_and(|flags| flags.contains(StatVfsMountFlags::NOEXEC))
 }
 
-/// What a plain process with its files beneath `data` may have lacked: a shell ends with 126 where it may not run a program.
-pub fn of_status(exit: prism_types::ExitStatus, data: &Path) -> Option<String> {
+/// Returns a hint if an unsandboxed process may have failed because `data` is mounted `noexec`. A
+/// shell exits with 126 when it cannot execute a program.
+pub fn noexec_hint(exit: prism_types::ExitStatus, data: &Path) -> Option<String> {
     (exit == prism_types::ExitStatus::Code(126) && is_noexec(data)).then(|| {
         format!(
-            "its files are on a file system that is {noexec}; {ELSEWHERE}",
+            "its files are on a file system that is {noexec}; {NOEXEC_ADVICE}",
             noexec = MessageMarker::NoexecMount
         )
     })
 }
 
-/// Whether the root directory is another one than that of the mount namespace: then it is no mount of its own, or the first process has
-/// another.
+/// Detects a chroot: either `/` is not a mount point, or PID 1 has a different root in the same mount namespace.
 fn in_chroot() -> bool {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let is_mount = |line: &str| line.split(' ').nth(4) == Some("/");
     if !mounts.is_empty() && !mounts.lines().any(is_mount) {
         return true;
     }
-    let same = |what: &str| {
-        let [own, first] = ["self", "1"].map(|whose| {
-            let found = rustix::fs::stat(format!("/proc/{whose}/{what}")).ok()?;
+    let same = |entry: &str| {
+        let [own, init] = ["self", "1"].map(|pid| {
+            let found = rustix::fs::stat(format!("/proc/{pid}/{entry}")).ok()?;
             Some((found.st_dev, found.st_ino))
         });
-        own.zip(first).map(|(own, first)| own == first)
+        own.zip(init).map(|(own, init)| own == init)
     };
     same("ns/mnt") == Some(true) && same("root") == Some(false)
 }
 
-fn has_filter() -> bool {
+fn has_seccomp_filter() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     status.lines().any(|line| line == "Seccomp:\t2")
 }

@@ -8,65 +8,65 @@ use std::time::{Duration, Instant};
 
 use prism_sys::process::{self, Fork, SingleThread};
 
-/// The table is long on some machines, and tasks begin by the thousand.
-const REREAD: Duration = Duration::from_secs(1);
-/// How long everything waits for a file server.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long the digest is cached. The mount table can be long, and tasks start by the thousand.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+/// Maximum time the supervisor blocks on a file server.
+const AUTOMOUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 thread_local! {
-    static LAST: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
+    static CACHE: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
 }
 
-/// Differs once something was mounted or unmounted there.
+/// Returns a hash that changes when the mounts under `/usr` change.
 pub fn digest() -> u64 {
-    if let Some((_, digest)) = LAST.get().filter(|(read, _)| read.elapsed() < REREAD) {
+    if let Some((_, digest)) = CACHE.get().filter(|(read, _)| read.elapsed() < CACHE_TTL) {
         return digest;
     }
     let mut hasher = DefaultHasher::new();
-    shown(&table()).for_each(|mount| mount.hash(&mut hasher));
-    LAST.set(Some((Instant::now(), hasher.finish())));
+    usr_mounts(&table()).for_each(|mount| mount.hash(&mut hasher));
+    CACHE.set(Some((Instant::now(), hasher.finish())));
     hasher.finish()
 }
 
-/// The places beneath a folder that an automounter has.
-fn automatic(top: &Path) -> Vec<String> {
+/// Returns the autofs mount points under `top`.
+fn autofs_points(top: &Path) -> Vec<String> {
     let table = table();
-    let all = all(&table)
-        .filter(|mount| mount.kind == "autofs" && Path::new(mount.point).starts_with(top));
-    all.map(|mount| mount.point.to_owned()).collect()
+    let mounts = parse_mounts(&table)
+        .filter(|mount| mount.fs_type == "autofs" && Path::new(mount.point).starts_with(top));
+    mounts.map(|mount| mount.point.to_owned()).collect()
 }
 
-/// Has the automounter mount what it would at the first look beneath a folder, however long that takes.
-pub fn demand_beneath(top: &Path) {
-    automatic(top)
+/// Triggers the automounts under `top`, without a timeout.
+pub fn trigger_automounts_under(top: &Path) {
+    autofs_points(top)
         .iter()
         .for_each(|at| drop(std::fs::read_dir(at)));
 }
 
-/// The same beneath `/usr`, for a process that must not wait long.
-pub fn demand(proof: SingleThread) {
-    LAST.set(None);
+/// Triggers the automounts under `/usr` from a child process, with a timeout.
+pub fn trigger_automounts(proof: SingleThread) {
+    CACHE.set(None);
     let top = Path::new("/usr");
-    if automatic(top).is_empty() {
+    if autofs_points(top).is_empty() {
         return;
     }
     match process::fork(proof, 0, None) {
         Ok(Fork::Child) => {
-            demand_beneath(top);
+            trigger_automounts_under(top);
             process::exit(0)
         }
         Ok(Fork::Parent(pid)) => {
-            let began = Instant::now();
+            let started = Instant::now();
             while matches!(process::reap(Some(pid), false), Ok(None)) {
-                if began.elapsed() > PATIENCE {
-                    // The mount goes on, and changes the digest when it is there.
-                    let _it_may_be_over = process::kill(pid.cast_signed(), libc::SIGKILL);
+                if started.elapsed() > AUTOMOUNT_TIMEOUT {
+                    // The mount continues, and changes the digest when it completes.
+                    let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
                     return;
                 }
                 std::thread::sleep(Duration::from_millis(5));
             }
         }
-        // Whoever makes the template next will say why.
+        // The next template build reports the error.
         Err(_) => {}
     }
 }
@@ -75,7 +75,7 @@ pub fn demand(proof: SingleThread) {
 struct Mount<'a> {
     id: &'a str,
     point: &'a str,
-    kind: &'a str,
+    fs_type: &'a str,
 }
 
 fn table() -> String {
@@ -83,23 +83,23 @@ fn table() -> String {
     String::from_utf8_lossy(&table).into_owned()
 }
 
-/// The places in `/proc` that something is mounted on.
+/// Returns the mount points under `/proc`.
 pub fn in_proc() -> Vec<String> {
     let table = table();
-    let points = all(&table).map(|mount| mount.point);
+    let points = parse_mounts(&table).map(|mount| mount.point);
     let covered = points.filter(|point| point.starts_with("/proc/"));
     covered.map(str::to_owned).collect()
 }
 
-fn shown(table: &str) -> impl Iterator<Item = Mount<'_>> {
-    all(table).filter(|mount| Path::new(mount.point).starts_with("/usr"))
+fn usr_mounts(table: &str) -> impl Iterator<Item = Mount<'_>> {
+    parse_mounts(table).filter(|mount| Path::new(mount.point).starts_with("/usr"))
 }
 
-fn all(table: &str) -> impl Iterator<Item = Mount<'_>> {
+fn parse_mounts(table: &str) -> impl Iterator<Item = Mount<'_>> {
     table.lines().filter_map(|line| {
         let mut fields = line.split(' ');
         let (id, point) = (fields.next()?, fields.nth(3)?);
-        let kind = fields.skip_while(|field| *field != "-").nth(1)?;
-        Some(Mount { id, point, kind })
+        let fs_type = fields.skip_while(|field| *field != "-").nth(1)?;
+        Some(Mount { id, point, fs_type })
     })
 }

@@ -222,7 +222,7 @@ fn fork(
                 terminal,
                 exec_notifier: begun,
             };
-            child::plain((proof, entry, header.grouped), &joins, launch, stdio)
+            child::exec_unsandboxed((proof, entry, header.grouped), &joins, launch, stdio)
         }
     }
     Some(())

@@ -48,7 +48,7 @@ pub use cgroup::leave_service;
 pub use channel::open_channel;
 pub use child::guest;
 pub use client::{Config, ProcessRuntime};
-pub use container::{goes_with_container, in_container};
+pub use container::{in_container, is_ephemeral_in_container};
 pub use etc::HostFingerprint;
 pub use file_ops::{FileOp, FileOutcome, Helpers, image_error};
 pub use hints::{has_user_unit, is_noexec};
@@ -60,8 +60,8 @@ pub use reaper::reaping_supervisors;
 pub use scratch::{create_empty, recycle};
 pub use slots::IDS_PER_SLOT;
 pub use supervisor::{
-    LogSegments, is_full_root, maybe_supervise, shared_service, still_runs, supervised_directories,
-    supervisor_main, take_survivors,
+    LogSegments, has_running_work, is_full_root, maybe_supervise, shared_service,
+    supervised_directories, supervisor_main, take_survivors,
 };
 pub use template::{host_dirs, skeleton as write_host_skeleton};
-pub use work_paths::{is_in_machines_work, work_paths};
+pub use work_paths::{exists_in_host_work, work_paths};

@@ -6,25 +6,27 @@ use std::process::{Command, Stdio};
 
 use crate::cgroup;
 
-/// How long what runs is to stay.
+/// How long the started work must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunLifetime {
-    /// As long as the login it was begun in, at most.
+    /// At most until the login session that started it ends.
     Login,
-    /// Also after it. The user manager ends all that is its own when its user's last login ends, unless the user lingers.
-    Longer,
+    /// Beyond the login session. The user manager stops its units at the user's last logout, unless
+    /// lingering is enabled.
+    BeyondLogin,
 }
 
-/// A command that starts this program again under the user manager, for its arguments to be added; `None` where that is not needed, or
-/// would end what is to stay.
-pub fn under_user_manager(stay: RunLifetime) -> Option<Command> {
+/// Returns a command that re-executes this program under the user manager. The caller adds the arguments.
+///
+/// Returns `None` if that is unnecessary, or if the user manager would stop the work too early.
+pub fn under_user_manager(lifetime: RunLifetime) -> Option<Command> {
     let uid = rustix::process::getuid();
-    if uid.is_root() || cgroup::can_create_cgroups() || !is_of_login(uid.as_raw()) {
+    if uid.is_root() || cgroup::can_create_cgroups() || !in_login_session(uid.as_raw()) {
         return None;
     }
     let runtime = PathBuf::from(format!("/run/user/{}", uid.as_raw()));
     if !runtime.join("systemd/private").exists()
-        || stay == RunLifetime::Longer && !lingers(uid.as_raw())
+        || lifetime == RunLifetime::BeyondLogin && !lingers(uid.as_raw())
     {
         return None;
     }
@@ -43,22 +45,23 @@ pub fn under_user_manager(stay: RunLifetime) -> Option<Command> {
     Some(command)
 }
 
-/// Whether this process belongs to a login of its user. What a service or a timer has begun under the same account must not end with one.
-fn is_of_login(uid: u32) -> bool {
+/// Whether this process belongs to a login session of its user. Work started by a service or timer
+/// under the same account must survive logout.
+fn in_login_session(uid: u32) -> bool {
     let slice = format!("/user-{uid}.slice/");
     std::fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(&slice))
 }
 
-/// By a name that is this program's in another process too.
+/// Returns a path to this executable that is also valid in other processes.
 fn own_program() -> PathBuf {
     Path::new("/proc")
         .join(std::process::id().to_string())
         .join("exe")
 }
 
-/// Whether what a user's manager runs outlives the user's logins.
+/// Whether lingering is enabled, so that the user manager keeps running after logout.
 pub fn lingers(uid: u32) -> bool {
-    let asked = Command::new("loginctl")
+    let result = Command::new("loginctl")
         .args([
             "show-user",
             &uid.to_string(),
@@ -67,7 +70,7 @@ pub fn lingers(uid: u32) -> bool {
         ])
         .stdin(Stdio::null())
         .output();
-    asked.is_ok_and(|said| said.stdout.trim_ascii() == b"yes")
+    result.is_ok_and(|output| output.stdout.trim_ascii() == b"yes")
 }
 
 /// Whether this process is run by a user manager that ends with its user's last login.
@@ -78,7 +81,7 @@ pub fn ends_at_logout() -> bool {
         && !lingers(uid)
 }
 
-/// The same of this account's own service, if that runs.
+/// Whether this account's `prismd` user service is running and will stop at the last logout.
 pub fn own_server_ends_at_logout() -> bool {
     let uid = rustix::process::getuid().as_raw();
     let service = format!(

@@ -5,39 +5,42 @@ use std::time::{Duration, Instant};
 
 use crate::cgroup::SharedLimit;
 
-/// By so much each process of work counts larger than it is: more than a server needs, and less than a program of somebody else that fills
-/// the container, which is to go before any work.
+/// Bias added to the apparent size of each workload process. It exceeds the server's memory use,
+/// but is small enough that an unrelated process filling the container is killed first.
 const EXTRA_BYTES: u64 = 128 << 20;
-/// The limit may be set at any time, and tasks begin by the thousand.
-const REREAD: Duration = Duration::from_secs(1);
-const SCORE: &str = "/proc/self/oom_score_adj";
-const MOST: u64 = 1_000;
+/// How long the memory limit is cached. It can change at any time, but tasks start by the thousand.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+const SCORE_PATH: &str = "/proc/self/oom_score_adj";
+const SCORE_MAX: u64 = 1_000;
 
 thread_local! {
-    static LAST: Cell<Option<(Instant, Option<u64>)>> = const { Cell::new(None) };
+    static CACHE: Cell<Option<(Instant, Option<u64>)>> = const { Cell::new(None) };
 }
 
-/// For the supervisor, whose score work inherits. What the kernel may not kill, as with a service's `OOMScoreAdjust=-1000`, hangs at its memory limit.
+/// Resets a negative score in the supervisor, because workloads inherit it. An unkillable process,
+/// as with `OOMScoreAdjust=-1000`, hangs at its memory limit.
 pub fn become_killable() {
-    if std::fs::read_to_string(SCORE).is_ok_and(|score| score.starts_with('-')) {
-        let _raising_takes_no_rights = std::fs::write(SCORE, "0");
+    if std::fs::read_to_string(SCORE_PATH).is_ok_and(|score| score.starts_with('-')) {
+        // Raising the score needs no privileges.
+        let _ = std::fs::write(SCORE_PATH, "0");
     }
 }
 
-/// What is added to the score of work, in thousandths of the limit, if there is one.
-pub fn of_work() -> Option<u64> {
-    if let Some((_, found)) = LAST.get().filter(|(read, _)| read.elapsed() < REREAD) {
-        return found;
+/// Returns the score increment for workloads, in thousandths of the memory limit, or `None` without a limit.
+pub fn workload_increment() -> Option<u64> {
+    if let Some((_, increment)) = CACHE.get().filter(|(read, _)| read.elapsed() < CACHE_TTL) {
+        return increment;
     }
     let limit = SharedLimit::memory().limit;
-    let found = limit.map(|limit| (EXTRA_BYTES * 1_000).div_ceil(limit.max(1)));
-    LAST.set(Some((Instant::now(), found)));
-    found
+    let increment = limit.map(|limit| (EXTRA_BYTES * 1_000).div_ceil(limit.max(1)));
+    CACHE.set(Some((Instant::now(), increment)));
+    increment
 }
 
-/// What to say where the score that this process was given leaves no room above it for that of work, as in a pod that requests little of its machine.
+/// Returns a warning if this process's score is too high to rank workloads above it, as in a pod
+/// with small resource requests.
 pub fn oom_score_warning() -> Option<&'static str> {
-    (own() > 0 && own() + of_work()? > MOST).then_some(
+    (current_score() > 0 && current_score() + workload_increment()? > SCORE_MAX).then_some(
         "at this container's memory limit the kernel may kill the server instead of \
          a task, because oom_score_adj is too high to rank tasks above it: set the \
          pod's CPU and memory requests equal to its limits, or remove \
@@ -45,14 +48,17 @@ pub fn oom_score_warning() -> Option<&'static str> {
     )
 }
 
-fn own() -> u64 {
-    let own = std::fs::read_to_string(SCORE).unwrap_or_default();
-    own.trim().parse().unwrap_or(0)
+fn current_score() -> u64 {
+    let current_score = std::fs::read_to_string(SCORE_PATH).unwrap_or_default();
+    current_score.trim().parse().unwrap_or(0)
 }
 
-/// Adds that for this process and those that it starts.
+/// Adds the workload increment to the score of this process and its future children.
 pub fn raise() {
-    let Some(more) = of_work() else { return };
-    let score = own() + more;
-    let _then_the_largest_goes = std::fs::write(SCORE, score.min(MOST).to_string());
+    let Some(increment) = workload_increment() else {
+        return;
+    };
+    let score = current_score() + increment;
+    // On failure, the kernel kills the largest process.
+    let _ = std::fs::write(SCORE_PATH, score.min(SCORE_MAX).to_string());
 }

@@ -1,6 +1,6 @@
 //! File ownership for sandboxes started by root. With ID-mapped mounts (Linux 5.19), each sandbox
 //! has its own ID range and files on disk use the range from 0. Otherwise all sandboxes share one
-//! range and [`give`] changes the owners on disk.
+//! range and [`shift_owners`] changes the owners on disk.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -14,49 +14,50 @@ use prism_sys::mounts::{self, DetachedMount};
 use prism_sys::process::{self, Fork, SingleThread};
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid};
 
-/// How files come to be a sandbox's own.
+/// How file owners on disk are translated to a sandbox's IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnershipMode {
-    /// There is one user only, who is root inside.
-    Same,
-    /// Mounts show them through the sandbox's ids. `in_memory` says whether those of a tmpfs do so too (Linux 6.3).
-    Shown {
-        /// Whether those of a tmpfs do so too.
+    /// There is only one user, which is mapped to root in the sandbox.
+    SingleUser,
+    /// ID-mapped mounts translate owners to the sandbox's range.
+    IdMapped {
+        /// Whether tmpfs also supports ID-mapped mounts (Linux 6.3).
         in_memory: bool,
     },
-    /// They are given to the one range that begins here.
-    Given(u32),
+    /// Files are chowned to the shared range that starts at this ID.
+    Chowned(u32),
 }
 
-/// The part of an id that says which range it is of.
-const RANGE: u32 = 0xffff_0000;
+/// The bits of an ID that identify its range.
+const RANGE_MASK: u32 = 0xffff_0000;
 
-/// Finds out, in a child that is thrown away, how it has to be here: whether an overlay can be mounted over what is seen through
-/// `ids`, of this directory's file system and of one in memory. `range` begins at `base`, for the other way.
+/// Selects the mode by testing, in a throwaway child, whether overlayfs works on mounts ID-mapped
+/// through `ids`. Tests both the file system of `home` and tmpfs. Falls back to chowning to the
+/// range at `base`.
 pub fn choose(proof: SingleThread, home: &Path, ids: BorrowedFd<'_>, base: u32) -> OwnershipMode {
     match process::fork(proof, 0, None) {
         Ok(Fork::Child) => {
-            let shown = process::unshare(proof, libc::CLONE_NEWNS)
+            let supported = process::unshare(proof, libc::CLONE_NEWNS)
                 .and_then(|()| try_overlays(home, ids))
                 .unwrap_or(0);
-            process::exit(shown)
+            process::exit(supported)
         }
         Ok(Fork::Parent(pid)) => match process::reap(Some(pid), true) {
-            Ok(Some(ended)) if libc::WIFEXITED(ended.status) => {
-                match libc::WEXITSTATUS(ended.status) {
-                    0 => OwnershipMode::Given(base),
-                    shown => OwnershipMode::Shown {
-                        in_memory: shown == 2,
+            Ok(Some(exit)) if libc::WIFEXITED(exit.status) => {
+                match libc::WEXITSTATUS(exit.status) {
+                    0 => OwnershipMode::Chowned(base),
+                    supported => OwnershipMode::IdMapped {
+                        in_memory: supported == 2,
                     },
                 }
             }
-            _ => OwnershipMode::Given(base),
+            _ => OwnershipMode::Chowned(base),
         },
-        Err(_) => OwnershipMode::Given(base),
+        Err(_) => OwnershipMode::Chowned(base),
     }
 }
 
-/// How many of the two can be shown: none, that of the disk, or both.
+/// Returns 0 if ID-mapped overlays do not work, 1 if they work only on disk, and 2 if they also work on tmpfs.
 fn try_overlays(home: &Path, ids: BorrowedFd<'_>) -> io::Result<i32> {
     let at = home.join("t");
     std::fs::create_dir_all(&at)?;
@@ -66,7 +67,7 @@ fn try_overlays(home: &Path, ids: BorrowedFd<'_>) -> io::Result<i32> {
     for dir in ["1", "2", "memory", "upper", "work", "merged"] {
         std::fs::create_dir(dir)?;
     }
-    let mut shown = 0;
+    let mut supported = 0;
     for (tree, lower) in [
         (disk, "1"),
         (mounts::clone_tree(Path::new("memory"), false)?, "2"),
@@ -74,9 +75,9 @@ fn try_overlays(home: &Path, ids: BorrowedFd<'_>) -> io::Result<i32> {
         if overlay(tree, lower, ids).is_err() {
             break;
         }
-        shown += 1;
+        supported += 1;
     }
-    Ok(shown)
+    Ok(supported)
 }
 
 fn overlay(mut tree: DetachedMount, lower: &str, ids: BorrowedFd<'_>) -> io::Result<()> {
@@ -88,35 +89,32 @@ fn overlay(mut tree: DetachedMount, lower: &str, ids: BorrowedFd<'_>) -> io::Res
     mounts::unmount(at)
 }
 
-/// The first id of the range that a file's owner is of.
+/// Returns the first ID of the range that contains `owner`.
 pub fn base_of(owner: u32) -> u32 {
-    owner & RANGE
+    owner & RANGE_MASK
 }
 
-/// The first id of the range that a directory, such as an upper layer, belongs to.
-///
-/// # Errors
-/// The disk's.
+/// Returns the first ID of the range that owns a directory, such as an upper layer.
 pub fn base_of_dir(dir: &Path) -> io::Result<u32> {
     Ok(base_of(rustix::fs::stat(dir)?.st_uid))
 }
 
-/// Makes a directory, with all that is in it, belong to the same ids of the range that begins at `base`. What is there already is
-/// left alone, and the directory itself is last: so one that belongs to the range is done.
+/// Recursively chowns `dir` to the corresponding IDs in the range at `base`, skipping entries
+/// already in it. The directory itself changes last, so its owner marks completion.
 ///
 /// # Errors
-/// The disk's; called again it goes on.
-pub fn give(dir: &Path, base: u32) -> io::Result<()> {
+/// Fails on an I/O error. Calling it again resumes the work.
+pub fn shift_owners(dir: &Path, base: u32) -> io::Result<()> {
     if base_of_dir(dir)? == base {
         return Ok(());
     }
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let handle = rustix::fs::open(dir, flags, Mode::empty())?;
-    give_within(&handle, base)?;
-    own(&handle, &rustix::fs::fstat(&handle)?, base)
+    shift_children(&handle, base)?;
+    shift_entry(&handle, &rustix::fs::fstat(&handle)?, base)
 }
 
-fn give_within(dir: &OwnedFd, base: u32) -> io::Result<()> {
+fn shift_children(dir: &OwnedFd, base: u32) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let opened = File::from(rustix::fs::openat(dir, ".", flags, Mode::empty())?);
     let mut names = Vec::new();
@@ -130,28 +128,28 @@ fn give_within(dir: &OwnedFd, base: u32) -> io::Result<()> {
         let flags = OFlags::PATH | OFlags::NOFOLLOW;
         let name = OsStr::from_bytes(name.as_bytes());
         let entry = match open_beneath_same_mount(&opened, name, flags) {
-            // Another launch of the same files may have removed what it made here.
+            // A concurrent launch using the same files may have removed an entry that it created.
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             entry => entry?,
         };
         let stat = rustix::fs::fstat(&entry)?;
         if FileType::from_raw_mode(stat.st_mode).is_dir() {
-            give_within(&entry, base)?;
+            shift_children(&entry, base)?;
         }
-        own(&entry, &stat, base)?;
+        shift_entry(&entry, &stat, base)?;
     }
     Ok(())
 }
 
 /// Moves one owner and group into the range.
-fn own(entry: &OwnedFd, stat: &Stat, base: u32) -> io::Result<()> {
-    let moved = |id: u32| base | id & !RANGE;
-    if (moved(stat.st_uid), moved(stat.st_gid)) == (stat.st_uid, stat.st_gid) {
+fn shift_entry(entry: &OwnedFd, stat: &Stat, base: u32) -> io::Result<()> {
+    let shifted = |id: u32| base | id & !RANGE_MASK;
+    if (shifted(stat.st_uid), shifted(stat.st_gid)) == (stat.st_uid, stat.st_gid) {
         return Ok(());
     }
     let (user, group) = (
-        Uid::from_raw(moved(stat.st_uid)),
-        Gid::from_raw(moved(stat.st_gid)),
+        Uid::from_raw(shifted(stat.st_uid)),
+        Gid::from_raw(shifted(stat.st_gid)),
     );
     rustix::fs::chownat(
         entry.as_fd(),
@@ -160,9 +158,10 @@ fn own(entry: &OwnedFd, stat: &Stat, base: u32) -> io::Result<()> {
         Some(group),
         AtFlags::EMPTY_PATH,
     )?;
-    // A change of owner takes these away.
-    let special = stat.st_mode & 0o6000 != 0 && FileType::from_raw_mode(stat.st_mode).is_file();
-    if special {
+    // `chown` clears the setuid and setgid bits.
+    let has_setid_bits =
+        stat.st_mode & 0o6000 != 0 && FileType::from_raw_mode(stat.st_mode).is_file();
+    if has_setid_bits {
         chmod_path_fd(entry, stat.st_mode & 0o7777)?;
     }
     Ok(())
@@ -175,7 +174,7 @@ mod tests {
     use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 
     #[test]
-    fn a_tree_is_moved_from_range_to_range_whole_and_nothing_outside_it() {
+    fn shifting_owners_covers_the_tree_and_does_not_follow_symlinks() {
         if !rustix::process::geteuid().is_root() {
             prism_test_kit::skip_optional!("needs root");
         }
@@ -190,7 +189,7 @@ mod tests {
         symlink(&outside, dir.join("a/link")).unwrap();
         let base = 0x1234_0000;
         for to in [base, base, 0x1777_0000, 0] {
-            give(&dir, to).unwrap();
+            shift_owners(&dir, to).unwrap();
             let owner = |name: &str| {
                 let meta = fs::symlink_metadata(dir.join(name)).unwrap();
                 (meta.uid(), meta.gid(), meta.mode() & 0o7777)

@@ -6,37 +6,39 @@ use std::path::{Path, PathBuf};
 
 use prism_sys::mounts;
 
-/// Keeps what is made in a data directory from inheriting the ACL of a team's folder: it would give the files of sandboxes other modes than
-/// their programs ask for, and ids that these do not have.
+/// Removes the default ACL that a data directory may inherit from a shared directory. The ACL would
+/// change the modes of sandbox files and add IDs that sandboxes do not map.
 pub fn drop_default_acl(data: &Path) {
-    let _mostly_there_is_none = rustix::fs::removexattr(data, "system.posix_acl_default");
+    // Usually there is no ACL.
+    let _ = rustix::fs::removexattr(data, "system.posix_acl_default");
 }
 
-/// Covers them in the template at `template`, which has the host's `shown` directories and an `empty` one.
-pub fn hide(supervised: &Path, shown: &[&str], template: &Path) -> io::Result<()> {
-    for place in places(supervised) {
-        let Ok(place) = place.canonicalize() else {
+/// Mounts the template's `empty` directory over each private directory that lies under one of the
+/// `visible` host directories.
+pub fn hide(supervisor_dir: &Path, visible: &[&str], template: &Path) -> io::Result<()> {
+    for path in private_dirs(supervisor_dir) {
+        let Ok(path) = path.canonicalize() else {
             continue;
         };
-        let place = place.strip_prefix("/").unwrap_or(&place);
-        let is_shown = |dir: &&str| place.starts_with(dir) && place != Path::new(dir);
-        // It may be beneath one that is covered already.
-        if shown.iter().any(is_shown) && template.join(place).is_dir() {
-            mounts::clone_tree(&template.join("empty"), false)?.attach(&template.join(place))?;
+        let path = path.strip_prefix("/").unwrap_or(&path);
+        let is_visible = |dir: &&str| path.starts_with(dir) && path != Path::new(dir);
+        // The directory may be under one that is already hidden.
+        if visible.iter().any(is_visible) && template.join(path).is_dir() {
+            mounts::clone_tree(&template.join("empty"), false)?.attach(&template.join(path))?;
         }
     }
     Ok(())
 }
 
-/// The data directory of this supervisor, and where its account has contexts and other data.
-fn places(supervised: &Path) -> impl Iterator<Item = PathBuf> {
-    let usual = [
+/// Returns this supervisor's data directory and the account's configuration and state directories.
+fn private_dirs(supervisor_dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let defaults = [
         ("XDG_CONFIG_HOME", "prism"),
         ("XDG_STATE_HOME", "prism"),
         ("HOME", ".config/prism"),
         ("HOME", ".local/state/prism"),
     ];
-    let named = |(name, beneath)| Some(Path::new(&std::env::var_os(name)?).join(beneath));
-    let data = supervised.parent().map(Path::to_owned);
-    usual.into_iter().filter_map(named).chain(data)
+    let from_env = |(name, suffix)| Some(Path::new(&std::env::var_os(name)?).join(suffix));
+    let data = supervisor_dir.parent().map(Path::to_owned);
+    defaults.into_iter().filter_map(from_env).chain(data)
 }

@@ -143,7 +143,7 @@ pub(crate) fn no_cgroups(why: &str) -> Capability {
              private memory and thread stacks (usually 8 MiB each), but not shared \
              memory, in-memory files, pipes or sockets; peak memory is that of the \
              largest process; {}",
-            crate::hints::no_groups()
+            crate::hints::no_cgroups()
         ),
         required: false,
     }
@@ -346,7 +346,7 @@ fn enter_namespaces(proof: SingleThread, kinds: i32) -> Result<(), String> {
     process::unshare(proof, libc::CLONE_NEWUSER).map_err(|e| e.to_string())?;
     slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the current user: {e}"))?;
     if kinds != 0 {
-        process::unshare(proof, kinds).map_err(|e| hints::of_namespace(&e))?;
+        process::unshare(proof, kinds).map_err(|e| hints::namespace_error(&e))?;
     }
     Ok(())
 }
@@ -373,7 +373,7 @@ fn mount_scratch() -> Result<PathBuf, String> {
 fn overlay(proof: SingleThread) -> Result<(), String> {
     // Real root mounts overlays outside a user namespace, which also works before Linux 5.11.
     let is_root = creds::uid() == 0
-        && crate::subids::has_all()
+        && crate::subids::maps_all_ids()
         && process::unshare(proof, libc::CLONE_NEWNS).is_ok();
     let (at, extra_options) = match is_root {
         true => {

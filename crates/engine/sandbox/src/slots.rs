@@ -146,7 +146,7 @@ impl Slots {
             proof,
             offset: seed % ID_RANGES,
             mapped,
-            inherited_maps: (!mapped).then(subids::inherited),
+            inherited_maps: (!mapped).then(subids::child_maps),
             share_ids: false,
             free: Vec::new(),
             surplus: SurplusSlots::new(),
@@ -175,12 +175,12 @@ impl Slots {
     /// Fails if a user namespace cannot be created.
     pub fn choose_ownership_mode(&mut self, home: &Path) -> io::Result<OwnershipMode> {
         if !self.mapped {
-            return Ok(OwnershipMode::Same);
+            return Ok(OwnershipMode::SingleUser);
         }
         let base = self.base(0);
         let ids = namespaces::users(self.proof, |pid| map_child(pid, &id_maps(base)))?;
         let owners = owners::choose(self.proof, home, ids.as_fd(), base);
-        self.share_ids = matches!(owners, OwnershipMode::Given(_));
+        self.share_ids = matches!(owners, OwnershipMode::Chowned(_));
         Ok(owners)
     }
 
@@ -290,7 +290,7 @@ impl Slots {
         if needs.namespaces && (slot.net.is_none() || slot.user.is_none()) {
             let (net, user) = self
                 .create_namespaces(slot.base)
-                .map_err(|e| format!("make namespaces: {}", crate::hints::of_namespace(&e)))?;
+                .map_err(|e| format!("make namespaces: {}", crate::hints::namespace_error(&e)))?;
             slot.net = Some(net);
             slot.user = Some(user);
         }

@@ -9,67 +9,71 @@ use std::process::{Command, Stdio};
 use prism_runtime::Capability;
 use prism_sys::process::{self, Fork, SingleThread};
 
-/// Most ids that are of use in a sandbox beside 0.
-const MOST: u32 = 65_535;
+/// Maximum number of IDs mapped into a sandbox, excluding 0.
+const SUBIDS_MAX: u32 = 65_535;
 
-/// What lets root of a container map them.
-pub const FOR_ROOT: &str = "allow root to change IDs: use docker run --cap-add=SETUID \
+/// Hint for a container's root user that cannot map IDs.
+pub const ROOT_HINT: &str = "allow root to change IDs: use docker run --cap-add=SETUID \
     --cap-add=SETGID, or add both to the pod's `capabilities.add` or the \
     service's CapabilityBoundingSet=; a rootless container engine needs a \
     range for its account in /etc/subuid and /etc/subgid";
 
-/// What lets an account map them that has changed its group.
-pub const OWN_GROUP: &str = "newuidmap fails when the current group is not the account's primary group, \
+/// Hint for an account that cannot map IDs because it changed its group.
+pub const PRIMARY_GROUP_HINT: &str = "newuidmap fails when the current group is not the account's primary group, \
     as after newgrp or sg: run `prismd end`, then start Prism from a new login";
 
-/// What is recorded of root, whose further ids are the same inside.
-const ALL: &str = "all";
+/// Recorded instead of a range for root, whose IDs are identity-mapped.
+const ALL_IDS: &str = "all";
 
-/// A process that stays outside of a new user namespace, to have ids mapped into it: who is inside may map its own only.
+/// A process that stays outside a new user namespace to write its ID maps. A process inside can map only its own ID.
 pub struct Mapper {
     pid: u32,
-    go: PipeWriter,
+    start_pipe: PipeWriter,
 }
 
 impl Mapper {
-    /// Starts it, if this account has further ids. Root of a container has all.
+    /// Forks the mapper if this account has subordinate IDs. A container's root user may map all IDs.
     pub fn start(proof: SingleThread, (uid, gid): (u32, u32)) -> Option<Self> {
         let name = name_of(uid).unwrap_or_default();
-        let given = |file| match uid {
-            0 => Some((1, MOST)),
-            _ => given(&fs::read_to_string(file).ok()?, &name, uid),
+        let range_from = |file| match uid {
+            0 => Some((1, SUBIDS_MAX)),
+            _ => largest_range(&fs::read_to_string(file).ok()?, &name, uid),
         };
-        let (users, groups) = (given("/etc/subuid")?, given("/etc/subgid")?);
-        let whose = std::process::id();
-        let (mut wait, go) = io::pipe().ok()?;
+        let (users, groups) = (range_from("/etc/subuid")?, range_from("/etc/subgid")?);
+        let parent_pid = std::process::id();
+        let (mut wait, start_pipe) = io::pipe().ok()?;
         match process::fork(proof, 0, None).ok()? {
             Fork::Child => {
-                drop(go);
-                let told = wait.read_exact(&mut [0]).is_ok();
+                drop(start_pipe);
+                let signalled = wait.read_exact(&mut [0]).is_ok();
                 let mapped = if uid == 0 {
-                    told && map_all("gid_map", whose) && map_all("uid_map", whose)
+                    signalled
+                        && write_identity_map("gid_map", parent_pid)
+                        && write_identity_map("uid_map", parent_pid)
                 } else {
-                    told && map("newgidmap", whose, gid, groups)
-                        && map("newuidmap", whose, uid, users)
+                    signalled
+                        && map("newgidmap", parent_pid, gid, groups)
+                        && map("newuidmap", parent_pid, uid, users)
                 };
                 process::exit(i32::from(!mapped))
             }
-            Fork::Parent(pid) => Some(Self { pid, go }),
+            Fork::Parent(pid) => Some(Self { pid, start_pipe }),
         }
     }
 
-    /// Has the ids mapped if this process has `entered` its new namespace, and ends; says whether they are.
+    /// Lets the mapper proceed if this process has `entered` its new namespace, then reaps it.
+    /// Returns whether the IDs were mapped.
     pub fn finish(mut self, entered: bool) -> bool {
-        let told = entered && self.go.write_all(&[1]).is_ok();
-        drop(self.go);
-        let ended = process::reap(Some(self.pid), true);
-        told && matches!(ended, Ok(Some(ended)) if ended.status == 0)
+        let signalled = entered && self.start_pipe.write_all(&[1]).is_ok();
+        drop(self.start_pipe);
+        let exit = process::reap(Some(self.pid), true);
+        signalled && matches!(exit, Ok(Some(exit)) if exit.status == 0)
     }
 }
 
-/// Calls the program that may do it, which checks that the ids are the account's.
+/// Runs `newuidmap` or `newgidmap`, which verifies that the IDs belong to the account.
 fn map(program: &str, pid: u32, own: u32, (first, count): (u32, u32)) -> bool {
-    let numbers = [pid, 0, own, 1, 1, first, count.min(MOST)];
+    let numbers = [pid, 0, own, 1, 1, first, count.min(SUBIDS_MAX)];
     Command::new(program)
         .args(numbers.map(|n| n.to_string()))
         .stdin(Stdio::null())
@@ -79,65 +83,69 @@ fn map(program: &str, pid: u32, own: u32, (first, count): (u32, u32)) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Maps ids to themselves: those of a directory service too, who may own the data's folder, or else what a sandbox needs.
-fn map_all(file: &str, pid: u32) -> bool {
+/// Writes an identity map. Tries to include directory service IDs, which may own the data
+/// directory, and falls back to the range that a sandbox needs.
+fn write_identity_map(file: &str, pid: u32) -> bool {
     let map = |lines: &str| fs::write(format!("/proc/{pid}/{file}"), lines).is_ok();
     let first = |count: u32| map(&format!("0 0 {count}\n"));
-    // A rootless engine gives its ids in several ranges.
-    let in_ranges =
-        || fs::read_to_string(format!("/proc/self/{file}")).is_ok_and(|own| map(&same(&own)));
-    first(i32::MAX.cast_unsigned()) || first(MOST + 1) || in_ranges()
+    // A rootless container engine provides its IDs in several ranges.
+    let in_ranges = || {
+        fs::read_to_string(format!("/proc/self/{file}")).is_ok_and(|own| map(&identity_map(&own)))
+    };
+    first(i32::MAX.cast_unsigned()) || first(SUBIDS_MAX + 1) || in_ranges()
 }
 
-/// What is lost where this supervisor has other further ids than the first one of its directory: files of sandboxes belong to those.
-pub fn changed(home: &Path) -> Option<Capability> {
-    let further = |file: &str| {
+/// Returns a failed check if the subordinate IDs differ from those first recorded in `home`, which
+/// still own existing sandbox files.
+pub fn check_unchanged(home: &Path) -> Option<Capability> {
+    let first_subid = |file: &str| {
         let map = fs::read_to_string(file).ok()?;
         let mut numbers = map.lines().nth(1)?.split_whitespace().skip(1);
         Some(numbers.next()?.to_owned())
     };
-    let now = further("/proc/self/uid_map").zip(further("/proc/self/gid_map"));
-    let now =
-        now.map(|(users, groups)| format!("{users} in /etc/subuid and {groups} in /etc/subgid"));
+    let current = first_subid("/proc/self/uid_map").zip(first_subid("/proc/self/gid_map"));
+    let current = current
+        .map(|(users, groups)| format!("{users} in /etc/subuid and {groups} in /etc/subgid"));
     let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     let numbers: Vec<&str> = map.split_whitespace().collect();
-    let has_own =
+    let is_identity =
         numbers != ["0", "0", "1"] && numbers.chunks(3).all(|line| line.first() == line.get(1));
-    let now = has_own.then(|| ALL.to_owned()).or(now);
+    let current = is_identity.then(|| ALL_IDS.to_owned()).or(current);
     let file = home.join("ids");
     let Ok(before) = fs::read_to_string(&file) else {
-        let _then_a_change_is_not_seen = fs::write(file, now?);
+        // On failure, a later change goes undetected.
+        let _ = fs::write(file, current?);
         return None;
     };
-    let mend = match before.as_str() {
-        ALL => FOR_ROOT.to_owned(),
-        _ if has_other_group() => OWN_GROUP.to_owned(),
-        _ if now.is_none() => {
+    let fix = match before.as_str() {
+        ALL_IDS => ROOT_HINT.to_owned(),
+        _ if has_other_group() => PRIMARY_GROUP_HINT.to_owned(),
+        _ if current.is_none() => {
             format!(
                 "the previous range started at {before}; follow the advice under users in `prismctl doctor`"
             )
         }
         _ => format!("restore the range that started at {before}"),
     };
-    (now.as_ref() != Some(&before) && !before.is_empty()).then(|| Capability {
+    (current.as_ref() != Some(&before) && !before.is_empty()).then(|| Capability {
         name: "same-users".into(),
         works: false,
         found: "this account's subordinate IDs have changed".into(),
         lost: format!(
-            "files of non-root users in existing sandboxes and snapshots cannot be read or removed: {mend}, or remove {} if you do not need them",
+            "files of non-root users in existing sandboxes and snapshots cannot be read or removed: {fix}, or remove {} if you do not need them",
             file.display()
         ),
         required: false,
     })
 }
 
-/// Whether an account was given further ids, whoever could not use them.
-pub fn were_given(uid: u32) -> bool {
+/// Whether the account has a range in `/etc/subuid`, even if it could not be mapped.
+pub fn has_subuid_range(uid: u32) -> bool {
     let name = name_of(uid).unwrap_or_default();
-    fs::read_to_string("/etc/subuid").is_ok_and(|file| given(&file, &name, uid).is_some())
+    fs::read_to_string("/etc/subuid").is_ok_and(|file| largest_range(&file, &name, uid).is_some())
 }
 
-/// Whether the ordinary account whose user namespace this is had another group than its own as it made it.
+/// Whether the non-root owner of this user namespace created it under a group other than its primary one.
 pub fn has_other_group() -> bool {
     let outside = |map: &str| {
         let map = fs::read_to_string(map).ok()?;
@@ -148,19 +156,20 @@ pub fn has_other_group() -> bool {
     own.is_some() && own != outside("/proc/self/gid_map")
 }
 
-/// The name of the account with an id.
+/// Returns the user name for `uid`.
 pub fn name_of(uid: u32) -> Option<String> {
     account(uid).map(|(name, _)| name)
 }
 
-/// The name and the group of an account.
+/// Returns the user name and primary group for `uid`.
 fn account(uid: u32) -> Option<(String, u32)> {
     let local = fs::read_to_string("/etc/passwd").unwrap_or_default();
     account_in(&local, uid).or_else(|| {
-        // Of a directory service. Asked by a program: its libraries may start threads, and a supervisor has none.
+        // Query directory services through `getent`. NSS libraries may start threads, and the
+        // supervisor must stay single-threaded.
         let mut getent = Command::new("getent");
-        let said = getent.args(["passwd", &uid.to_string()]).output().ok()?;
-        account_in(&String::from_utf8_lossy(&said.stdout), uid)
+        let output = getent.args(["passwd", &uid.to_string()]).output().ok()?;
+        account_in(&String::from_utf8_lossy(&output.stdout), uid)
     })
 }
 
@@ -173,22 +182,22 @@ fn account_in(accounts: &str, uid: u32) -> Option<(String, u32)> {
     })
 }
 
-/// The largest range of an account in such a file: its first id and their number.
-fn given(file: &str, name: &str, uid: u32) -> Option<(u32, u32)> {
-    let of = |line: &str| {
+/// Returns the first ID and length of the account's largest range in `subuid` or `subgid` contents.
+fn largest_range(file: &str, name: &str, uid: u32) -> Option<(u32, u32)> {
+    let parse_line = |line: &str| {
         let mut fields = line.trim().split(':');
-        let whose = fields.next()?;
+        let owner = fields.next()?;
         let range = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        (whose == name && !name.is_empty() || whose.parse() == Ok(uid)).then_some(range)
+        (owner == name && !name.is_empty() || owner.parse() == Ok(uid)).then_some(range)
     };
-    let ranges = file.lines().filter_map(of);
+    let ranges = file.lines().filter_map(parse_line);
     ranges
         .max_by_key(|(_, count)| *count)
         .filter(|(_, count)| *count > 0)
 }
 
-/// Whether this process has the ids of the whole machine, as its own root has.
-pub fn has_all() -> bool {
+/// Whether this process's user namespace maps the full UID range, as on the host.
+pub fn maps_all_ids() -> bool {
     covers_all(&fs::read_to_string("/proc/self/uid_map").unwrap_or_default())
 }
 
@@ -197,18 +206,19 @@ fn covers_all(map: &str) -> bool {
     ranges.any(|mut numbers| numbers.next() == Some("0") && numbers.nth(1) == Some("4294967295"))
 }
 
-/// The users and groups of this process's own user namespace, as a child of it can have the same: lines for its two maps.
-pub fn inherited() -> [String; 2] {
+/// Returns the `uid_map` and `gid_map` contents that give a child namespace the same IDs as this one.
+pub fn child_maps() -> [String; 2] {
     ["/proc/self/uid_map", "/proc/self/gid_map"]
-        .map(|map| same(&fs::read_to_string(map).unwrap_or_default()))
+        .map(|map| identity_map(&fs::read_to_string(map).unwrap_or_default()))
 }
 
-/// Each range of a map, mapped to itself, as far as snapshots keep ids. One line for several ranges would be refused.
-fn same(map: &str) -> String {
+/// Maps each range to itself, capped at the number of IDs that snapshots preserve. The kernel
+/// rejects a line that spans several ranges.
+fn identity_map(map: &str) -> String {
     let ranges = map.lines().filter_map(|line| {
         let mut numbers = line.split_whitespace();
         let (first, count) = (numbers.next()?, numbers.nth(1)?);
-        let count = count.parse::<u32>().ok()?.min(MOST + 1);
+        let count = count.parse::<u32>().ok()?.min(SUBIDS_MAX + 1);
         Some(format!("{first} {first} {count}\n"))
     });
     ranges.collect()
@@ -222,22 +232,22 @@ mod tests {
     fn the_largest_range_of_an_account_is_found_by_name_or_number() {
         let file =
             "root:1:9\nanna:100000:1000\nanna:300000:65536\n1001:400000:65536\nbroken\n:5:5\n";
-        assert_eq!(given(file, "anna", 1000), Some((300_000, 65_536)));
-        assert_eq!(given(file, "berta", 1001), Some((400_000, 65_536)));
-        assert_eq!(given(file, "", 7), None);
-        assert_eq!(given("anna:1:0\n", "anna", 1000), None);
+        assert_eq!(largest_range(file, "anna", 1000), Some((300_000, 65_536)));
+        assert_eq!(largest_range(file, "berta", 1001), Some((400_000, 65_536)));
+        assert_eq!(largest_range(file, "", 7), None);
+        assert_eq!(largest_range("anna:1:0\n", "anna", 1000), None);
     }
 
     #[test]
-    fn root_of_a_container_with_users_of_its_own_has_not_all_ids() {
+    fn a_remapped_container_does_not_map_all_ids() {
         assert!(covers_all("         0          0 4294967295\n"));
         assert!(!covers_all("         0     100000      65536\n"));
         assert!(!covers_all("         0          0          1\n"));
     }
 
     #[test]
-    fn a_map_is_handed_down_range_by_range() {
+    fn the_identity_map_preserves_each_range() {
         let map = "         0       1000          1\n         1     100000      65535\n";
-        assert_eq!(same(map), "0 0 1\n1 1 65535\n");
+        assert_eq!(identity_map(map), "0 0 1\n1 1 65535\n");
     }
 }

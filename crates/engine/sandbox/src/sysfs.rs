@@ -5,9 +5,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-const PROCESSORS: &str = "sys/devices/system/cpu";
-const OF_ALL: &[&str] = &["kernel_max", "online", "possible", "present"];
-const OF_EACH: &[&str] = &[
+const CPU_DIR: &str = "sys/devices/system/cpu";
+const GLOBAL_FILES: &[&str] = &["kernel_max", "online", "possible", "present"];
+const TOPOLOGY_FILES: &[&str] = &[
     "core_id",
     "core_siblings",
     "core_siblings_list",
@@ -16,8 +16,8 @@ const OF_EACH: &[&str] = &[
     "thread_siblings_list",
 ];
 
-/// Fills it in a root; a host without something gives a sandbox without it.
-pub fn fill(root: &Path) {
+/// Populates `/sys` under `root`. Skips files that the host lacks.
+pub fn populate(root: &Path) {
     // Without `lo`, UCX, which MPI uses, prints an error into every run's output. `module` is a
     // mount point for work with a GPU.
     for dir in [
@@ -31,15 +31,15 @@ pub fn fill(root: &Path) {
         let _ = fs::create_dir(&dir)
             .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(0o755)));
     }
-    let has = |n: &u32| Path::new(&format!("/{PROCESSORS}/cpu{n}")).exists();
-    let each = (0..512).take_while(has).flat_map(|n| {
-        OF_EACH
+    let cpu_exists = |n: &u32| Path::new(&format!("/{CPU_DIR}/cpu{n}")).exists();
+    let per_cpu = (0..512).take_while(cpu_exists).flat_map(|n| {
+        TOPOLOGY_FILES
             .iter()
             .map(move |name| format!("cpu{n}/topology/{name}"))
     });
-    for name in OF_ALL.iter().map(ToString::to_string).chain(each) {
-        let to = root.join(PROCESSORS).join(&name);
-        let (Ok(content), Some(dir)) = (fs::read(format!("/{PROCESSORS}/{name}")), to.parent())
+    for name in GLOBAL_FILES.iter().map(ToString::to_string).chain(per_cpu) {
+        let target = root.join(CPU_DIR).join(&name);
+        let (Ok(content), Some(dir)) = (fs::read(format!("/{CPU_DIR}/{name}")), target.parent())
         else {
             continue;
         };
@@ -48,7 +48,7 @@ pub fn fill(root: &Path) {
                 let _ = fs::set_permissions(dir, Permissions::from_mode(0o755));
             }
         }
-        let _ = fs::write(&to, content)
-            .and_then(|()| fs::set_permissions(&to, Permissions::from_mode(0o444)));
+        let _ = fs::write(&target, content)
+            .and_then(|()| fs::set_permissions(&target, Permissions::from_mode(0o444)));
     }
 }

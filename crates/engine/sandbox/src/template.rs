@@ -59,7 +59,7 @@ impl TemplatePlan<'_> {
 
     /// The skeleton's directory, if it must be on disk.
     fn skeleton_dir(&self) -> Option<PathBuf> {
-        let on_disk = self.owners == OwnershipMode::Shown { in_memory: false };
+        let on_disk = self.owners == OwnershipMode::IdMapped { in_memory: false };
         on_disk.then(|| self.home.join(format!("{SKELETON_PREFIX}-{}", self.number)))
     }
 
@@ -136,7 +136,7 @@ impl Template {
             namespace: fs::File::open("/proc/self/ns/mnt")?.into(),
             host_dirs: Vec::new(),
             masked: Vec::new(),
-            owners: OwnershipMode::Same,
+            owners: OwnershipMode::SingleUser,
             shares_proc: false,
             fingerprint: None,
             number: 0,
@@ -153,7 +153,7 @@ impl Template {
     pub fn build(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<Self, String> {
         let path = plan.staging_dir();
         fs::create_dir_all(&path).map_err(|e| format!("create {}: {e}", path.display()))?;
-        crate::host_mounts::demand(proof);
+        crate::host_mounts::trigger_automounts(proof);
         let fingerprint = Some(HostFingerprint::now());
         let shares_proc = plan.rootless && !can_mount_proc(proof, &path);
         let (mut reader, mut writer) = io::pipe().map_err(|e| e.to_string())?;
@@ -179,11 +179,11 @@ impl Template {
                 let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
                 let ended = process::reap(Some(pid), true).ok().flatten();
                 if message.is_empty() {
-                    let how = crate::hints::how_it_died(ended.map(|ended| ended.status));
+                    let how = crate::hints::signal_suffix(ended.map(|ended| ended.status));
                     message = format!("the setup process died{how}");
                 }
                 if message != "ok" {
-                    let why = crate::hints::of_refusal(&message);
+                    let why = crate::hints::seccomp_suffix(&message);
                     return Err(format!("prepare the sandbox template: {message}{why}"));
                 }
                 let masked = MASKED_PROC_ENTRIES.iter().filter_map(|name| {
@@ -353,8 +353,8 @@ fn install_skeleton(plan: &TemplatePlan<'_>, path: &Path) -> io::Result<()> {
     let Some(dir) = plan.skeleton_dir() else {
         skeleton(path)?;
         return match plan.owners {
-            OwnershipMode::Given(base) => owners::give(path, base),
-            OwnershipMode::Same | OwnershipMode::Shown { .. } => Ok(()),
+            OwnershipMode::Chowned(base) => owners::shift_owners(path, base),
+            OwnershipMode::SingleUser | OwnershipMode::IdMapped { .. } => Ok(()),
         };
     };
     // Remove the remains of a failed attempt.
@@ -424,6 +424,6 @@ pub fn skeleton(root: &Path) -> io::Result<()> {
         }
     }
     crate::child::user::add_tools(root)?;
-    crate::sysfs::fill(root);
-    etc::fill(&root.join("etc"))
+    crate::sysfs::populate(root);
+    etc::populate(&root.join("etc"))
 }

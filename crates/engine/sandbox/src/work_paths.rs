@@ -5,48 +5,51 @@ use std::path::Path;
 
 use crate::child::DEFAULT_DIRECTORY;
 
-/// Each place of a text at which a path in `/work` begins: in a command line, after `=`, between `:`. With it the name that follows
-/// there, which is empty for the directory itself.
+/// Finds the `/work` paths in `text`, such as in a command line, after `=` or between `:`. Yields
+/// each offset with the next path component, which is empty for `/work` itself.
 pub fn work_paths(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let goes_on = |c: char| c.is_alphanumeric() || "_-.~".contains(c);
-    let ends = |c: char| c.is_whitespace() || "/:;,'\"&|<>()".contains(c);
+    let is_name_char = |c: char| c.is_alphanumeric() || "_-.~".contains(c);
+    let is_delimiter = |c: char| c.is_whitespace() || "/:;,'\"&|<>()".contains(c);
     let found = text.match_indices(DEFAULT_DIRECTORY);
-    found.filter_map(move |(at, found)| {
-        let after = &text[at + found.len()..];
-        let begins = !text[..at].ends_with(|c| goes_on(c) || "/})".contains(c));
-        let name = after.strip_prefix('/').and_then(|p| p.split(ends).next());
-        (begins && !after.starts_with(goes_on)).then_some((at, name.unwrap_or_default()))
+    found.filter_map(move |(offset, found)| {
+        let after = &text[offset + found.len()..];
+        let starts_path = !text[..offset].ends_with(|c| is_name_char(c) || "/})".contains(c));
+        let name = after
+            .strip_prefix('/')
+            .and_then(|p| p.split(is_delimiter).next());
+        (starts_path && !after.starts_with(is_name_char))
+            .then_some((offset, name.unwrap_or_default()))
     })
 }
 
-/// Whether `/work` of this machine has something of that name.
-pub fn is_in_machines_work(name: &str) -> bool {
-    is_in(Path::new(DEFAULT_DIRECTORY), name)
+/// Whether the host's `/work` has an entry with this name.
+pub fn exists_in_host_work(name: &str) -> bool {
+    exists_in(Path::new(DEFAULT_DIRECTORY), name)
 }
 
-pub(crate) fn is_in(directory: &Path, name: &str) -> bool {
+pub(crate) fn exists_in(directory: &Path, name: &str) -> bool {
     !["", "."].contains(&name) && directory.join(name).symlink_metadata().is_ok()
 }
 
-/// A text with `work` in place of `/work`, wherever the name that follows `is_ours`.
-pub(crate) fn moved(told: &str, work: &str, is_ours: impl Fn(&str) -> bool) -> String {
-    let mut text = String::with_capacity(told.len());
+/// Replaces `/work` with `work` wherever `should_rewrite` accepts the next path component.
+pub(crate) fn rewrite(input: &str, work: &str, should_rewrite: impl Fn(&str) -> bool) -> String {
+    let mut text = String::with_capacity(input.len());
     let mut from = 0;
-    for (at, _) in work_paths(told).filter(|(_, name)| is_ours(name)) {
-        text.push_str(&told[from..at]);
+    for (offset, _) in work_paths(input).filter(|(_, name)| should_rewrite(name)) {
+        text.push_str(&input[from..offset]);
         text.push_str(work);
-        from = at + DEFAULT_DIRECTORY.len();
+        from = offset + DEFAULT_DIRECTORY.len();
     }
-    text + &told[from..]
+    text + &input[from..]
 }
 
 #[cfg(test)]
 mod tests {
-    use super::moved;
+    use super::rewrite;
 
     #[test]
-    fn only_paths_in_the_working_directory_are_moved() {
-        for (told, there) in [
+    fn only_work_paths_are_rewritten() {
+        for (input, expected) in [
             ("/work", "/s/1"),
             ("/work/train.py", "/s/1/train.py"),
             ("wc -l /work/x > /work/y", "wc -l /s/1/x > /s/1/y"),
@@ -55,9 +58,9 @@ mod tests {
             ("cd \"/work\"; ls", "cd \"/s/1\"; ls"),
             ("/work/ann/x /work/bob", "/work/ann/x /s/1/bob"),
         ] {
-            assert_eq!(moved(told, "/s/1", |name| name != "ann"), there);
+            assert_eq!(rewrite(input, "/s/1", |name| name != "ann"), expected);
         }
         let others = "/worker /home/a/work/x $HOME/work ${A}/work $(pwd)/work ./work /work.old https://host/work/x";
-        assert_eq!(moved(others, "/s/1", |_| true), others);
+        assert_eq!(rewrite(others, "/s/1", |_| true), others);
     }
 }

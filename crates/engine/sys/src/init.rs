@@ -3,42 +3,49 @@
 
 use crate::process::{self, Fork, SingleThread};
 
-const PASSED_ON: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
+const FORWARDED_SIGNALS: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
 
-/// Comes back in the process that is to do the work. The first of a container ends as that does.
-pub fn stand_in_front() {
+/// If this is PID 1, forks and returns in the child. The parent acts as init and exits with the child's status.
+pub fn fork_if_pid_one() {
     if std::process::id() != 1 {
         return;
     }
-    // Without it, the work is the first process's, as it would be anywhere else.
+    // If forking is unsafe, do the work in PID 1 itself.
     let Ok(proof) = SingleThread::prove() else {
         return;
     };
     // SAFETY: a sigset_t is plain data.
-    let (mut awaited, mut before): (libc::sigset_t, libc::sigset_t) = unsafe { std::mem::zeroed() };
+    let (mut awaited, mut previous_mask): (libc::sigset_t, libc::sigset_t) =
+        unsafe { std::mem::zeroed() };
     // SAFETY: the pointers are to live locals.
     unsafe {
         libc::sigemptyset(&raw mut awaited);
-        for signal in PASSED_ON.into_iter().chain([libc::SIGCHLD]) {
+        for signal in FORWARDED_SIGNALS.into_iter().chain([libc::SIGCHLD]) {
             libc::sigaddset(&raw mut awaited, signal);
         }
-        libc::sigprocmask(libc::SIG_BLOCK, &raw const awaited, &raw mut before);
+        libc::sigprocmask(libc::SIG_BLOCK, &raw const awaited, &raw mut previous_mask);
     }
     if let Ok(Fork::Parent(child)) = process::fork(proof, 0, None) {
-        process::exit(until_over(child, &awaited));
+        process::exit(supervise_child(child, &awaited));
     }
     // SAFETY: as above.
-    unsafe { libc::sigprocmask(libc::SIG_SETMASK, &raw const before, std::ptr::null_mut()) };
+    unsafe {
+        libc::sigprocmask(
+            libc::SIG_SETMASK,
+            &raw const previous_mask,
+            std::ptr::null_mut(),
+        )
+    };
 }
 
-/// Answers the child's status, as a shell tells of it.
-fn until_over(child: u32, awaited: &libc::sigset_t) -> i32 {
+/// Reaps orphans and forwards signals until `child` exits. Returns its status in the shell's convention.
+fn supervise_child(child: u32, awaited: &libc::sigset_t) -> i32 {
     loop {
-        while let Ok(Some(ended)) = process::reap(None, false) {
-            if ended.pid == child {
-                return match libc::WIFSIGNALED(ended.status) {
-                    true => 128 + libc::WTERMSIG(ended.status),
-                    false => libc::WEXITSTATUS(ended.status),
+        while let Ok(Some(exit)) = process::reap(None, false) {
+            if exit.pid == child {
+                return match libc::WIFSIGNALED(exit.status) {
+                    true => 128 + libc::WTERMSIG(exit.status),
+                    false => libc::WEXITSTATUS(exit.status),
                 };
             }
         }
@@ -46,13 +53,14 @@ fn until_over(child: u32, awaited: &libc::sigset_t) -> i32 {
         let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
         // SAFETY: the pointers are to live values.
         let signal = unsafe { libc::sigwaitinfo(awaited, &raw mut info) };
-        // A key of the terminal has reached the child too, and a second Ctrl-C means more than one.
-        let was_typed = info.si_code == libc::SI_KERNEL && signal != libc::SIGHUP;
-        if PASSED_ON.contains(&signal) && !was_typed {
-            // Images that are built on nginx or php-fpm are stopped by SIGQUIT, and mean an end in order.
+        // A keyboard signal has already reached the child. Forwarding it would look like a second Ctrl-C.
+        let from_terminal = info.si_code == libc::SI_KERNEL && signal != libc::SIGHUP;
+        if FORWARDED_SIGNALS.contains(&signal) && !from_terminal {
+            // Images based on nginx or php-fpm use SIGQUIT to request a graceful shutdown.
             let is_stop = signal == libc::SIGQUIT;
             let signal = if is_stop { libc::SIGTERM } else { signal };
-            let _it_is_over = process::kill(child.cast_signed(), signal);
+            // The child may have exited.
+            let _ = process::kill(child.cast_signed(), signal);
         }
     }
 }
@@ -79,6 +87,7 @@ pub fn forward_next_signal(child: u32) {
     // SAFETY: the first pointer is to a live local, and the second may be null.
     let signal = unsafe { libc::sigwaitinfo(&raw const all, std::ptr::null_mut()) };
     if signal > 0 && signal != libc::SIGCHLD {
-        let _has_exited = process::kill(child.cast_signed(), signal);
+        // The child may have exited.
+        let _ = process::kill(child.cast_signed(), signal);
     }
 }

@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static WAS_RECEIVED: AtomicBool = AtomicBool::new(false);
 
-/// From now on records whether SIGINT arrives. It still ends the process, until a handler is put in front that calls
-/// this one, as tokio's does.
+/// Installs a handler that records SIGINT. The signal still kills the process until another handler
+/// that chains to this one is installed, such as tokio's.
 pub fn watch() {
-    let mut action = current();
+    let mut action = current_action();
     if action.sa_sigaction != libc::SIG_DFL {
         return;
     }
-    action.sa_sigaction = note as *const () as usize;
+    action.sa_sigaction = on_sigint as *const () as usize;
     action.sa_flags = libc::SA_SIGINFO | libc::SA_RESTART;
-    // SAFETY: the handler has the form that SA_SIGINFO asks for, and calls only what is safe in one.
+    // SAFETY: the handler has the signature that SA_SIGINFO requires, and calls only async-signal-safe functions.
     unsafe { libc::sigaction(libc::SIGINT, &raw const action, std::ptr::null_mut()) };
 }
 
@@ -26,14 +26,14 @@ pub fn die_if_received() {
     }
 }
 
-extern "C" fn note(_: c_int, _: *mut libc::siginfo_t, _: *mut c_void) {
+extern "C" fn on_sigint(_: c_int, _: *mut libc::siginfo_t, _: *mut c_void) {
     WAS_RECEIVED.store(true, Ordering::Relaxed);
-    if current().sa_sigaction == note as *const () as usize {
+    if current_action().sa_sigaction == on_sigint as *const () as usize {
         die();
     }
 }
 
-fn current() -> libc::sigaction {
+fn current_action() -> libc::sigaction {
     // SAFETY: a sigaction is plain data, and the pointer is to a live local.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();

@@ -10,14 +10,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{ClusterListener, DialedSession};
 
-/// See the module.
+/// A connection that checks before every write that its peer is not revoked.
 #[derive(Debug)]
 pub struct RevocableConnection(DialedSession, Arc<TrustStore>);
 
 impl ClusterListener {
-    /// For a connection that lasts, and over which the state is sent.
-    pub fn judged(&self, dialled: DialedSession) -> RevocableConnection {
-        RevocableConnection(dialled, self.trust.clone())
+    /// Adds revocation checks to a long-lived connection that carries cluster state.
+    pub fn revocable(&self, session: DialedSession) -> RevocableConnection {
+        RevocableConnection(session, self.trust.clone())
     }
 }
 
@@ -25,9 +25,9 @@ impl AsyncRead for RevocableConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0.stream).poll_read(cx, into)
+        Pin::new(&mut self.0.stream).poll_read(cx, buf)
     }
 }
 

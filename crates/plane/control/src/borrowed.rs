@@ -44,7 +44,7 @@ impl Control {
         let mut jobs: Vec<JobId> = state
             .node(node)
             .iter()
-            .flat_map(|node| node.lanes().keys().copied())
+            .flat_map(|node| node.slots().keys().copied())
             .collect();
         jobs.extend(
             self.sessions()

@@ -8,75 +8,76 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use prism_state::State;
 use prism_types::{Millis, TimeMs};
 
-/// A smaller difference to the time of day is left alone, in milliseconds.
-const TOLERANCE: u64 = 2_000;
-/// 2025-01-01. A clock that says less was never set, as on a computer without a battery.
-const PLAUSIBLE: TimeMs = TimeMs(1_735_689_600_000);
+/// Drift from the wall clock below this many milliseconds is ignored.
+const TOLERANCE_MS: u64 = 2_000;
+/// 2025-01-01. An earlier time means that the clock was never set, as on a host without an RTC battery.
+const EARLIEST_PLAUSIBLE: TimeMs = TimeMs(1_735_689_600_000);
 
 /// The clock of one leader.
 #[derive(Debug)]
 pub struct Clock {
     base: TimeMs,
-    from: Instant,
-    /// The sum of the steps so far.
-    stepped: AtomicI64,
-    /// How far the time in ids is ahead of the steady one; never shrinks.
+    started: Instant,
+    /// The sum of all clock steps, in milliseconds.
+    total_step: AtomicI64,
+    /// How far ID time is ahead of steady time, in milliseconds. Never decreases.
     ids_ahead: AtomicI64,
 }
 
-fn time_of_day() -> TimeMs {
+fn wall_clock() -> TimeMs {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     TimeMs(since.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)))
 }
 
 impl Clock {
-    /// Starts at the time of day; at the latest time in the state if that is hardly later, or the machine does not know the time.
+    /// Starts at the wall-clock time. Uses the state's latest time instead if that is slightly
+    /// later, or if the wall clock is unset.
     pub fn start(state: &State) -> Self {
-        let (wall, latest) = (time_of_day(), state.latest_time());
-        let base = match wall < PLAUSIBLE || latest.since(wall).0 < TOLERANCE {
+        let (wall, latest) = (wall_clock(), state.latest_time());
+        let base = match wall < EARLIEST_PLAUSIBLE || latest.since(wall).0 < TOLERANCE_MS {
             true => wall.max(latest),
             false => wall,
         };
         Self {
             base,
-            from: Instant::now(),
-            stepped: AtomicI64::new(0),
+            started: Instant::now(),
+            total_step: AtomicI64::new(0),
             ids_ahead: AtomicI64::new(state.latest_id_time().since(base).0.cast_signed()),
         }
     }
 
-    /// Now.
+    /// Returns the current time, including clock steps.
     pub fn now(&self) -> TimeMs {
-        self.shown(self.steady())
+        self.to_wall_time(self.steady())
     }
 
-    /// Now, as if the time of day had never been set since the start.
+    /// Returns the current time, ignoring clock steps since the start.
     pub(crate) fn steady(&self) -> TimeMs {
-        let passed = u64::try_from(self.from.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.base.after(Millis(passed))
+        let elapsed = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.base.after(Millis(elapsed))
     }
 
-    /// The time of day of a steady time.
-    pub(crate) fn shown(&self, steady: TimeMs) -> TimeMs {
-        steady.stepped(self.stepped.load(Ordering::Relaxed))
+    /// Converts a steady time to wall-clock time.
+    pub(crate) fn to_wall_time(&self, steady: TimeMs) -> TimeMs {
+        steady.stepped(self.total_step.load(Ordering::Relaxed))
     }
 
-    /// The time in new ids, which never goes back.
-    pub(crate) fn for_ids(&self) -> TimeMs {
+    /// Returns the timestamp for new IDs, which never decreases.
+    pub(crate) fn id_time(&self) -> TimeMs {
         self.steady()
             .stepped(self.ids_ahead.load(Ordering::Relaxed))
     }
 
-    /// Goes to the time of day if that is another one; answers by how many milliseconds.
-    pub(crate) fn follow(&self) -> Option<i64> {
-        // Between two readings, for this thread may be held up at any moment.
-        let (before, wall, after) = (self.now(), time_of_day(), self.now());
-        let by = wall.since(after).0.cast_signed() - before.since(wall).0.cast_signed();
-        if by.unsigned_abs() < TOLERANCE || wall < PLAUSIBLE {
+    /// Steps to the wall clock if it has jumped. Returns the step in milliseconds.
+    pub(crate) fn follow_wall_clock(&self) -> Option<i64> {
+        // Bracket the wall-clock reading, because this thread can be preempted at any point.
+        let (before, wall, after) = (self.now(), wall_clock(), self.now());
+        let step = wall.since(after).0.cast_signed() - before.since(wall).0.cast_signed();
+        if step.unsigned_abs() < TOLERANCE_MS || wall < EARLIEST_PLAUSIBLE {
             return None;
         }
-        let stepped = self.stepped.fetch_add(by, Ordering::Relaxed) + by;
-        self.ids_ahead.fetch_max(stepped, Ordering::Relaxed);
-        Some(by)
+        let total_step = self.total_step.fetch_add(step, Ordering::Relaxed) + step;
+        self.ids_ahead.fetch_max(total_step, Ordering::Relaxed);
+        Some(step)
     }
 }

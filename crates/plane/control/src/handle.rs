@@ -262,8 +262,8 @@ impl Control {
     pub fn readings(&self, id: NodeId) -> Option<LiveNode> {
         self.sessions().get(&id).map(|s| LiveNode {
             round_trip: s.link.service.round_trip(),
-            since: self.shared.clock.shown(s.live.since),
-            last_heartbeat: self.shared.clock.shown(s.live.last_heartbeat),
+            since: self.shared.clock.to_wall_time(s.live.since),
+            last_heartbeat: self.shared.clock.to_wall_time(s.live.last_heartbeat),
             ..s.live.clone()
         })
     }
@@ -271,7 +271,7 @@ impl Control {
     /// When a node was last seen. `None` if it has not been seen in this leadership term.
     pub fn last_seen(&self, id: NodeId) -> Option<TimeMs> {
         let contact = self.sessions().last_contact(id);
-        contact.map(|at| self.shared.clock.shown(at))
+        contact.map(|at| self.shared.clock.to_wall_time(at))
     }
 
     /// The monotonic time used for leases and sessions.
@@ -351,7 +351,7 @@ impl Control {
         let mut entropy = [0u8; 16];
         let n = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
         assert_eq!(n, Ok(entropy.len()), "the kernel gives random bytes");
-        (self.shared.clock.for_ids().0, u128::from_le_bytes(entropy))
+        (self.shared.clock.id_time().0, u128::from_le_bytes(entropy))
     }
 
     /// The leader loop's counters since it started.

@@ -64,7 +64,7 @@ pub use leader::{
 pub use leader_state::{LeaderState, LeaderWatch};
 pub use restore::{RestoreOutcome, Source};
 pub use results::{results_page, sweep_rows};
-pub use retention::{JobHold, RetentionSweeper, room_for_jobs};
+pub use retention::{JobHold, RetentionSweeper, finished_job_budget};
 pub use secrets::is_internal_secret;
 pub use snapshots::{LocatedSnapshot, snapshot_namespace, snapshots_of};
 pub use waits::ChangeWaiter;

@@ -11,18 +11,18 @@ use prism_types::{Bytes, JobId, Millis, Rejection, TimeMs};
 
 use crate::Control;
 
-/// After the clock has jumped ahead by more than a day nothing goes by its age for so long: it may be set right again.
-const DOUBT: Duration = Duration::from_secs(3_600);
-/// Holds end with a leader. The next removes no job for so long, in which those who wait renew theirs.
-const RENEWAL: Duration = Duration::from_secs(30);
-/// The longest pause between two looks at the nodes' snapshots.
-const SNAPSHOTS_EVERY: Millis = Millis(3_600_000);
+/// How long age-based removal pauses after the clock jumps ahead by more than a day, in case it is corrected.
+const CLOCK_JUMP_PAUSE: Duration = Duration::from_secs(3_600);
+/// Holds are lost on a leader change. A new leader removes no jobs for this long, so that clients can renew them.
+const HOLD_RENEWAL_GRACE: Duration = Duration::from_secs(30);
+/// Maximum interval between checks for expired snapshots.
+const SNAPSHOT_INTERVAL_MAX: Millis = Millis(3_600_000);
 
-/// Keeps a job from being removed by rule until it is dropped.
+/// A guard that protects a job from the retention policy until dropped.
 #[derive(Clone, Debug)]
 pub struct JobHold(#[expect(dead_code, reason = "it counts by being there")] Arc<()>);
 
-/// The jobs that are held.
+/// The jobs that are protected from removal.
 #[derive(Debug)]
 pub(crate) struct RetentionHolds {
     jobs: Mutex<HashMap<JobId, HoldEntry>>,
@@ -43,43 +43,44 @@ impl RetentionHolds {
         }
     }
 
-    /// Whether the leader before may have held a job that is not held again yet.
-    fn may_lack(&self, state: &State, now: TimeMs) -> bool {
-        let led = self.since.elapsed();
-        let is_older = |job: &Job| Duration::from_millis(now.since(job.record().created).0) > led;
-        led < RENEWAL && state.jobs().next().is_some_and(is_older)
+    /// Whether a hold from the previous leader may not have been renewed yet.
+    fn may_be_incomplete(&self, state: &State, now: TimeMs) -> bool {
+        let leader_age = self.since.elapsed();
+        let is_older =
+            |job: &Job| Duration::from_millis(now.since(job.record().created).0) > leader_age;
+        leader_age < HOLD_RENEWAL_GRACE && state.jobs().next().is_some_and(is_older)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<JobId, HoldEntry>> {
         self.jobs.lock().expect("no holder of this lock panics")
     }
 
-    /// Those that are held now; the others are forgotten.
+    /// Prunes expired holds and returns the jobs that are still held.
     fn current(&self) -> BTreeSet<JobId> {
-        let (mut all, now) = (self.lock(), Some(Instant::now()));
-        all.retain(|_, held| held.readers.strong_count() > 0 || held.until > now);
-        all.keys().copied().collect()
+        let (mut holds, now) = (self.lock(), Some(Instant::now()));
+        holds.retain(|_, held| held.readers.strong_count() > 0 || held.until > now);
+        holds.keys().copied().collect()
     }
 }
 
 impl Control {
-    /// For whoever reads or follows a job.
+    /// Protects a job from removal while a client reads or follows it.
     pub fn hold(&self, job: JobId) -> JobHold {
-        let mut all = self.shared.holds.lock();
-        let held = all.entry(job).or_default();
+        let mut holds = self.shared.holds.lock();
+        let held = holds.entry(job).or_default();
         let reader = held.readers.upgrade().unwrap_or_default();
         held.readers = Arc::downgrade(&reader);
         JobHold(reader)
     }
 
-    /// For whoever waits for it, and asks again within this time.
+    /// Protects a job from removal for a client that will poll again within `time`.
     pub fn hold_for(&self, job: JobId, time: Duration) {
-        let mut all = self.shared.holds.lock();
-        let held = all.entry(job).or_default();
+        let mut holds = self.shared.holds.lock();
+        let held = holds.entry(job).or_default();
         held.until = held.until.max(Some(Instant::now() + time));
     }
 
-    /// Proposes a command unless it would change nothing; answers whether it would.
+    /// Proposes a command only if it would change the state. Returns whether it did.
     async fn propose_if_due(&self, command: Command) -> Result<bool, Rejection> {
         let changes = |s: &State| decide(s, &command, self.now()).map(|d| !d.changes.is_empty());
         let is_due = self.read(changes).await?;
@@ -90,52 +91,55 @@ impl Control {
     }
 }
 
-/// What all namespaces together keep of finished jobs on a server with so much memory.
-pub fn room_for_jobs(memory: Bytes) -> Bytes {
+/// Returns the memory budget for finished jobs across all namespaces.
+pub fn finished_job_budget(memory: Bytes) -> Bytes {
     Bytes(memory.0 / 4)
 }
 
-/// Removes what is kept beyond the rule.
+/// Removes data that exceeds the retention policy.
 #[derive(Debug)]
 pub struct RetentionSweeper {
-    rule: Retention,
+    policy: Retention,
     memory: Bytes,
-    /// The time of day at its last look, and when that was.
-    looked: Option<(TimeMs, Instant)>,
+    /// Wall-clock and monotonic time of the last clock check.
+    last_check: Option<(TimeMs, Instant)>,
     clock_jumped: Option<Instant>,
-    snapshots_seen: Instant,
+    snapshots_checked: Instant,
 }
 
 impl RetentionSweeper {
-    /// For a server that was told this rule, and has so much memory.
-    pub fn new(rule: Retention, memory: Bytes) -> Self {
+    /// Creates a sweeper with the server's configured policy and total memory.
+    pub fn new(policy: Retention, memory: Bytes) -> Self {
         Self {
-            rule,
+            policy,
             memory,
-            looked: None,
+            last_check: None,
             clock_jumped: None,
-            snapshots_seen: Instant::now(),
+            snapshots_checked: Instant::now(),
         }
     }
 
-    /// Removes all that is due; answers whether anything was.
+    /// Removes everything that has expired. Returns whether any records were removed.
     ///
     /// # Errors
-    /// When this server leads no more.
-    pub async fn look(&mut self, control: &Control) -> Result<bool, Rejection> {
-        let rule = Command::Cluster(ClusterCommand::SetDefaultRetention(self.rule));
-        control.propose_if_due(rule).await?;
+    /// Fails if this server is no longer the leader.
+    pub async fn sweep(&mut self, control: &Control) -> Result<bool, Rejection> {
+        let policy = Command::Cluster(ClusterCommand::SetDefaultRetention(self.policy));
+        control.propose_if_due(policy).await?;
         let holds = &control.shared.holds;
-        if control.read(|s| holds.may_lack(s, control.now())).await {
+        if control
+            .read(|s| holds.may_be_incomplete(s, control.now()))
+            .await
+        {
             return Ok(false);
         }
         let _timer = Timer::start(&catalog::GC_DURATION, ["records"]);
         let mut has_removed = false;
         loop {
             let expiry = Expiry {
-                budget: room_for_jobs(self.memory),
+                budget: finished_job_budget(self.memory),
                 in_use: holds.current(),
-                by_age: self.trusts(control.now()),
+                by_age: self.trusts_clock(control.now()),
             };
             if !control
                 .propose_if_due(Command::Cluster(ClusterCommand::Expire(expiry)))
@@ -149,23 +153,24 @@ impl RetentionSweeper {
             .read(|s| crate::snapshots::ages(s, control.now()))
             .await;
         let pause = ages.first().map_or(u64::MAX, |age| age.0 / 2);
-        let pause = Duration::from_millis(pause.min(SNAPSHOTS_EVERY.0));
-        if self.snapshots_seen.elapsed() >= pause && self.trusts(control.now()) {
-            self.snapshots_seen = Instant::now();
+        let pause = Duration::from_millis(pause.min(SNAPSHOT_INTERVAL_MAX.0));
+        if self.snapshots_checked.elapsed() >= pause && self.trusts_clock(control.now()) {
+            self.snapshots_checked = Instant::now();
             let control = control.clone();
-            // A node that is slow to answer holds up no removal of jobs.
+            // Run in the background, so that a slow node does not delay job removal.
             prism_spawn::task(async move { control.expire_snapshots(ages).await });
         }
         Ok(has_removed)
     }
 
     #[doc(hidden)]
-    pub fn trusts(&mut self, now: TimeMs) -> bool {
-        if let Some((before, at)) = self.looked.replace((now, Instant::now()))
+    pub fn trusts_clock(&mut self, now: TimeMs) -> bool {
+        if let Some((before, at)) = self.last_check.replace((now, Instant::now()))
             && Duration::from_millis(now.since(before.after(Millis::DAY)).0) > at.elapsed()
         {
             self.clock_jumped = Some(Instant::now());
         }
-        self.clock_jumped.is_none_or(|at| at.elapsed() >= DOUBT)
+        self.clock_jumped
+            .is_none_or(|at| at.elapsed() >= CLOCK_JUMP_PAUSE)
     }
 }

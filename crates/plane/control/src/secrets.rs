@@ -12,8 +12,8 @@ use prism_types::{Id, InstanceId, JobId, Name, NodeId, Reason, Rejection};
 
 use crate::Control;
 
-/// How long the servers' own nodes, which have the keys, may take to find a new leader.
-const NODES_WAIT: Duration = Duration::from_secs(5);
+/// How long to wait for the servers' nodes, which hold the keys, to connect to a new leader.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether Prism keeps this secret for itself. Users cannot name it, because their secrets start
 /// with a letter.
@@ -29,13 +29,13 @@ pub(crate) fn missing_key(name: &str, sealed: &[u8]) -> String {
 }
 
 impl Control {
-    /// The key, or how many servers have said that they lack it.
+    /// Fetches a key from any server. On failure, returns how many servers confirmed that they lack it.
     async fn key(&self, id: u64) -> Result<SealingKey, usize> {
         let mut lacking = 0;
         for server in self.data_nodes().await.iter().filter(|node| node.is_server) {
             let bytes = match server.service.call(rpc::ReadKey(id)).await {
-                Err(why) if why.reason == Reason::Lost => continue,
-                answer => answer.unwrap_or_default(),
+                Err(error) if error.reason == Reason::Lost => continue,
+                response => response.unwrap_or_default(),
             };
             match bytes[..].try_into().map(SealingKey) {
                 Ok(key) if key.id() == id => return Ok(key),
@@ -62,35 +62,35 @@ impl Control {
         keys
     }
 
-    /// Answers how many servers have it now.
-    async fn give_to_servers(&self, key: &SealingKey) -> usize {
+    /// Sends a key to all connected servers. Returns how many stored it.
+    async fn replicate_key(&self, key: &SealingKey) -> usize {
         let call = DataCall::KeepKey(key.id(), RedactedBytes(Bytes::copy_from_slice(&key.0)));
         let nodes = self.data_nodes().await;
-        let asked: Vec<_> = nodes
+        let calls: Vec<_> = nodes
             .iter()
             .filter(|node| node.is_server)
             .map(|node| node.service.call(call.clone()))
             .collect();
-        futures::future::join_all(asked)
+        futures::future::join_all(calls)
             .await
             .iter()
             .flatten()
             .count()
     }
 
-    /// A node has come; if it is a server's, it may lack keys or bring some.
+    /// Replicates the keys after a server's node connects, since it may lack keys or have extra ones.
     pub(crate) async fn share_keys(&self, node: NodeId) {
         if self.read(|s| s.server(node).is_some()).await {
             for key in self.keys_in_use().await {
-                self.give_to_servers(&key).await;
+                self.replicate_key(&key).await;
             }
         }
     }
 
-    /// Seals the value of a secret with a key that most servers have.
+    /// Encrypts a secret with a key stored on a majority of servers.
     ///
     /// # Errors
-    /// When too few of them take the key.
+    /// Fails if too few servers store the key, or one is too old to support secrets.
     pub async fn seal(
         &self,
         namespace: &Name,
@@ -110,7 +110,7 @@ impl Control {
                     .collect()
             })
             .await;
-        // One of an earlier version could not load the state any more.
+        // An older server could not load a state that contains secrets.
         if servers
             .iter()
             .any(|id| self.node(*id).is_some_and(|node| !node.supports_staging()))
@@ -120,7 +120,7 @@ impl Control {
                 "a server runs a version of prismd that does not support secrets; upgrade it first",
             ));
         }
-        if self.give_to_servers(&key).await <= servers.len() / 2 {
+        if self.replicate_key(&key).await <= servers.len() / 2 {
             return Err(Rejection::retryable(
                 Reason::Lost,
                 "too few servers have stored the encryption key for secrets; nothing was changed, try again",
@@ -129,7 +129,7 @@ impl Control {
         Ok(key.seal(namespace.as_str(), name, value))
     }
 
-    /// The value of a secret, for a node that has work which names it.
+    /// Decrypts a secret for `node`, provided that it runs work that references the secret.
     pub(crate) async fn secret_for(
         &self,
         node: NodeId,
@@ -137,11 +137,11 @@ impl Control {
         name: &str,
     ) -> Result<Vec<u8>, String> {
         let find = |s: &State| {
-            let is_placed = s.node(node)?.lanes().contains_key(&JobId(owner))
+            let is_assigned = s.node(node)?.slots().contains_key(&JobId(owner))
                 || self.sessions().get(&node)?.jobs.contains_key(&JobId(owner));
             let job = s
                 .job(JobId(owner))
-                .filter(|_| is_placed)
+                .filter(|_| is_assigned)
                 .map(|job| (&job.spec().namespace, &job.spec().attached.0));
             let instance = s
                 .instance(InstanceId(owner))
@@ -159,10 +159,10 @@ impl Control {
         self.unseal(&secret.namespace, name, &secret.sealed).await
     }
 
-    /// Undoes [`Control::seal`].
+    /// Decrypts a value from [`Control::seal`].
     ///
     /// # Errors
-    /// When no server has the key.
+    /// Fails if no connected server has the key.
     pub async fn unseal(
         &self,
         namespace: &Name,
@@ -174,10 +174,10 @@ impl Control {
             .ok_or_else(|| missing_key(name, sealed))
     }
 
-    /// Returns `None` if every server lacks the key.
+    /// Decrypts a value, or returns `None` if every server lacks the key.
     ///
     /// # Errors
-    /// When a server could not be asked.
+    /// Fails if a server that may have the key is unreachable.
     pub async fn try_unseal(
         &self,
         namespace: &Name,
@@ -186,13 +186,13 @@ impl Control {
     ) -> Result<Option<Vec<u8>>, String> {
         let id = key_id(sealed).unwrap_or_default();
         let servers = self.read(|s| s.servers().count()).await.max(1);
-        let end = tokio::time::Instant::now() + NODES_WAIT;
+        let deadline = tokio::time::Instant::now() + RECONNECT_TIMEOUT;
         loop {
             match self.key(id).await {
                 Ok(key) => return Ok(key.open(namespace.as_str(), name, sealed)),
                 Err(lacking) if lacking >= servers => return Ok(None),
-                Err(_) if tokio::time::Instant::now() < end => {
-                    tokio::time::sleep(NODES_WAIT / 50).await
+                Err(_) if tokio::time::Instant::now() < deadline => {
+                    tokio::time::sleep(RECONNECT_TIMEOUT / 50).await
                 }
                 Err(_) => {
                     return Err(format!(

@@ -22,7 +22,7 @@ impl Control {
                 Delivery::Message(message) => self.send_to_worker(node, *message),
                 Delivery::Assign {
                     job,
-                    lanes: slots,
+                    slots: slots,
                     tasks,
                 } => self.assign(node, job, slots, tasks).await,
                 Delivery::Orders(ids) => {

@@ -11,19 +11,19 @@ use prism_types::NodeId;
 
 use crate::Control;
 
-/// Nodes that are asked for one content.
-const ASKED_MAX: usize = 16;
+/// Maximum number of nodes queried for one content request.
+const QUERIED_NODES_MAX: usize = 16;
 /// Calls that [`Control::call_nodes`] has in flight.
 const CONCURRENT_CALLS: usize = 64;
 
 /// A node that is connected and takes [`DataCall`]s.
 #[derive(Clone)]
 pub struct DataNode {
-    /// Which.
+    /// The node's ID.
     pub id: NodeId,
-    /// Whether it is a server's.
+    /// Whether the node belongs to a server.
     pub is_server: bool,
-    /// How it is reached.
+    /// The node's RPC interface.
     pub service: Arc<dyn NodeRpc>,
 }
 
@@ -69,15 +69,15 @@ impl Control {
                     .servers()
                     .filter_map(|s| sessions.get_key_value(&s.id))
             };
-            let mut own = Vec::from_iter(servers().filter(|(_, s)| !s.is_remote));
-            if own.is_empty() {
+            let mut local = Vec::from_iter(servers().filter(|(_, s)| !s.is_remote));
+            if local.is_empty() {
                 // A standalone node has no server record.
-                own.extend(sessions.iter().filter(|(_, s)| !s.is_remote));
+                local.extend(sessions.iter().filter(|(_, s)| !s.is_remote));
             }
             let workers = sessions
                 .iter()
-                .filter(|(id, _)| !is_server(**id) && own.iter().all(|(own, _)| own != id));
-            let ordered = own
+                .filter(|(id, _)| !is_server(**id) && local.iter().all(|(local, _)| local != id));
+            let ordered = local
                 .iter()
                 .copied()
                 .chain(servers().filter(|(_, s)| s.is_remote))
@@ -107,7 +107,7 @@ impl Control {
         limit: Duration,
     ) -> Vec<(NodeId, Result<C::Response, NodeError>)> {
         let deadline = tokio::time::Instant::now() + limit;
-        let (mut calls, mut answers) = (calls.into_iter(), Vec::new());
+        let (mut calls, mut responses) = (calls.into_iter(), Vec::new());
         let mut in_flight = FuturesUnordered::new();
         loop {
             while in_flight.len() < CONCURRENT_CALLS
@@ -118,13 +118,13 @@ impl Control {
                 }
             }
             match tokio::time::timeout_at(deadline, in_flight.next()).await {
-                Ok(Some(answer)) => answers.push(answer),
-                Ok(None) | Err(_) => return answers,
+                Ok(Some(response)) => responses.push(response),
+                Ok(None) | Err(_) => return responses,
             }
         }
     }
 
-    /// A server that is new, or was away, gets the folders of all jobs that may run again.
+    /// Replicates the files of all jobs that may run again to a new or returning server.
     pub(crate) async fn share_trees(&self, node: NodeId) {
         let holds = |s: &prism_state::State| {
             s.server(node)?;
@@ -142,7 +142,8 @@ impl Control {
             let Some(server) = self.node(node).filter(|server| server.supports_staging()) else {
                 return;
             };
-            let _its_tasks_say_so = server.call(call).await;
+            // The job's tasks report any missing files.
+            let _ = server.call(call).await;
         }
     }
 
@@ -171,9 +172,10 @@ impl Control {
         });
     }
 
-    /// Nothing can read the own volumes of a completed job again, unless it is a sweep, which can be extended.
+    /// Removes a completed job's private volumes, which nothing can read again. Sweeps keep theirs,
+    /// because they can be extended.
     pub(crate) async fn remove_scratch_volumes(&self, job: prism_types::JobId) {
-        let own = |s: &prism_state::State| {
+        let find_volumes = |s: &prism_state::State| {
             let job = s.job(job).filter(|job| {
                 job.record().state == prism_types::JobState::Completed
                     && job.spec().sweep().is_none()
@@ -188,39 +190,47 @@ impl Control {
             let first = keys.first()?;
             Some((s.volume(first)?.node, keys))
         };
-        if let Some((node, keys)) = self.read(own).await
+        if let Some((node, keys)) = self.read(find_volumes).await
             && let Some(node) = self.node(node)
         {
             prism_spawn::task(async move {
                 for key in keys {
-                    let _else_with_its_job = node.call(DataCall::RemoveVolume(key)).await;
+                    // On failure, the volume is removed with its job.
+                    let _ = node.call(DataCall::RemoveVolume(key)).await;
                 }
             });
         }
     }
 
-    /// Answers beside the session, which goes on meanwhile.
-    pub(crate) fn give(&self, node: NodeId, number: u64, want: DataRequest) {
-        let Some(turn) = self
+    /// Serves a worker's request in a background task, so that its session is not blocked.
+    pub(crate) fn serve_data_request(
+        &self,
+        node: NodeId,
+        request_id: u64,
+        data_request: DataRequest,
+    ) {
+        let Some(permit) = self
             .sessions()
             .get(&node)
             .map(|session| session.link.wants.clone().try_acquire_owned())
         else {
             return;
         };
-        let Ok(turn) = turn else {
+        let Ok(permit) = permit else {
             return self.send_to_worker(
                 node,
                 ToWorker::Given(
-                    number,
+                    request_id,
                     Err("the node has too many concurrent requests to the leader".to_owned()),
                 ),
             );
         };
         let control = self.clone();
         prism_spawn::task(async move {
-            let is_allowed = control.read(|s| control.may_request(s, node, &want)).await;
-            let answer = match want {
+            let is_allowed = control
+                .read(|s| control.may_request(s, node, &data_request))
+                .await;
+            let response = match data_request {
                 _ if !is_allowed => Err("this node is not allowed to make the request".to_owned()),
                 DataRequest::SaveResults(part) => control.save_results(node, *part).await,
                 DataRequest::Secret(owner, name) => control
@@ -239,30 +249,30 @@ impl Control {
                 }
                 DataRequest::Content(scope, image, query) => {
                     let found = control.query_holders(node, &[], &scope, image, query).await;
-                    found.map(|(_, answer)| answer)
+                    found.map(|(_, response)| response)
                 }
                 DataRequest::Fetch(objects, history) => {
                     control.find_source(node, *objects, history).await
                 }
             };
-            drop(turn);
-            control.send_to_worker(node, ToWorker::Given(number, answer));
+            drop(permit);
+            control.send_to_worker(node, ToWorker::Given(request_id, response));
         });
     }
 
-    /// Those that ask registries for the others: a server, and a worker.
+    /// Returns one server and one worker that pull images from registries for other nodes.
     pub async fn pullers(&self) -> Vec<DataNode> {
-        let mut all = self.data_nodes().await;
-        all.dedup_by_key(|node| node.is_server);
-        all
+        let mut nodes = self.data_nodes().await;
+        nodes.dedup_by_key(|node| node.is_server);
+        nodes
     }
 
     async fn pull_for(&self, node: NodeId, owner: prism_types::Id) -> Option<DataAnswer> {
         let image = |s: &prism_state::State| {
-            let of_job = s
+            let job_image = s
                 .job(prism_types::JobId(owner))
                 .map(|job| &job.spec().image);
-            of_job
+            job_image
                 .or(s
                     .instance(prism_types::InstanceId(owner))
                     .map(|it| it.spec.image()))
@@ -272,8 +282,8 @@ impl Control {
             return None;
         };
         for other in self.pullers().await.iter().filter(|other| other.id != node) {
-            if let Ok(done) = other.service.call(DataCall::Pull(name.clone())).await {
-                return Some(done);
+            if let Ok(response) = other.service.call(DataCall::Pull(name.clone())).await {
+                return Some(response);
             }
         }
         None
@@ -282,24 +292,24 @@ impl Control {
     /// Returns the first node that can answer a query, and its response.
     pub(crate) async fn query_holders(
         &self,
-        to: NodeId,
+        requester: NodeId,
         excluded: &[NodeId],
         scope: &str,
         image: Option<String>,
         query: ContentQuery,
     ) -> Result<(NodeId, DataAnswer), String> {
-        let mut tried = [&[to], excluded].concat();
+        let mut tried = [&[requester], excluded].concat();
         // The first holder usually answers. A node that has just pulled the image may not have reported it yet.
-        let (image, all) = (image.as_deref(), ASKED_MAX + 1);
-        for (limit, image) in [(1, image), (all, image), (all, None)] {
+        let (image, tried_max) = (image.as_deref(), QUERIED_NODES_MAX + 1);
+        for (limit, image) in [(1, image), (tried_max, image), (tried_max, None)] {
             for node in self.first_data_nodes(limit, image).await {
-                if tried.len() >= all || tried.contains(&node.id) {
+                if tried.len() >= tried_max || tried.contains(&node.id) {
                     continue;
                 }
                 tried.push(node.id);
                 let call = DataCall::Content(scope.to_owned(), query.clone());
-                if let Ok(answer) = node.service.call(call).await {
-                    return Ok((node.id, answer));
+                if let Ok(response) = node.service.call(call).await {
+                    return Ok((node.id, response));
                 }
             }
         }

@@ -336,7 +336,7 @@ impl TlsFiles {
             .elapsed()
             .unwrap_or_default()
             .as_secs();
-        if let Some(why) = prism_pki::no_renewal(previous, &leaf, now.cast_signed()) {
+        if let Some(why) = prism_pki::renewal_problem(previous, &leaf, now.cast_signed()) {
             return Err(io::Error::other(format!(
                 "{}: {why}",
                 self.certificate.display()

@@ -110,5 +110,5 @@ pub fn remove_scratch(data: &std::path::Path) -> Option<String> {
 
 /// Whether work started by the node in `data` is still running, even if the node has exited.
 pub fn still_runs(data: &std::path::Path) -> bool {
-    prism_sandbox::still_runs(&data.join("supervisor"))
+    prism_sandbox::has_running_work(&data.join("supervisor"))
 }

@@ -88,7 +88,7 @@ fn open_supervisor(config: &NodeConfig, sink: EventSink) -> DriverResult<Arc<Pro
     ProcessRuntime::retire_idle(&dir);
     let mut settings = prism_sandbox::Config::new(dir, sink);
     if !config.runs_end_with_node {
-        settings.run_lifetime = prism_sandbox::RunLifetime::Longer;
+        settings.run_lifetime = prism_sandbox::RunLifetime::BeyondLogin;
     }
     ProcessRuntime::open(settings)
 }

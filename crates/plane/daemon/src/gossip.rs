@@ -471,7 +471,7 @@ async fn poll_once(
     let limit = gossip_service.setup.remove_gone_after;
     let ids = servers.iter().map(|server| server.id);
     let with_files: Vec<NodeId> = control
-        .read(|s| ids.filter(|id| s.has_parked(*id)).collect())
+        .read(|s| ids.filter(|id| s.has_stopped_sandbox(*id)).collect())
         .await;
     let elapsed = since.elapsed();
     let view = autopilot_view(store, &servers, (&members, &with_files), elapsed, limit);

@@ -44,7 +44,7 @@ impl ServerAnnouncer {
         stop: CancellationToken,
     ) -> Result<Option<JoinHandle<()>>, NodeError> {
         let mut new = None;
-        match own_token::kept(&self.data) {
+        match own_token::load(&self.data) {
             Some(text) => self.credentials.send_modify(|current| current.token = text),
             None => new = Some(self.new_token()),
         }
@@ -67,7 +67,7 @@ impl ServerAnnouncer {
     fn new_token(&self) -> ServerToken {
         let (id, secret) = members::token_parts();
         let token = prism_gateway::new_token(id, secret);
-        own_token::keep(&self.data, &token.text);
+        own_token::save(&self.data, &token.text);
         self.credentials
             .send_modify(|current| current.token = token.text);
         ServerToken {
@@ -96,7 +96,7 @@ impl ServerAnnouncer {
         let text = self.credentials.borrow().token.clone();
         let leader_state = self.leader_watch.observe();
         if let LeaderState::Local(control) = &leader_state {
-            if own_token::is_good_here(&text, control).await {
+            if own_token::is_valid_locally(&text, control).await {
                 return Ok(true);
             }
             let token = new.get_or_insert_with(|| self.new_token()).clone();
@@ -127,7 +127,7 @@ impl ServerAnnouncer {
             return Ok(false);
         };
         if new.is_none() {
-            match own_token::is_good_there(&text, listener, &leader).await {
+            match own_token::is_valid_on_leader(&text, listener, &leader).await {
                 Some(false) => *new = Some(self.new_token()),
                 known => return Ok(known.is_some()),
             }

@@ -129,7 +129,7 @@ pub(crate) async fn prepare(
         if join.token.is_none() && config.expect.is_none_or(|e| e.token.is_none()) {
             return Err(NodeError::NoToken);
         }
-        crate::unused::put_aside(data).await?;
+        crate::unused_cluster::move_state_aside(data).await?;
     }
     if let Some(addresses) = starting.addresses(config) {
         starting.listen(config, addresses).await?;
@@ -588,7 +588,7 @@ impl StartingServer {
         let serve = prism_cluster::serve(
             socket,
             listener.clone(),
-            crate::open_files::for_strangers(),
+            crate::open_files::pending_handshakes_max(),
             stop.clone(),
             close.clone(),
         );

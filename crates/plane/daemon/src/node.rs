@@ -38,8 +38,8 @@ use crate::services::{self, CredentialSource};
 use crate::session::RemoteLeader;
 use crate::store_backend::{self, StoreBackend};
 use crate::{
-    bootstrap, disk, forget, format, format_upgrade, gossip, identity, leadership, open_files,
-    retention, saved_addresses, session,
+    bootstrap, disk, format, format_upgrade, gossip, identity, leadership, node_pruning,
+    open_files, retention, saved_addresses, session,
 };
 
 /// Time limit for a node's components to stop.
@@ -113,13 +113,15 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
         let data = &config.data_dir;
         crate::mount_check::check(&config.data_dir)?;
         prepare_directory(&config)?;
-        let membership =
-            crate::unused::kept_unless_joining_another(&config, members::stored_membership(data)?)
-                .await?;
+        let membership = crate::unused_cluster::membership_unless_switching(
+            &config,
+            members::stored_membership(data)?,
+        )
+        .await?;
         let mut starting = members::prepare(&config, membership).await?;
         let peer_dialer = PeerDialer::new(&starting.peers);
         let store = StoreBackend::open(&config, &mut starting, &peer_dialer).await?;
-        crate::permissions::close_own_folders(data);
+        crate::permissions::restrict_subdirs(data);
         match start_on(&config, store.clone(), peer_dialer, starting).await {
             Ok(node) => Ok(node),
             Err(e) => {
@@ -304,7 +306,7 @@ fn start_member_tasks(
     let source = CredentialSource::Server(listener.clone());
     let follow = proxy.map(|proxy| source.follow(proxy, stop.clone()));
     parts.serving.extend(follow);
-    let forget = forget::long_gone(
+    let forget = node_pruning::prune_offline_workers(
         leader_watch.clone(),
         config.forget_workers_after,
         stop.clone(),
@@ -358,7 +360,7 @@ fn base_gateway_config(
     gateway.cors_origins = config.cors_origins.clone();
     gateway.tls = config.api_tls;
     gateway.memory = (!config.is_ephemeral).then(retention::memory);
-    gateway.connections_max = open_files::for_api();
+    gateway.connections_max = open_files::api_connections_max();
     gateway
 }
 
@@ -461,7 +463,7 @@ async fn start_leader(
     // `prismctl run` limits its retained data itself.
     if !config.is_ephemeral {
         let janitor =
-            retention::keep_to(config.retention, leader_watch.clone(), stop_serving.clone());
+            retention::enforce(config.retention, leader_watch.clone(), stop_serving.clone());
         serving.push(prism_spawn::task(janitor));
     }
     Ok(NodeParts {
@@ -493,7 +495,7 @@ fn open_worker(
     let data = &config.data_dir;
     format::raise_version(data)?;
     let images = config.cache_dir.as_ref().unwrap_or(data).join("images");
-    prism_runtime::make_own(&images)
+    prism_runtime::create_dir_with_own_group(&images)
         .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;
     let files = EngineFiles::open(&images).map_err(NodeError::Files)?;
     let files = Arc::new(files.with_max_image_size(config.offers.max_image_size));

@@ -2,21 +2,21 @@
 
 use rustix::process::{Resource, getrlimit};
 
-/// Most connections to the API, however high the limit: each takes memory too.
+/// Cap on API connections regardless of the descriptor limit, because each also uses memory.
 const API_MAX: usize = 8_192;
 
 fn limit() -> usize {
-    let most = getrlimit(Resource::Nofile).current;
-    most.and_then(|most| usize::try_from(most).ok())
+    let max = getrlimit(Resource::Nofile).current;
+    max.and_then(|max| usize::try_from(max).ok())
         .unwrap_or(usize::MAX)
 }
 
-/// Connections to the API. Each may need a second file: a log, or the way to the leader.
-pub(crate) fn for_api() -> usize {
+/// Maximum number of API connections. Each may need a second descriptor, for a log or a connection to the leader.
+pub(crate) fn api_connections_max() -> usize {
     (limit() / 3).min(API_MAX)
 }
 
-/// Connections of members that are not known yet.
-pub(crate) fn for_strangers() -> usize {
+/// Maximum number of cluster connections that have not authenticated yet.
+pub(crate) fn pending_handshakes_max() -> usize {
     (limit() / 8).min(prism_cluster::PENDING_HANDSHAKES_MAX)
 }

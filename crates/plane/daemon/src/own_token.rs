@@ -11,17 +11,17 @@ use prism_gateway::read_token;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const FILE: &str = "token";
-/// How long the leader may take to answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for the leader's response.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The one of the start before.
-pub(crate) fn kept(data: &Path) -> Option<String> {
+/// Loads the token saved by the previous start.
+pub(crate) fn load(data: &Path) -> Option<String> {
     let text = fs::read_to_string(data.join(FILE)).ok()?;
     read_token(text.trim_end()).map(|_| text.trim_end().to_owned())
 }
 
-/// Whether the leader in this process takes it.
-pub(crate) async fn is_good_here(text: &str, control: &Control) -> bool {
+/// Whether the leader in this process accepts the token.
+pub(crate) async fn is_valid_locally(text: &str, control: &Control) -> bool {
     let Some((id, hash)) = read_token(text) else {
         return false;
     };
@@ -30,13 +30,13 @@ pub(crate) async fn is_good_here(text: &str, control: &Control) -> bool {
         .await
 }
 
-/// Whether the leader on another server takes it, if that says so. It is tried on the API, which a leader of any version answers.
-pub(crate) async fn is_good_there(
+/// Whether a remote leader accepts the token, or `None` if unknown. Uses the HTTP API, which every version supports.
+pub(crate) async fn is_valid_on_leader(
     text: &str,
     listener: &ClusterListener,
     leader: &str,
 ) -> Option<bool> {
-    let asked = async {
+    let check = async {
         let mut stream = listener.dial_api(leader).await.ok()?.stream;
         let request = format!(
             "GET /api/v1/tokens?limit=1 HTTP/1.1\r\nhost: leader\r\nauthorization: Bearer {text}\r\nconnection: close\r\n\r\n"
@@ -51,15 +51,15 @@ pub(crate) async fn is_good_there(
             _ => None,
         }
     };
-    tokio::time::timeout(PATIENCE, asked).await.ok()?
+    tokio::time::timeout(CHECK_TIMEOUT, check).await.ok()?
 }
 
-/// Keeps one. Without it the next start makes another.
-pub(crate) fn keep(data: &Path, text: &str) {
-    if let Err(why) = AtomicWrite::new(&data.join(FILE))
+/// Saves the token. If that fails, the next start creates a new one.
+pub(crate) fn save(data: &Path, text: &str) {
+    if let Err(error) = AtomicWrite::new(&data.join(FILE))
         .via_extension("tmp")
         .write(text.as_bytes())
     {
-        tracing::warn!(%why, "cannot save this server's administrator token; waiting commands that use it will fail at the next restart");
+        tracing::warn!(why = %error, "cannot save this server's administrator token; waiting commands that use it will fail at the next restart");
     }
 }

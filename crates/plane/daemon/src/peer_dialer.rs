@@ -202,7 +202,7 @@ impl Dial for PeerDialer {
             if dialled.as_ref().map_or(true, is_other) && moved.is_some() {
                 dialled = listener.dial_raft(&address).await;
             }
-            let stream = listener.judged(dialled.map_err(io::Error::other)?);
+            let stream = listener.revocable(dialled.map_err(io::Error::other)?);
             Ok(Box::new(stream) as Box<dyn PeerStream>)
         })
     }

@@ -7,36 +7,36 @@ use prism_state::Retention;
 use prism_types::Bytes;
 use tokio_util::sync::CancellationToken;
 
-const LOOK: Duration = Duration::from_secs(1);
-/// How often at most freed memory is given back to the system.
-const GIVE_BACK: Duration = Duration::from_secs(5);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval between returning freed memory to the OS.
+const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What this server may take: its machine's, or less in a container or service with a limit.
+/// Returns the memory available to this server: the host's, or a lower container or service limit.
 pub(crate) fn memory() -> Bytes {
-    Bytes(prism_worker::memory().map_or(u64::MAX, |(_, all)| all))
+    Bytes(prism_worker::memory().map_or(u64::MAX, |(_, total)| total))
 }
 
-/// Until it is told to stop.
-pub(crate) async fn keep_to(rule: Retention, seats: LeaderWatch, stop: CancellationToken) {
-    let mut janitor = RetentionSweeper::new(rule, memory());
-    let (mut is_freed, mut given_back) = (false, Instant::now());
-    let look_on = async {
+/// Enforces `policy` until `stop` is cancelled.
+pub(crate) async fn enforce(policy: Retention, leader: LeaderWatch, stop: CancellationToken) {
+    let mut sweeper = RetentionSweeper::new(policy, memory());
+    let (mut needs_trim, mut last_trim) = (false, Instant::now());
+    let sweep_loop = async {
         loop {
-            if let Some(control) = seats.local() {
-                match janitor.look(&control).await {
-                    Ok(has_removed) => is_freed |= has_removed,
-                    Err(why) => {
-                        tracing::debug!(%why, "cannot delete data past its retention limit; will retry")
+            if let Some(control) = leader.local() {
+                match sweeper.sweep(&control).await {
+                    Ok(has_removed) => needs_trim |= has_removed,
+                    Err(error) => {
+                        tracing::debug!(why = %error, "cannot delete data past its retention limit; will retry")
                     }
                 }
             }
-            // A follower frees what its leader removes.
-            if (is_freed || seats.local().is_none()) && given_back.elapsed() >= GIVE_BACK {
-                (is_freed, given_back) = (false, Instant::now());
+            // A follower also frees memory when the leader removes data.
+            if (needs_trim || leader.local().is_none()) && last_trim.elapsed() >= TRIM_INTERVAL {
+                (needs_trim, last_trim) = (false, Instant::now());
                 prism_spawn::blocking(prism_sys::memory::trim_heap);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(SWEEP_INTERVAL).await;
         }
     };
-    stop.run_until_cancelled(look_on).await;
+    stop.run_until_cancelled(sweep_loop).await;
 }

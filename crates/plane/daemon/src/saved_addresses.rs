@@ -10,17 +10,17 @@ use tokio::net::TcpListener;
 
 const FILE: &str = "network.json";
 
-/// See the module.
+/// The contents of `network.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SavedAddresses {
-    /// Where a server listened for members.
+    /// The address on which the server listened for cluster members.
     pub(crate) serf: Option<SocketAddr>,
-    /// What it was told to advertise.
+    /// The explicitly configured advertise address.
     pub(crate) advertise: Option<String>,
-    /// What it chose to advertise, being told nothing.
+    /// The advertise address chosen automatically when none was configured.
     pub(crate) chosen: Option<SocketAddr>,
-    /// What it was told with `--join` last: perhaps the only way to a server, as through a forwarded port.
+    /// The last `--join` addresses. They may be the only route to a server, as with port forwarding.
     pub(crate) told: Vec<String>,
     /// The servers that a worker knows of.
     pub(crate) servers: Vec<String>,
@@ -37,46 +37,48 @@ impl SavedAddresses {
             return;
         }
         let bytes = serde_json::to_vec_pretty(self).map_err(std::io::Error::other);
-        if let Err(why) = bytes.and_then(|bytes| {
+        if let Err(error) = bytes.and_then(|bytes| {
             AtomicWrite::new(&data.join(FILE))
                 .via_extension("tmp")
                 .write(&bytes)
         }) {
-            tracing::warn!(%why, "cannot save the cluster addresses; the next start will need --serf or --join");
+            tracing::warn!(why = %error, "cannot save the cluster addresses; the next start will need --serf or --join");
         }
     }
 }
 
-/// Listens where it is told. Where any port will do it is that of the start before, if that is free: others look for it there.
+/// Binds `address`. For port 0, prefers the port of the previous start, where other nodes expect this one.
 pub(crate) async fn listen(
-    at: SocketAddr,
-    before: Option<u16>,
+    address: SocketAddr,
+    previous_port: Option<u16>,
 ) -> std::io::Result<(TcpListener, SocketAddr)> {
-    let again = match before.filter(|_| at.port() == 0) {
-        Some(port) => TcpListener::bind(SocketAddr::new(at.ip(), port)).await.ok(),
+    let rebound = match previous_port.filter(|_| address.port() == 0) {
+        Some(port) => TcpListener::bind(SocketAddr::new(address.ip(), port))
+            .await
+            .ok(),
         None => None,
     };
-    let listener = match again {
+    let listener = match rebound {
         Some(listener) => listener,
-        None => TcpListener::bind(at).await?,
+        None => TcpListener::bind(address).await?,
     };
-    let listens = listener.local_addr()?;
-    Ok((listener, listens))
+    let bound = listener.local_addr()?;
+    Ok((listener, bound))
 }
 
-/// What a data directory can go on as without being told.
+/// The role in which a data directory can restart without flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartedAs {
-    /// A server, alone or of several.
+pub enum SavedRole {
+    /// A server, standalone or in a cluster.
     Server,
     /// A worker that knows its servers.
     Worker,
 }
 
-/// What this directory can go on as, if anything.
-pub fn started_as(data: &Path) -> Option<StartedAs> {
+/// Returns the role saved in this data directory, if any.
+pub fn saved_role(data: &Path) -> Option<SavedRole> {
     if data.join("store").exists() || data.join(crate::on_etcd::MARKER_FILE).exists() {
-        return Some(StartedAs::Server);
+        return Some(SavedRole::Server);
     }
-    (!SavedAddresses::load(data).servers.is_empty()).then_some(StartedAs::Worker)
+    (!SavedAddresses::load(data).servers.is_empty()).then_some(SavedRole::Worker)
 }

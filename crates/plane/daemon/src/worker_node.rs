@@ -30,8 +30,8 @@ use crate::object_port::ObjectPort;
 use crate::saved_addresses::SavedAddresses;
 use crate::services::{self, ClusterExposure, CredentialSource};
 use crate::worker_dialer::{Dialer, is_removed};
-use crate::worker_status::note_session;
-use crate::{NodeConfig, StartedAs, format, join_check, started_as};
+use crate::worker_status::record_session_status;
+use crate::{NodeConfig, SavedRole, format, join_check, saved_role};
 
 /// The initial and maximum delays between attempts to reach a server.
 const RECONNECT_BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
@@ -84,8 +84,8 @@ pub fn start_worker(
         let lock = lock(data)?;
         format::check(data, &[])?;
         prism_sandbox::drop_default_acl(data);
-        crate::permissions::close_own_folders(data);
-        if started_as(data) == Some(StartedAs::Server) {
+        crate::permissions::restrict_subdirs(data);
+        if saved_role(data) == Some(SavedRole::Server) {
             let data = data.display();
             return Err(NodeError::Foreign(format!(
                 "{data} is the directory of a server, but this node was started as a worker"
@@ -346,7 +346,7 @@ async fn session_loop(
             Some(Ok(dialled)) => {
                 logged.clear();
                 rejoins = 0;
-                note_session(&dialer.data, None);
+                record_session_status(&dialer.data, None);
                 let started = Instant::now();
                 tracing::info!(server = %dialled.peer.subject.id, "connected");
                 global().set(&catalog::WORKER_CONNECTED, [], 1.0);
@@ -372,7 +372,7 @@ async fn session_loop(
             // Handle the removal once, not on every attempt.
             Some(Err(why)) if is_removed(&why) => {
                 if std::mem::replace(&mut logged, "out".to_owned()) != logged {
-                    note_session(&dialer.data, Some(&why.to_string()));
+                    record_session_status(&dialer.data, Some(&why.to_string()));
                     suspend(&worker, proxy.as_ref());
                     let rejoin = handle_removal(&why, &dialer, runtime.clone());
                     // Retry, because the server that handled the join may itself be denied.
@@ -396,7 +396,7 @@ async fn session_loop(
 }
 
 fn report_no_session(dialer: &Dialer, why: &NodeError) {
-    note_session(&dialer.data, Some(&why.to_string()));
+    record_session_status(&dialer.data, Some(&why.to_string()));
     tracing::warn!(%why, "no session with a server; running work continues; will retry");
     if matches!(why, NodeError::Member(e) if e.has_unknown_root()) {
         tracing::warn!(

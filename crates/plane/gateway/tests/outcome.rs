@@ -12,22 +12,26 @@ use prism_gateway::{Gateway, GatewayDeps, ServerDialer, ServerStream, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-async fn follower(of: &Server, seats: LeaderWatch, reach: Option<ServerDialer>) -> SocketAddr {
+async fn follower(
+    server: &Server,
+    leader_watch: LeaderWatch,
+    dialer: Option<ServerDialer>,
+) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let store = of.control.store().clone();
+    let store = server.control.store().clone();
     let deps = GatewayDeps {
-        leader_watch: seats,
+        leader_watch,
         store,
-        dialer: reach,
+        dialer,
         streams: None,
     };
-    let gateway = Gateway::new(address, deps, config(), of.stop.clone());
+    let gateway = Gateway::new(address, deps, config(), server.stop.clone());
     tokio::spawn(serve(listener, gateway));
     address
 }
 
-fn by_tcp() -> ServerDialer {
+fn tcp_dialer() -> ServerDialer {
     Arc::new(|address| {
         Box::pin(async move {
             let address: SocketAddr = address.parse().map_err(std::io::Error::other)?;
@@ -36,83 +40,86 @@ fn by_tcp() -> ServerDialer {
     })
 }
 
-/// Asks a follower. The leader's answer is lost, and `next` leads from then on.
-async fn lose_answer(leader: &Server, request: Request, next: LeaderState) -> HttpResponse {
-    let (seat, seats) = LeaderWatch::new();
-    let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    seat.send_replace(LeaderState::Remote(
-        between.local_addr().unwrap().to_string(),
-    ));
-    let address = follower(leader, seats, Some(by_tcp())).await;
+/// Sends a request through a follower, drops the leader's response, and switches leadership to `next`.
+async fn send_losing_response(
+    leader: &Server,
+    request: Request,
+    next: LeaderState,
+) -> HttpResponse {
+    let (leader_sender, leader_watch) = LeaderWatch::new();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    leader_sender.send_replace(LeaderState::Remote(proxy.local_addr().unwrap().to_string()));
+    let address = follower(leader, leader_watch, Some(tcp_dialer())).await;
     let token = leader.token(Role::Admin).await;
     let lose = async {
-        let (mut from, _) = between.accept().await.unwrap();
+        let (mut from, _) = proxy.accept().await.unwrap();
         let mut to = TcpStream::connect(leader.address).await.unwrap();
-        let (mut back, mut forth) = to.split();
+        let (mut reader, mut writer) = to.split();
         tokio::select! {
-            _ = tokio::io::copy(&mut from, &mut forth) => panic!("the follower has hung up"),
-            _ = back.read_u8() => seat.send_replace(next),
+            _ = tokio::io::copy(&mut from, &mut writer) => panic!("the follower has hung up"),
+            _ = reader.read_u8() => leader_sender.send_replace(next),
         };
     };
     let request = request.header("idempotency-key", "k").token(&token);
     tokio::join!(http::send(address, request), lose).0
 }
 
-/// The same of a change that the leader makes.
-async fn change_unanswered(leader: &Server, next: LeaderState) -> HttpResponse {
+/// Loses the response to a namespace update, and checks that the leader applied it.
+async fn update_losing_response(leader: &Server, next: LeaderState) -> HttpResponse {
     let (path, token) = ("/api/v1/namespaces/lab", leader.token(Role::Viewer).await);
-    let answer = lose_answer(leader, Request::put(path, "{}"), next).await;
+    let response = send_losing_response(leader, Request::put(path, "{}"), next).await;
     leader.send(Request::get(path).token(&token)).await.ok();
-    answer
+    response
 }
 
 #[track_caller]
-fn is_in_doubt(answer: &HttpResponse) {
-    let said = answer.text();
-    assert_eq!(answer.status, 503, "{said}");
-    assert_eq!(answer.json()["outcome"], "unknown", "{said}");
-    assert!(!said.contains("nothing was changed"), "{said}");
+fn assert_outcome_unknown(response: &HttpResponse) {
+    let text = response.text();
+    assert_eq!(response.status, 503, "{text}");
+    assert_eq!(response.json()["outcome"], "unknown", "{text}");
+    assert!(!text.contains("nothing was changed"), "{text}");
 }
 
 #[tokio::test]
-async fn the_next_leader_gives_the_answer_that_was_lost() {
+async fn the_next_leader_replays_a_lost_response() {
     let leader = without_node(config()).await;
     let next = LeaderState::Remote(leader.address.to_string());
     assert_eq!(
-        change_unanswered(&leader, next).await.ok().json()["name"],
+        update_losing_response(&leader, next).await.ok().json()["name"],
         "lab"
     );
 }
 
 #[tokio::test]
-async fn a_follower_that_has_become_the_leader_gives_the_answer_that_was_lost() {
+async fn a_promoted_follower_replays_a_lost_response() {
     let leader = without_node(config()).await;
     let next = LeaderState::Local(leader.control.clone());
     assert_eq!(
-        change_unanswered(&leader, next).await.ok().json()["name"],
+        update_losing_response(&leader, next).await.ok().json()["name"],
         "lab"
     );
 }
 
 #[tokio::test]
-async fn a_lost_answer_stays_unknown_when_no_leader_takes_the_request_again() {
-    let after =
-        async |next| is_in_doubt(&change_unanswered(&without_node(config()).await, next).await);
+async fn the_outcome_is_unknown_if_no_leader_accepts_the_retry() {
+    let after = async |next| {
+        assert_outcome_unknown(&update_losing_response(&without_node(config()).await, next).await)
+    };
     let other = without_node(config()).await;
-    let refuses = follower(&other, LeaderWatch::new().1, None).await;
+    let leaderless = follower(&other, LeaderWatch::new().1, None).await;
     tokio::join!(
         after(LeaderState::Unknown),
         after(LeaderState::Remote("unreachable".to_owned())),
-        after(LeaderState::Remote(refuses.to_string())),
+        after(LeaderState::Remote(leaderless.to_string())),
     );
 }
 
 #[tokio::test]
 async fn a_request_that_reached_no_leader_was_not_applied() {
     let server = without_node(config()).await;
-    let (seat, seats) = LeaderWatch::new();
-    seat.send_replace(LeaderState::Remote("unreachable".to_owned()));
-    let address = follower(&server, seats, Some(by_tcp())).await;
+    let (leader_sender, leader_watch) = LeaderWatch::new();
+    leader_sender.send_replace(LeaderState::Remote("unreachable".to_owned()));
+    let address = follower(&server, leader_watch, Some(tcp_dialer())).await;
     let put = Request::put("/api/v1/namespaces/lab", "{}").header("idempotency-key", "k");
     assert_eq!(
         http::send(address, put).await.json()["outcome"],
@@ -121,31 +128,34 @@ async fn a_request_that_reached_no_leader_was_not_applied() {
 }
 
 #[tokio::test]
-async fn a_body_that_breaks_off_is_not_handed_on() {
+async fn a_truncated_body_is_not_forwarded() {
     let server = without_node(config()).await;
-    let (seat, seats) = LeaderWatch::new();
-    seat.send_replace(LeaderState::Remote("unreachable".to_owned()));
-    let address = follower(&server, seats, Some(by_tcp())).await;
-    let whole = Request::put("/api/v1/namespaces/lab", r#"{"instances": 3}"#).bytes();
+    let (leader_sender, leader_watch) = LeaderWatch::new();
+    leader_sender.send_replace(LeaderState::Remote("unreachable".to_owned()));
+    let address = follower(&server, leader_watch, Some(tcp_dialer())).await;
+    let request = Request::put("/api/v1/namespaces/lab", r#"{"instances": 3}"#).bytes();
     let mut stream = TcpStream::connect(address).await.unwrap();
-    stream.write_all(&whole[..whole.len() - 3]).await.unwrap();
+    stream
+        .write_all(&request[..request.len() - 3])
+        .await
+        .unwrap();
     stream.shutdown().await.unwrap();
-    let mut said = String::new();
-    stream.read_to_string(&mut said).await.unwrap();
-    assert!(said.starts_with("HTTP/1.1 400"), "{said}");
+    let mut text = String::new();
+    stream.read_to_string(&mut text).await.unwrap();
+    assert!(text.starts_with("HTTP/1.1 400"), "{text}");
 }
 
 #[tokio::test]
 async fn input_is_not_sent_to_the_next_leader_too() {
     let leader = without_node(config()).await;
     let input = Request::post("/api/v1/sandboxes/box/execs/e/input", "one line");
-    let answer = lose_answer(
+    let response = send_losing_response(
         &leader,
         input,
         LeaderState::Remote(leader.address.to_string()),
     )
     .await;
-    answer.error_with(504, "unknown");
+    response.error_with(504, "unknown");
 }
 
 #[tokio::test]

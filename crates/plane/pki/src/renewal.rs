@@ -3,10 +3,11 @@
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use x509_parser::time::ASN1Time;
 
-/// Why clients that take `old` would be locked out by `new` (both DER), if they would: it has ended by `now` (Unix seconds), or is another host's.
-pub fn no_renewal(old: &[u8], new: &[u8], now: i64) -> Option<&'static str> {
-    fn names<'a>(of: &'a X509Certificate<'a>) -> &'a [GeneralName<'a>] {
-        let names = of.subject_alternative_name().ok().flatten();
+/// Returns why clients that accept `old` would reject `new`, if they would: it has expired or is
+/// for another host. Both are DER, and `now` is in Unix seconds.
+pub fn renewal_problem(old: &[u8], new: &[u8], now: i64) -> Option<&'static str> {
+    fn names<'a>(certificate: &'a X509Certificate<'a>) -> &'a [GeneralName<'a>] {
+        let names = certificate.subject_alternative_name().ok().flatten();
         names.map_or(&[], |names| &names.value.general_names)
     }
     let (_, old) = X509Certificate::from_der(old).ok()?;
@@ -14,9 +15,10 @@ pub fn no_renewal(old: &[u8], new: &[u8], now: i64) -> Option<&'static str> {
     if ASN1Time::from_timestamp(now).is_ok_and(|now| new.validity().not_after < now) {
         return Some("it has expired");
     }
-    let (before, after) = (names(&old), names(&new));
-    let is_anothers = !before.is_empty() && !before.iter().any(|name| after.contains(name));
-    is_anothers.then_some(
+    let (old_names, new_names) = (names(&old), names(&new));
+    let is_other_host =
+        !old_names.is_empty() && !old_names.iter().any(|name| new_names.contains(name));
+    is_other_host.then_some(
         "it shares no names with the previous certificate; if that is intended, restart the server",
     )
 }

@@ -32,7 +32,7 @@ pub(crate) fn driver(
     };
     let path = data.join(DOCKER_HOST_FILE);
     if fs::read_to_string(&path).ok().as_ref() != Some(host) {
-        prism_runtime::make_own(&data.join("worker"))
+        prism_runtime::create_dir_with_own_group(&data.join("worker"))
             .and_then(|()| fs::write(&path, host))
             .map_err(|e| NodeError::Directory(path.display().to_string(), e))?;
     }

@@ -93,7 +93,7 @@ where
 {
     match handshake_with_control(stream).await {
         Ok(negotiated) => relay_negotiated(negotiated, end, service).await,
-        Err(why) => why,
+        Err(reason) => reason,
     }
 }
 
@@ -151,9 +151,9 @@ where
     };
     let finish = Notify::new();
     tokio::select! {
-        why = read(reader, routes, limits::TO_WORKER) => why,
+        reason = read(reader, routes, limits::TO_WORKER) => reason,
         written = write(writer, receivers, None, &finish) => close_reason(written),
-        why = queue_messages(end.from_worker, should_send, version, queues, &finish) => why,
+        reason = queue_messages(end.from_worker, should_send, version, queues, &finish) => reason,
     }
 }
 
@@ -201,14 +201,14 @@ where
             last_received,
         };
         let finish = Notify::new();
-        let why = tokio::select! {
-            why = read(reader, routes, limits::to_control(version)) => why,
+        let reason = tokio::select! {
+            reason = read(reader, routes, limits::to_control(version)) => reason,
             written = write(writer, receivers, Some(&*calls), &finish) => close_reason(written),
-            why = queue_messages(end.from_control, |_| true, version, queues.clone(), &finish) => why,
-            why = send_pings(queues, round_trip, started) => why,
+            reason = queue_messages(end.from_control, |_| true, version, queues.clone(), &finish) => reason,
+            reason = send_pings(queues, round_trip, started) => reason,
         };
         calls.close();
-        why
+        reason
     };
     Ok((link, relay))
 }

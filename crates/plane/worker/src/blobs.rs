@@ -13,7 +13,7 @@ use prism_types::InstanceId;
 use crate::Config;
 use crate::disk::{Disk, DiskCapacity};
 use crate::session::WorkerShared;
-use crate::staging::wants::DataRequester;
+use crate::staging::data_requester::DataRequester;
 
 /// Agent data leaves this much free, or a tenth of a small disk. Both reserves exceed the level at
 /// which the server refuses new work, so that agents cannot block the rest of the cluster.
@@ -73,7 +73,7 @@ pub fn blob_transport(
                 return Ok(BlobAnswer::Objects(objects));
             }
         }
-        match leader.ask(DataRequest::Blobs(run, request)) {
+        match leader.call(DataRequest::Blobs(run, request)) {
             Ok(DataAnswer::Blobs(result)) => result,
             Ok(_) => Err(BlobError::unexpected_answer()),
             Err(error) => Err(BlobError::Unavailable(error.to_string())),
@@ -95,7 +95,7 @@ impl BlobStream {
     ) -> Option<Self> {
         let wanted = Box::new(ObjectSet::Blobs(run, objects.clone()));
         let request = DataRequest::Fetch(wanted, FetchHistory::default());
-        let DataAnswer::Source(_, route) = leader.ask(request).ok()? else {
+        let DataAnswer::Source(_, route) = leader.call(request).ok()? else {
             return None;
         };
         Some(Self {

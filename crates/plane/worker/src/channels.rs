@@ -21,15 +21,15 @@ use tokio::time::timeout;
 use crate::service::{rejection, running};
 use crate::session::WorkerShared;
 
-/// How long a call waits, and after how long without one a channel is closed.
-const WAIT: Duration = Duration::from_secs(5);
-const IDLE: Duration = Duration::from_secs(60);
+/// Maximum time that one call blocks.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Clients poll a directory watch whenever they like, and send nothing in between.
-const WATCH_IDLE: Duration = Duration::from_secs(24 * 3600);
+const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum watches per sandbox. Each uses an inotify instance, of which an account has 128 by default.
 const WATCH_MAX: usize = 32;
 const WATCH: Endpoint = Endpoint::Files(SessionKind::Watch);
-/// Most channels of one sandbox, and most bytes of one reading.
+/// Maximum number of open channels per sandbox.
 const OPEN_MAX: usize = 256;
 const READ_MAX: usize = 256 << 10;
 /// Smaller than `READ_MAX`, because a stalled client holds several chunks on the server.
@@ -38,7 +38,7 @@ const STREAM_CHUNK: u32 = 64 << 10;
 struct Channel {
     socket: Arc<AsyncFd<OwnedFd>>,
     outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
-    used: Instant,
+    last_used: Instant,
     was_read: bool,
     /// Set for listeners and watches.
     endpoint: Option<Endpoint>,
@@ -50,12 +50,13 @@ impl Channel {
     }
 
     fn close(self) -> prism_spawn::BlockingTask<Result<(), RuntimeError>> {
-        let _closed_by_the_other_end = net::shutdown(&self.socket, Shutdown::Both);
+        // The peer may have closed it already.
+        let _ = net::shutdown(&self.socket, Shutdown::Both);
         prism_spawn::blocking(self.outcome)
     }
 }
 
-/// By sandbox and number.
+/// Open channels, by sandbox and channel number.
 #[derive(Default)]
 pub(crate) struct Channels(Mutex<BTreeMap<InstanceId, BTreeMap<u64, Channel>>>);
 
@@ -64,7 +65,7 @@ impl Channels {
         self.0.lock()
     }
 
-    /// Closes those of a sandbox that is over.
+    /// Closes all channels of a sandbox that has stopped.
     pub(crate) fn close_all(&self, sandbox: InstanceId) {
         let open = self.lock().remove(&sandbox);
         open.into_iter()
@@ -72,56 +73,63 @@ impl Channels {
             .for_each(|(_, channel)| drop(channel.close()));
     }
 
-    /// Closes those whose client has gone.
+    /// Closes channels that have been idle too long.
     pub(crate) fn sweep(&self) {
         for channel in self.lock().values_mut().flat_map(BTreeMap::values_mut) {
             // A stream holds the socket until its reader has finished.
             if channel.was_read && Arc::strong_count(&channel.socket) > 1 {
-                channel.used = Instant::now();
+                channel.last_used = Instant::now();
             }
         }
         self.close_if(|channel| {
-            channel.used.elapsed() > if channel.is_watch() { WATCH_IDLE } else { IDLE }
+            channel.last_used.elapsed()
+                > if channel.is_watch() {
+                    WATCH_IDLE_TIMEOUT
+                } else {
+                    IDLE_TIMEOUT
+                }
         });
     }
 
-    /// What was on its way to a reader in an earlier session is lost, and the next reader would get the rest as if it were all.
+    /// Closes channels that were read in an earlier session. Data in flight was lost, and the next
+    /// reader would not notice the gap.
     pub(crate) fn close_interrupted(&self) {
         self.close_if(|channel| channel.was_read);
     }
 
-    fn close_if(&self, is_over: impl Fn(&Channel) -> bool) {
+    fn close_if(&self, should_close: impl Fn(&Channel) -> bool) {
         for open in self.lock().values_mut() {
-            let over: Vec<u64> = open
+            let numbers: Vec<u64> = open
                 .iter()
-                .filter(|(_, c)| is_over(c))
+                .filter(|(_, c)| should_close(c))
                 .map(|(n, _)| *n)
                 .collect();
-            over.iter()
+            numbers
+                .iter()
                 .filter_map(|n| open.remove(n))
                 .for_each(|channel| drop(channel.close()));
         }
     }
 
-    /// Closes a listener on this port whose client was killed: a living one asks again as soon as a call is over.
+    /// Closes a listener on `port` if its client has died. A live client polls again as soon as each call returns.
     async fn free_port(&self, sandbox: InstanceId, port: u16) {
         let listener = || {
             self.lock()
                 .get(&sandbox)?
                 .iter()
                 .find(|(_, c)| c.endpoint == Some(Endpoint::Listen(port)))
-                .map(|(number, c)| (*number, c.used))
+                .map(|(number, c)| (*number, c.last_used))
         };
-        let Some((number, used)) = listener() else {
+        let Some((number, last_used)) = listener() else {
             return;
         };
-        tokio::time::sleep_until((used + WAIT + WAIT / 4).into()).await;
-        if listener() == Some((number, used)) {
-            let left = self
+        tokio::time::sleep_until((last_used + CALL_TIMEOUT + CALL_TIMEOUT / 4).into()).await;
+        if listener() == Some((number, last_used)) {
+            let abandoned = self
                 .lock()
                 .get_mut(&sandbox)
                 .and_then(|open| open.remove(&number));
-            drop(left.map(Channel::close));
+            drop(abandoned.map(Channel::close));
         }
     }
 
@@ -141,19 +149,20 @@ impl Channels {
         OpenedChannel { socket, outcome }: OpenedChannel,
         endpoint: Option<Endpoint>,
     ) -> Result<ChannelAnswer, NodeError> {
-        // Not counted up: after a restart an old number must not be another's channel.
+        // Use a random number, so that one from before a restart does not refer to another channel.
         let mut number = [0; 8];
         rustix::rand::getrandom(&mut number, rustix::rand::GetRandomFlags::empty())
-            .map_err(|e| broken(e.into()))?;
+            .map_err(|e| io_error(e.into()))?;
         let number = u64::from_ne_bytes(number);
-        let _only_for_tcp = net::sockopt::set_tcp_nodelay(&socket, true);
-        let socket = Arc::new(register(socket).map_err(broken)?);
+        // Fails on sockets that are not TCP.
+        let _ = net::sockopt::set_tcp_nodelay(&socket, true);
+        let socket = Arc::new(register(socket).map_err(io_error)?);
         self.lock().entry(sandbox).or_default().insert(
             number,
             Channel {
                 socket,
                 outcome,
-                used: Instant::now(),
+                last_used: Instant::now(),
                 was_read: false,
                 endpoint,
             },
@@ -167,18 +176,18 @@ impl Channels {
         number: u64,
         reads: bool,
     ) -> Result<Arc<AsyncFd<OwnedFd>>, NodeError> {
-        let mut all = self.lock();
-        let channel = all
+        let mut channels = self.lock();
+        let channel = channels
             .get_mut(&sandbox)
             .and_then(|open| open.get_mut(&number))
-            .ok_or_else(closed)?;
-        channel.used = Instant::now();
+            .ok_or_else(closed_error)?;
+        channel.last_used = Instant::now();
         channel.was_read |= reads;
         Ok(channel.socket.clone())
     }
 }
 
-/// Has the runtime watch a descriptor.
+/// Registers a descriptor with the tokio reactor.
 #[expect(
     deprecated,
     reason = "unsound only for a type that does not own its descriptor; its successor cannot be called in this ring"
@@ -187,48 +196,48 @@ pub(crate) fn register(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::new(fd)
 }
 
-fn closed() -> NodeError {
+fn closed_error() -> NodeError {
     not_found(
         "the channel is closed; channels close on request, when the sandbox stops or its node restarts, after an interrupted read, or after a minute of inactivity",
     )
 }
 
-fn broken(e: io::Error) -> NodeError {
+fn io_error(e: io::Error) -> NodeError {
     Rejection::new(Reason::WrongState, format!("channel I/O failed: {e}"))
 }
 
-/// Carries a call out.
+/// Executes a channel call.
 pub(crate) async fn call(
     shared: Arc<WorkerShared>,
     sandbox: InstanceId,
     call: ChannelCall,
 ) -> Result<ChannelAnswer, NodeError> {
-    let all = &shared.channels;
+    let channels = &shared.channels;
     match call {
-        ChannelCall::Open(to) => {
-            if let Endpoint::Listen(port) = to {
-                all.free_port(sandbox, port).await;
+        ChannelCall::Open(target) => {
+            if let Endpoint::Listen(port) = target {
+                channels.free_port(sandbox, port).await;
             }
-            prism_spawn::blocking(move || open(&shared, sandbox, to))
+            prism_spawn::blocking(move || open(&shared, sandbox, target))
                 .await
-                .map_err(|e| broken(e.into()))?
+                .map_err(|e| io_error(e.into()))?
         }
         ChannelCall::OpenConsole => prism_spawn::blocking(move || open_console(&shared, sandbox))
             .await
-            .map_err(|e| broken(e.into()))?,
+            .map_err(|e| io_error(e.into()))?,
         ChannelCall::Accept(number) => {
-            let listener = all.socket(sandbox, number, false)?;
+            let listener = channels.socket(sandbox, number, false)?;
             let next = listener.async_io(Interest::READABLE, |fd| {
                 Ok(net::accept_with(
                     fd,
                     SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
                 )?)
             });
-            match timeout(WAIT, next).await {
-                Ok(socket) if !all.is_full(sandbox) => all.add(
+            match timeout(CALL_TIMEOUT, next).await {
+                Ok(socket) if !channels.is_full(sandbox) => channels.add(
                     sandbox,
                     OpenedChannel {
-                        socket: socket.map_err(broken)?,
+                        socket: socket.map_err(io_error)?,
                         outcome: Box::new(|| Ok(())),
                     },
                     None,
@@ -236,34 +245,38 @@ pub(crate) async fn call(
                 _ => Ok(ChannelAnswer::NotYet),
             }
         }
-        ChannelCall::Read(number, 0) => all
+        ChannelCall::Read(number, 0) => channels
             .socket(sandbox, number, false)
             .map(|_| ChannelAnswer::NotYet),
-        ChannelCall::Read(number, most) => {
-            let socket = all.socket(sandbox, number, true)?;
+        ChannelCall::Read(number, max) => {
+            let socket = channels.socket(sandbox, number, true)?;
             Ok(
-                match timeout(WAIT, read(&socket, most)).await.ok().transpose()? {
+                match timeout(CALL_TIMEOUT, read(&socket, max))
+                    .await
+                    .ok()
+                    .transpose()?
+                {
                     None => ChannelAnswer::NotYet,
                     Some(data) if data.is_empty() => ChannelAnswer::End,
                     Some(data) => ChannelAnswer::Data(data),
                 },
             )
         }
-        ChannelCall::Write(number, data, last) => {
-            write(&*all.socket(sandbox, number, false)?, &data, last)
+        ChannelCall::Write(number, data, eof) => {
+            write(&*channels.socket(sandbox, number, false)?, &data, eof)
                 .await
-                .map_err(broken)
+                .map_err(io_error)
         }
         ChannelCall::Close(number) => {
-            let channel = all
+            let channel = channels
                 .lock()
                 .get_mut(&sandbox)
                 .and_then(|open| open.remove(&number));
             let outcome = channel
-                .ok_or_else(closed)?
+                .ok_or_else(closed_error)?
                 .close()
                 .await
-                .map_err(|e| broken(e.into()))?;
+                .map_err(|e| io_error(e.into()))?;
             outcome.map(|()| ChannelAnswer::End).map_err(rejection)
         }
     }
@@ -295,12 +308,12 @@ fn open_console(shared: &WorkerShared, id: InstanceId) -> Result<ChannelAnswer, 
 fn open(
     shared: &WorkerShared,
     sandbox: InstanceId,
-    to: Endpoint,
+    target: Endpoint,
 ) -> Result<ChannelAnswer, NodeError> {
     let spec = running(shared, sandbox)?.spec;
     check_limit(shared, sandbox)?;
     let files = shared.drivers.files(&spec).map_err(rejection)?;
-    if to == WATCH && shared.channels.watches(sandbox) >= WATCH_MAX {
+    if target == WATCH && shared.channels.watches(sandbox) >= WATCH_MAX {
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
@@ -308,10 +321,13 @@ fn open(
             ),
         ));
     }
-    let endpoint = (to == WATCH || matches!(to, Endpoint::Listen(_))).then(|| to.clone());
+    let endpoint =
+        (target == WATCH || matches!(target, Endpoint::Listen(_))).then(|| target.clone());
     shared.channels.add(
         sandbox,
-        files.open_channel(sandbox, &spec, to).map_err(rejection)?,
+        files
+            .open_channel(sandbox, &spec, target)
+            .map_err(rejection)?,
         endpoint,
     )
 }
@@ -332,9 +348,9 @@ pub(crate) fn stream(shared: Arc<WorkerShared>, sandbox: InstanceId, number: u64
     .boxed()
 }
 
-async fn read(socket: &AsyncFd<OwnedFd>, most: u32) -> Result<Blob, NodeError> {
+async fn read(socket: &AsyncFd<OwnedFd>, max: u32) -> Result<Blob, NodeError> {
     let read = socket.async_io(Interest::READABLE, |fd| {
-        let mut data = Vec::with_capacity(READ_MAX.min(most as usize));
+        let mut data = Vec::with_capacity(READ_MAX.min(max as usize));
         net::recv(
             fd,
             rustix::buffer::spare_capacity(&mut data),
@@ -342,22 +358,23 @@ async fn read(socket: &AsyncFd<OwnedFd>, most: u32) -> Result<Blob, NodeError> {
         )?;
         Ok(Blob::from(data))
     });
-    read.await.map_err(broken)
+    read.await.map_err(io_error)
 }
 
-async fn write(socket: &AsyncFd<OwnedFd>, data: &[u8], last: bool) -> io::Result<ChannelAnswer> {
-    let (mut taken, until) = (0, tokio::time::Instant::now() + WAIT);
-    while taken < data.len() {
+async fn write(socket: &AsyncFd<OwnedFd>, data: &[u8], eof: bool) -> io::Result<ChannelAnswer> {
+    let (mut written, deadline) = (0, tokio::time::Instant::now() + CALL_TIMEOUT);
+    while written < data.len() {
         let sent = socket.async_io(Interest::WRITABLE, |fd| {
-            Ok(net::send(fd, &data[taken..], SendFlags::NOSIGNAL)?)
+            Ok(net::send(fd, &data[written..], SendFlags::NOSIGNAL)?)
         });
-        match tokio::time::timeout_at(until, sent).await {
-            Ok(sent) => taken += sent?,
-            Err(_) => return Ok(ChannelAnswer::Taken(taken as u64)),
+        match tokio::time::timeout_at(deadline, sent).await {
+            Ok(sent) => written += sent?,
+            Err(_) => return Ok(ChannelAnswer::Taken(written as u64)),
         }
     }
-    if last {
-        let _closed_by_the_other_end = net::shutdown(socket, Shutdown::Write);
+    if eof {
+        // The peer may have closed it already.
+        let _ = net::shutdown(socket, Shutdown::Write);
     }
-    Ok(ChannelAnswer::Taken(taken as u64))
+    Ok(ChannelAnswer::Taken(written as u64))
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::own_cgroups::group_of_v1;
+use crate::own_cgroups::v1_cgroup;
 
 /// Returns busy and total CPU time, in the same unit and from an arbitrary start.
 pub(crate) fn sample() -> Option<(u64, u64)> {
@@ -16,7 +16,7 @@ fn read(name: &str) -> String {
 }
 
 fn read_v1(controller: &str, name: &str) -> String {
-    fs::read_to_string(group_of_v1(controller).join(name)).unwrap_or_default()
+    fs::read_to_string(v1_cgroup(controller).join(name)).unwrap_or_default()
 }
 
 /// The cgroup v1 CPU limit, as `QUOTA PERIOD`.

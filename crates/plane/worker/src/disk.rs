@@ -6,26 +6,26 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use nix::sys::quota::{Dqblk, QuotaType, quotactl_get};
 use rustix::thread::{SecureComputingMode, secure_computing_mode};
 
-/// Of bytes, or of files.
+/// A capacity in bytes or inodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskCapacity {
-    /// What there is in all; 0 where the file system does not tell.
+    /// The total capacity, or 0 if the file system does not report it.
     pub total: u64,
-    /// What is left of it.
+    /// The available capacity.
     pub free: u64,
 }
 
 /// The disk that a path is on.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk {
-    /// Its bytes.
+    /// Capacity in bytes.
     pub bytes: DiskCapacity,
-    /// Its files (inodes).
+    /// Capacity in inodes.
     pub files: DiskCapacity,
 }
 
 impl Disk {
-    /// As it is now.
+    /// Measures the file system that contains `path`.
     pub fn of(path: &Path) -> Option<Self> {
         let stat = rustix::fs::statvfs(path).ok()?;
         let mut disk = Self {
@@ -40,14 +40,14 @@ impl Disk {
         };
         for quota in quotas(path) {
             let limits = (quota.blocks_hard_limit(), quota.blocks_soft_limit());
-            let kib = limit(limits, quota.block_time_limit());
-            disk.bytes.narrow(
+            let kib = enforced_limit(limits, quota.block_time_limit());
+            disk.bytes.apply_quota(
                 kib.map(|kib| kib.saturating_mul(1024)),
                 quota.occupied_space(),
             );
             let limits = (quota.inodes_hard_limit(), quota.inodes_soft_limit());
-            disk.files.narrow(
-                limit(limits, quota.inode_time_limit()),
+            disk.files.apply_quota(
+                enforced_limit(limits, quota.inode_time_limit()),
                 quota.allocated_inodes(),
             );
         }
@@ -56,7 +56,7 @@ impl Disk {
 }
 
 impl DiskCapacity {
-    fn narrow(&mut self, limit: Option<u64>, used: Option<u64>) {
+    fn apply_quota(&mut self, limit: Option<u64>, used: Option<u64>) {
         if let Some((total, used)) = limit.zip(used) {
             self.total = self.total.min(total);
             self.free = self.free.min(total.saturating_sub(used));
@@ -64,14 +64,14 @@ impl DiskCapacity {
     }
 }
 
-/// Those of this account and its group. None binds root.
+/// Returns the user and group quotas of this account. Root is exempt.
 fn quotas(path: &Path) -> Vec<Dqblk> {
     let (uid, gid) = (rustix::process::geteuid(), rustix::process::getegid());
-    // A service's filter of system calls would kill for asking.
-    let may_ask = || matches!(secure_computing_mode(), Ok(SecureComputingMode::Disabled));
+    // A service's seccomp filter could kill the process for calling `quotactl`.
+    let may_query = || matches!(secure_computing_mode(), Ok(SecureComputingMode::Disabled));
     let Some(stat) = rustix::fs::stat(path)
         .ok()
-        .filter(|_| !uid.is_root() && may_ask())
+        .filter(|_| !uid.is_root() && may_query())
     else {
         return Vec::new();
     };
@@ -89,8 +89,11 @@ fn quotas(path: &Path) -> Vec<Dqblk> {
     .collect()
 }
 
-/// The one that refuses writes: the soft one once its grace is over. 0 is none.
-pub fn limit((hard, soft): (Option<u64>, Option<u64>), grace_ends: Option<u64>) -> Option<u64> {
+/// Returns the enforced limit. The soft limit applies once its grace period has ended, and 0 means unlimited.
+pub fn enforced_limit(
+    (hard, soft): (Option<u64>, Option<u64>),
+    grace_ends: Option<u64>,
+) -> Option<u64> {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| since.as_secs());
@@ -98,6 +101,6 @@ pub fn limit((hard, soft): (Option<u64>, Option<u64>), grace_ends: Option<u64>) 
     [hard, soft]
         .into_iter()
         .flatten()
-        .filter(|most| *most > 0)
+        .filter(|max| *max > 0)
         .min()
 }

@@ -186,7 +186,7 @@ fn cgroup_memory(work: Option<&Path>) -> Option<(u64, u64)> {
             number(limit)?.min(parent_limit.unwrap_or(u64::MAX)),
         ))
     };
-    let groups = own_cgroups::groups_of_v2();
+    let groups = own_cgroups::v2_hierarchy();
     let with_work = |dir: &Path, limit: &str| {
         const USED: &str = "memory.current";
         let (used, limit) = read_group(dir, limit, USED)?;
@@ -200,7 +200,7 @@ fn cgroup_memory(work: Option<&Path>) -> Option<(u64, u64)> {
         .flatten();
     limited.min_by_key(|(_, limit)| *limit).or_else(|| {
         let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
-        read_group(&own_cgroups::group_of_v1("memory"), limit, used)
+        read_group(&own_cgroups::v1_cgroup("memory"), limit, used)
     })
 }
 
@@ -218,7 +218,7 @@ pub fn reclaimable_bytes(stat: &str) -> u64 {
 fn milli_cpus() -> u32 {
     let whole = cpus().saturating_mul(1000);
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
-    let texts = own_cgroups::groups_of_v2()
+    let texts = own_cgroups::v2_hierarchy()
         .into_iter()
         .map(|dir| read(dir.join("cpu.max")))
         .chain([cpu_time::v1_quota()]);

@@ -245,7 +245,7 @@ pub(crate) fn task(
     let (image, image_env) = image(files, spec, &mut command)?;
     let mut env = command.env;
     if is_fallback || config.passes_own_env && !isolation.is_isolated() {
-        crate::caller::pass_on(&mut env);
+        crate::inherited_env::inherit(&mut env);
     }
     add_defaults(&mut env, spec, image_env, isolation);
     let mut inline: Vec<InlineFile> = command

@@ -7,12 +7,12 @@
 
 mod blobs;
 mod borrowed;
-mod caller;
 mod channels;
 mod config;
 mod cpu_time;
 mod disk;
 mod facts;
+mod inherited_env;
 mod inputs;
 mod instances;
 #[doc(hidden)]
@@ -30,7 +30,7 @@ mod outputs;
 mod own_cgroups;
 mod queue;
 mod redact;
-mod replaced;
+mod replaced_links;
 mod retention;
 mod service;
 mod session;

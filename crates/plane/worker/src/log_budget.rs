@@ -10,12 +10,12 @@ use std::time::SystemTime;
 
 use prism_types::{Bytes, Id, Name, fair_limit};
 
-/// What each directory of a job or sandbox took when it was last changed, so that only those are walked which may have grown.
+/// Cached mtime and size of each job's or sandbox's log directory, so that only those that may have grown are walked.
 #[derive(Debug, Default)]
 pub struct LogSizes(BTreeMap<Id, (Option<SystemTime>, u64)>);
 
 impl LogSizes {
-    /// Counts anew what has changed under `dir`.
+    /// Measures the directories under `dir` that are active or have changed.
     pub fn measure(&mut self, dir: &Path, live: &BTreeSet<Id>) -> io::Result<()> {
         let mut found = BTreeMap::new();
         for entry in fs::read_dir(dir)? {
@@ -28,12 +28,12 @@ impl LogSizes {
             let (Some(id), Ok(meta)) = (id, entry.metadata()) else {
                 continue;
             };
-            let changed = meta.modified().ok().filter(|_| !live.contains(&id));
+            let mtime = meta.modified().ok().filter(|_| !live.contains(&id));
             let size = match self.0.get(&id) {
-                Some((then, size)) if changed.is_some() && *then == changed => *size,
-                _ => size_of(&entry.path())?,
+                Some((cached_mtime, size)) if mtime.is_some() && *cached_mtime == mtime => *size,
+                _ => disk_usage(&entry.path())?,
             };
-            found.insert(id, (changed, size));
+            found.insert(id, (mtime, size));
         }
         self.0 = found;
         Ok(())
@@ -43,8 +43,8 @@ impl LogSizes {
         self.0.keys().copied()
     }
 
-    /// Removes output until all together is at most `total`, as far as that goes: those in `live` keep all, and nobody makes up for another
-    /// namespace's. Answers the bytes freed.
+    /// Removes output until it fits in `total`, if possible, and returns the bytes freed. Owners in
+    /// `live` lose nothing, and no namespace pays for another's excess.
     pub fn trim(
         &self,
         dir: &Path,
@@ -59,16 +59,17 @@ impl LogSizes {
                 .or_default()
                 .push((*id, *size));
         }
-        let sum = |all: &Vec<(Id, u64)>| all.iter().map(|(_, size)| size).sum::<u64>();
+        let sum = |entries: &Vec<(Id, u64)>| entries.iter().map(|(_, size)| size).sum::<u64>();
         let share = fair_limit(by_namespace.values().map(sum).collect(), total.0);
         let mut freed = 0;
-        for mut all in by_namespace.into_values() {
-            let mut excess = sum(&all).saturating_sub(share);
-            all.retain(|(id, _)| !live.contains(id));
-            let room = sum(&all).saturating_sub(excess);
-            let most = fair_limit(all.iter().map(|(_, size)| *size).collect(), room);
-            for (id, size) in all.into_iter().filter(|(_, size)| *size > most) {
-                let removed = remove_oldest(&dir.join(id.to_string()), (size - most).min(excess))?;
+        for mut entries in by_namespace.into_values() {
+            let mut excess = sum(&entries).saturating_sub(share);
+            entries.retain(|(id, _)| !live.contains(id));
+            let budget = sum(&entries).saturating_sub(excess);
+            let size_max = fair_limit(entries.iter().map(|(_, size)| *size).collect(), budget);
+            for (id, size) in entries.into_iter().filter(|(_, size)| *size > size_max) {
+                let removed =
+                    remove_oldest(&dir.join(id.to_string()), (size - size_max).min(excess))?;
                 freed += removed;
                 excess = excess.saturating_sub(removed);
             }
@@ -77,13 +78,13 @@ impl LogSizes {
     }
 }
 
-/// Removes what is in a directory, the oldest first, until so many bytes are free; the directory itself too once it is empty.
+/// Removes the oldest entries of `dir` until `bytes` are freed. Also removes `dir` if it becomes empty.
 fn remove_oldest(dir: &Path, bytes: u64) -> io::Result<u64> {
     let mut entries: Vec<(SystemTime, PathBuf)> = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let changed = entry.metadata()?.modified();
-        entries.push((changed.unwrap_or(SystemTime::UNIX_EPOCH), entry.path()));
+        let mtime = entry.metadata()?.modified();
+        entries.push((mtime.unwrap_or(SystemTime::UNIX_EPOCH), entry.path()));
     }
     entries.sort();
     let mut freed = 0;
@@ -91,25 +92,25 @@ fn remove_oldest(dir: &Path, bytes: u64) -> io::Result<u64> {
         if freed >= bytes {
             return Ok(freed);
         }
-        freed += size_of(&path)?;
+        freed += disk_usage(&path)?;
         match path.is_dir() {
             true => fs::remove_dir_all(&path)?,
             false => fs::remove_file(&path)?,
         }
     }
-    freed += size_of(dir)?;
+    freed += disk_usage(dir)?;
     fs::remove_dir(dir)?;
     Ok(freed)
 }
 
-/// What it takes of the disk: one word takes a block, and its folder another. What goes meanwhile takes nothing.
-fn size_of(path: &Path) -> io::Result<u64> {
+/// Returns disk usage in allocated bytes, including directories. Entries removed during the walk count as 0.
+fn disk_usage(path: &Path) -> io::Result<u64> {
     let walk = || -> io::Result<u64> {
         let meta = fs::symlink_metadata(path)?;
-        let mut sum = (meta.blocks() * 512).max(LEAST);
+        let mut sum = (meta.blocks() * 512).max(ENTRY_BYTES_MIN);
         if meta.is_dir() {
             for entry in fs::read_dir(path)? {
-                sum += size_of(&entry?.path())?;
+                sum += disk_usage(&entry?.path())?;
             }
         }
         Ok(sum)
@@ -120,5 +121,5 @@ fn size_of(path: &Path) -> io::Result<u64> {
     }
 }
 
-/// Where a file system says that a small file or a folder takes no block, it takes an inode.
-pub const LEAST: u64 = 4096;
+/// Minimum charge per entry, because a file or directory without blocks still uses an inode.
+pub const ENTRY_BYTES_MIN: u64 = 4096;

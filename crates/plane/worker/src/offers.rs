@@ -13,22 +13,22 @@ use crate::staging::volume_inventory;
 
 const VOLUME_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// All of that. By default it is nothing, and no registry is asked.
+/// A node's configured offers. The default offers nothing and contacts no registry.
 #[derive(Clone, Debug)]
 pub struct OfferConfig {
-    /// Folders, and whether they are read-only.
+    /// Host directories by volume name, each with its read-only flag.
     pub volumes: BTreeMap<Name, (PathBuf, bool)>,
     /// Device files.
     pub devices: BTreeMap<Name, Vec<PathBuf>>,
     /// The proxy for the traffic of sandboxed work.
     pub egress_proxy: Option<EgressProxy>,
-    /// Where images come from.
+    /// The registries that images are pulled from.
     pub registries: Registries,
-    /// What pulled images may take, packed.
+    /// Limit on the total packed size of pulled images.
     pub image_cache: Bytes,
     /// Limit on the unpacked size of one image.
     pub max_image_size: Bytes,
-    /// Where outputs are copied to.
+    /// The bucket that outputs are uploaded to.
     pub bucket: Option<Bucket>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn labels(shared: &WorkerShared) -> Labels {
     labels
 }
 
-/// The offers to advertise: the result of the last [`look`], plus GPUs, managed volumes and kinds.
+/// The offers to advertise: the result of the last [`refresh`], plus GPUs, managed volumes and kinds.
 pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
     let present = shared.current_offers.lock().clone();
     let gpus = u32::try_from(shared.gpus.all.len()).unwrap_or(u32::MAX);
@@ -81,7 +81,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
     }
 }
 
-/// Whether it has any that can change by themselves.
+/// Whether the node has offers that can change at run time.
 pub(crate) fn may_change(shared: &WorkerShared) -> bool {
     let offers = &shared.config.offers;
     !offers.volumes.is_empty()
@@ -91,8 +91,8 @@ pub(crate) fn may_change(shared: &WorkerShared) -> bool {
         || !shared.gpus.all.is_empty()
 }
 
-/// Looks which of them hold now, and has a change told. Blocking, for as long as a network file system may.
-pub(crate) fn look(shared: &WorkerShared) {
+/// Checks which offers are available and signals any change. May block for a long time on a network file system.
+pub(crate) fn refresh(shared: &WorkerShared) {
     crate::storage::refresh(shared);
     let offers = &shared.config.offers;
     let volumes = offers.volumes.iter().filter(|(_, (path, _))| path.exists());
@@ -104,27 +104,27 @@ pub(crate) fn look(shared: &WorkerShared) {
         .devices
         .iter()
         .filter(|(_, files)| files.iter().all(|file| file.exists()));
-    let bucket_state = || match crate::outputs::is_behind(&shared.config) {
+    let bucket_state = || match crate::outputs::has_upload_backlog(&shared.config) {
         true => BucketState::Behind,
         false => BucketState::AllSent,
     };
-    let now = NodeOffers {
+    let latest = NodeOffers {
         volumes: volumes.collect(),
         devices: devices
             .map(|(name, files)| (name.clone(), files.len()))
             .collect(),
-        gpu_piece: shared.gpus.largest_piece(),
+        gpu_piece: shared.gpus.largest_allocation(),
         bucket: offers.bucket.is_some().then(bucket_state),
         ..NodeOffers::default()
     };
-    let mut before = shared.current_offers.lock();
-    if *before != now {
-        *before = now;
+    let mut previous = shared.current_offers.lock();
+    if *previous != latest {
+        *previous = latest;
         shared.offers_changed.notify_one();
     }
 }
 
-/// [`NodeOffers::gpu_piece`], as of the last [`look`].
+/// [`NodeOffers::gpu_piece`], as of the last [`refresh`].
 pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
     shared.current_offers.lock().gpu_piece
 }

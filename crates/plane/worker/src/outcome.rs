@@ -8,7 +8,9 @@ use std::cell::Cell;
 use std::path::Path;
 
 use parking_lot::Mutex;
-use prism_diagnostics::error_summary::{NO_MEMORY, error_in_output, find_error_line, split_tail};
+use prism_diagnostics::error_summary::{
+    ALLOCATION_ERRORS, error_in_output, find_error_line, split_tail,
+};
 use prism_protocol::{Stream, TaskOutcome};
 use prism_spec::TrailingObject;
 use prism_types::{MessageMarker, RunNote, RunNotes, RunReport, StopCause, TaskRef};
@@ -18,43 +20,44 @@ use crate::metrics::ExpectedMetrics;
 
 pub(crate) use digests::add_digests;
 
-/// Longest result.
+/// Maximum size of a result, in bytes.
 const RESULT_MAX: usize = 64 << 10;
-/// So much of the end of an output is looked at for a result; if there is none, so much, and then all that is kept.
-const LOOKS: [usize; 3] = [68 << 10, 1 << 20, usize::MAX];
-/// Held while much of an output is in memory.
-static MUCH: Mutex<()> = Mutex::new(());
-/// Bytes of a failed task's last words that are told.
+/// Successively larger tails of the output that are searched for a result, in bytes.
+const TAIL_SIZES: [usize; 3] = [68 << 10, 1 << 20, usize::MAX];
+/// Held during large reads, so that only one is in memory at a time.
+static LARGE_READ_LOCK: Mutex<()> = Mutex::new(());
+/// Maximum size of the output tail reported for a failed task, in bytes.
 pub const TAIL_MAX: usize = 2 << 10;
-/// So much of the end is read for the line that says why: a compiler's first error may be far before its last words.
-const WORDS_MAX: usize = 64 << 10;
+/// Bytes at the end of the output that are searched for the error line. A compiler's first error
+/// may be far from the end.
+const ERROR_SCAN_BYTES: usize = 64 << 10;
 
-/// Collects the outcome of a task whose output is in `dir`. A beam may have printed other objects after the last one with the metric of its
-/// sweep, which then counts all the same. Blocking.
+/// Collects the outcome of a task whose output is in `dir`. A beam's last metric counts even if
+/// other JSON objects follow it. Blocking.
 pub fn collect(
     task: TaskRef,
     mut report: RunReport,
     dir: &Path,
-    wanted: &ExpectedMetrics,
+    expected: &ExpectedMetrics,
 ) -> TaskOutcome {
-    let unread = Cell::new(None);
+    let read_error = Cell::new(None);
     let read = |stream, max| {
-        patiently(|| logs::tail(dir, stream, max)).unwrap_or_else(|e| {
+        retry_on_exhaustion(|| logs::tail(dir, stream, max)).unwrap_or_else(|e| {
             tracing::warn!(?task, error = %e, "could not read a task's output");
-            unread.set(Some(e));
+            read_error.set(Some(e));
             Vec::new()
         })
     };
-    let metric = wanted.objective.as_deref();
-    let beside_text = Cell::new(None);
-    let mut last = last(report.stdout_bytes, metric, |max| {
+    let metric = expected.objective.as_deref();
+    let inline_object = Cell::new(None);
+    let mut last = find_last_object(report.stdout_bytes, metric, |max| {
         let output = read(Stream::Stdout, max);
-        beside_text.set(prism_spec::object_beside_text(&output));
+        inline_object.set(prism_spec::embedded_object_line(&output));
         output
     });
     if report.failure().is_none()
         && let Some(why) =
-            beam::never_compared(wanted, &report, &last, |max| read(Stream::Stdout, max))
+            beam::early_stop_problem(expected, &report, &last, |max| read(Stream::Stdout, max))
     {
         let note = format!("it {}: {why}", MessageMarker::NoEarlyStop);
         report.add_note(RunNote::NoEarlyStop, &note);
@@ -62,31 +65,38 @@ pub fn collect(
     if let (TrailingObject::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
         beam::add_metric(&mut found.text, metric, report.stdout_bytes, output);
-        let errors = match report.stderr_bytes {
+        let stderr = match report.stderr_bytes {
             0 => Vec::new(),
-            _ => read(Stream::Stderr, LOOKS[0]),
+            _ => read(Stream::Stderr, TAIL_SIZES[0]),
         };
         if let Some((note, why)) =
-            beam::passed_over(&found.text, metric, &output(LOOKS[0]), &errors)
+            beam::ignored_metric_note(&found.text, metric, &output(TAIL_SIZES[0]), &stderr)
         {
             report.add_note(note, &why);
         }
     }
-    if let Some(why) = metric.and_then(|metric| beam::value_lost(metric, &report, &last, dir)) {
+    if let Some(why) =
+        metric.and_then(|metric| beam::dropped_metric_note(metric, &report, &last, dir))
+    {
         report.add_note(RunNote::MaybeMissing, &why);
     }
     if metric.is_none() {
-        // Of a beam that is told above, by its metric.
-        note_passed_over(&mut report, &last, beside_text.take());
+        // For a beam, the metric checks above cover this.
+        note_ignored_result(&mut report, &last, inline_object.take());
     }
     if let Some((notes, why)) = errors::note(&report, || {
-        without_colours(&String::from_utf8_lossy(&read(Stream::Stderr, WORDS_MAX)))
+        strip_ansi(&String::from_utf8_lossy(&read(
+            Stream::Stderr,
+            ERROR_SCAN_BYTES,
+        )))
     }) {
         report.add_note(notes, &why);
     }
     let result = result_of(last, metric, &mut report);
-    let tail = error_tail(&mut report, |stream| last_words(&read(stream, WORDS_MAX)));
-    if let Some(e) = unread.take() {
+    let tail = error_tail(&mut report, |stream| {
+        output_tail(&read(stream, ERROR_SCAN_BYTES))
+    });
+    if let Some(e) = read_error.take() {
         let (result, missing) = (MessageMarker::ResultProblem, MessageMarker::MaybeMissing);
         let note = format!("{result} {missing}: its output could not be read: {e}");
         report.add_note(RunNote::OutputUnreadable, &note);
@@ -102,52 +112,61 @@ pub fn collect(
 }
 
 /// The end of the output of a failed task; empty for other tasks.
-fn error_tail(report: &mut RunReport, end_of: impl Fn(Stream) -> String) -> String {
+fn error_tail(report: &mut RunReport, tail_of: impl Fn(Stream) -> String) -> String {
     let failed = report.failure().is_some() && report.cause != StopCause::Requested;
     match (failed, report.stderr_bytes, report.stdout_bytes) {
-        (true, 1.., 0) => end_of(Stream::Stderr),
-        (true, 1.., 1..) => with_error(end_of(Stream::Stderr), &mut report.notes, || {
-            end_of(Stream::Stdout)
+        (true, 1.., 0) => tail_of(Stream::Stderr),
+        (true, 1.., 1..) => append_stdout_error(tail_of(Stream::Stderr), &mut report.notes, || {
+            tail_of(Stream::Stdout)
         }),
-        (true, 0, 1..) => end_of(Stream::Stdout),
+        (true, 0, 1..) => tail_of(Stream::Stdout),
         _ => String::new(),
     }
 }
 
-/// Without control groups the kernel kills nothing at a task's limit: only its last words tell.
-pub(crate) fn name_refused_memory(outcome: &mut TaskOutcome) {
+/// Detects a failed allocation from the task's output. Without cgroups, the kernel does not
+/// OOM-kill a task at its limit.
+pub(crate) fn detect_allocation_failure(outcome: &mut TaskOutcome) {
     let report = &mut outcome.report;
-    let told = find_error_line(split_tail(&outcome.tail, report.notes).0);
-    if report.cause == StopCause::None && NO_MEMORY.iter().any(|words| told.contains(words)) {
+    let error_line = find_error_line(split_tail(&outcome.tail, report.notes).0);
+    if report.cause == StopCause::None
+        && ALLOCATION_ERRORS
+            .iter()
+            .any(|words| error_line.contains(words))
+    {
         report.cause = StopCause::OutOfMemory;
-        let told = &told[..told.floor_char_boundary(200)];
+        let error_line = &error_line[..error_line.floor_char_boundary(200)];
         report.add_detail(&format!(
-            "raise `resources.memory`, which on this node limits reserved memory even if it is unused: {told}"
+            "raise `resources.memory`, which on this node limits reserved memory even if it is unused: {error_line}"
         ));
     }
 }
 
-/// Says so where the end of an output looks like a result and is none.
-fn note_passed_over(report: &mut RunReport, last: &TrailingObject, beside_text: Option<String>) {
-    let (note, what, passed_over) = match last {
+/// Adds a note if the output ends with something that looks like a result but was ignored.
+fn note_ignored_result(
+    report: &mut RunReport,
+    last: &TrailingObject,
+    inline_object: Option<String>,
+) {
+    let (note, marker, ignored) = match last {
         TrailingObject::Object(found) => (
             RunNote::EarlierResult,
             MessageMarker::EarlierResult,
-            found.passed_over.clone(),
+            found.skip_reason.clone(),
         ),
-        TrailingObject::Broken(_) | TrailingObject::None => {
+        TrailingObject::Invalid(_) | TrailingObject::None => {
             (RunNote::NoResult, MessageMarker::NoResult, None)
         }
     };
-    let beside_text = beside_text.filter(|_| report.failure().is_none());
-    let beside_text = beside_text
+    let inline_object = inline_object.filter(|_| report.failure().is_none());
+    let inline_object = inline_object
         .map(|line| format!("a JSON object must be on a line of its own, but found: {line}"));
-    if let Some(why) = beside_text.or(passed_over) {
-        report.add_note(note, &format!("{what}: {why}"));
+    if let Some(why) = inline_object.or(ignored) {
+        report.add_note(note, &format!("{marker}: {why}"));
     }
 }
 
-/// What is kept as the result; `report` gets why that is not all of it.
+/// Returns the result to store. Adds a note to `report` if it is too large or invalid.
 fn result_of(last: TrailingObject, metric: Option<&str>, report: &mut RunReport) -> Option<String> {
     match last {
         TrailingObject::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
@@ -159,10 +178,10 @@ fn result_of(last: TrailingObject, metric: Option<&str>, report: &mut RunReport)
                 are_kept = MessageMarker::ResultTooLarge
             );
             report.add_note(RunNote::ResultTooLarge, &why);
-            // A beam is ranked all the same.
+            // Keep the small fields, so that a beam can still be ranked.
             metric.and_then(|_| beam::small_fields(&found.text))
         }
-        TrailingObject::Broken(why) => {
+        TrailingObject::Invalid(why) => {
             report.add_note(
                 RunNote::NoResult,
                 &format!(
@@ -176,8 +195,8 @@ fn result_of(last: TrailingObject, metric: Option<&str>, report: &mut RunReport)
     }
 }
 
-/// Tries again what fails for want of a file or of memory, for ten minutes: a result is recorded once.
-fn patiently<T>(mut step: impl FnMut() -> std::io::Result<T>) -> std::io::Result<T> {
+/// Retries for up to ten minutes while descriptors or memory are exhausted, because a result is recorded only once.
+fn retry_on_exhaustion<T>(mut step: impl FnMut() -> std::io::Result<T>) -> std::io::Result<T> {
     use rustix::io::Errno;
     for _ in 0..3_000 {
         match step() {
@@ -189,89 +208,101 @@ fn patiently<T>(mut step: impl FnMut() -> std::io::Result<T>) -> std::io::Result
             {
                 std::thread::sleep(std::time::Duration::from_millis(200))
             }
-            done => return done,
+            result => return result,
         }
     }
     step()
 }
 
-/// The last object of an output of so many bytes. Of most the end does, and a long log may come after it.
-fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> TrailingObject {
+/// Finds the last JSON object in an output of `bytes` bytes. A short tail usually suffices, but a
+/// long log may follow the object.
+fn find_last_object(
+    bytes: u64,
+    metric: Option<&str>,
+    read: impl Fn(usize) -> Vec<u8>,
+) -> TrailingObject {
     let mut found = TrailingObject::None;
-    let mut before = 0;
-    for max in LOOKS {
-        if before as u64 >= bytes {
+    let mut scanned = 0;
+    for max in TAIL_SIZES {
+        if scanned as u64 >= bytes {
             break;
         }
-        let _one_at_a_time = (max > LOOKS[0]).then(|| MUCH.lock());
+        let _guard = (max > TAIL_SIZES[0]).then(|| LARGE_READ_LOCK.lock());
         let output = read(max);
         found = prism_spec::last_object_for(&output, metric);
-        let is_sure =
-            matches!(&found, TrailingObject::Object(found) if found.is_json && found.is_whole);
-        if is_sure || output.len() < max {
+        let is_complete =
+            matches!(&found, TrailingObject::Object(found) if found.is_json && found.is_complete);
+        if is_complete || output.len() < max {
             break;
         }
-        before = max;
+        scanned = max;
     }
     found
 }
 
-/// What is found in the end of an output of so many bytes, in more of it if it is not there.
-fn in_ends<T>(
+/// Applies `find` to successively larger tails of an output of `bytes` bytes.
+fn search_tails<T>(
     bytes: u64,
     read: impl Fn(usize) -> Vec<u8>,
     find: impl Fn(&[u8]) -> Option<T>,
 ) -> Option<T> {
-    let mut before = 0;
-    LOOKS.into_iter().find_map(|max| {
-        if before as u64 >= bytes {
+    let mut scanned = 0;
+    TAIL_SIZES.into_iter().find_map(|max| {
+        if scanned as u64 >= bytes {
             return None;
         }
-        before = max;
-        let _one_at_a_time = (max > LOOKS[0]).then(|| MUCH.lock());
+        scanned = max;
+        let _guard = (max > TAIL_SIZES[0]).then(|| LARGE_READ_LOCK.lock());
         find(&read(max))
     })
 }
 
-/// The end of an output, which may be cut in the middle of a character. It begins with the line that says why, if that was before it.
-pub fn last_words(bytes: &[u8]) -> String {
-    let text = without_colours(&String::from_utf8_lossy(bytes));
-    let end = end(&text, TAIL_MAX);
-    let told = find_error_line(&text);
-    if find_error_line(end) == told {
-        return end.to_owned();
+/// Returns the tail of an output, preceded by the error line if that came earlier. `bytes` may
+/// start in the middle of a character.
+pub fn output_tail(bytes: &[u8]) -> String {
+    let text = strip_ansi(&String::from_utf8_lossy(bytes));
+    let tail = last_bytes(&text, TAIL_MAX);
+    let error_line = find_error_line(&text);
+    if find_error_line(tail) == error_line {
+        return tail.to_owned();
     }
-    let told = &told[..told.floor_char_boundary(TAIL_MAX / 2)];
-    let rest = self::end(&text, TAIL_MAX - told.len() - 1);
-    // Half a line could be taken for something else.
-    let rest = rest.split_once('\n').map_or("", |(_, whole)| whole);
-    let with = format!("{told}\n{rest}");
-    // Whoever reads it looks for that line again, and is to find the same.
-    match find_error_line(&with) == told {
-        true => with,
-        false => told.to_owned(),
+    let error_line = &error_line[..error_line.floor_char_boundary(TAIL_MAX / 2)];
+    let rest = self::last_bytes(&text, TAIL_MAX - error_line.len() - 1);
+    // Drop the partial first line, which could be misread.
+    let rest = rest
+        .split_once('\n')
+        .map_or("", |(_, full_lines)| full_lines);
+    let combined = format!("{error_line}\n{rest}");
+    // Clients search the tail for the error line again, and must find the same one.
+    match find_error_line(&combined) == error_line {
+        true => combined,
+        false => error_line.to_owned(),
     }
 }
 
-/// The last words of standard error; where these name no error, with the error that standard output names.
-fn with_error(errors: String, notes: &mut RunNotes, output: impl FnOnce() -> String) -> String {
-    let Some((added, told)) = error_in_output(&errors, output) else {
-        return errors;
+/// Returns the stderr tail. If it contains no error, appends the error found in stdout.
+fn append_stdout_error(
+    stderr: String,
+    notes: &mut RunNotes,
+    output: impl FnOnce() -> String,
+) -> String {
+    let Some((added, error_line)) = error_in_output(&stderr, output) else {
+        return stderr;
     };
     notes.insert(added);
-    let told = &told[..told.floor_char_boundary(TAIL_MAX / 2)];
-    let rest = end(errors.trim_end(), TAIL_MAX - told.len() - 2);
-    // Half a line could be taken for the error.
-    let is_cut = rest.len() < errors.trim_end().len();
+    let error_line = &error_line[..error_line.floor_char_boundary(TAIL_MAX / 2)];
+    let rest = last_bytes(stderr.trim_end(), TAIL_MAX - error_line.len() - 2);
+    // Drop a partial first line, which could be mistaken for the error.
+    let is_cut = rest.len() < stderr.trim_end().len();
     let rest = match rest.split_once('\n') {
-        Some((_, whole)) if is_cut => whole,
+        Some((_, full_lines)) if is_cut => full_lines,
         _ => rest,
     };
-    format!("{rest}\n{told}\n")
+    format!("{rest}\n{error_line}\n")
 }
 
-/// A text without what colours it on a terminal (`ESC [ … letter`), which would be taken for words.
-fn without_colours(text: &str) -> String {
+/// Strips ANSI escape sequences (`ESC [ … letter`), which would be parsed as text.
+fn strip_ansi(text: &str) -> String {
     let mut parts = text.split("\x1b[");
     let mut plain = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -283,7 +314,7 @@ fn without_colours(text: &str) -> String {
     plain
 }
 
-/// At most so many bytes of the end.
-fn end(text: &str, max: usize) -> &str {
+/// Returns at most the last `max` bytes of `text`.
+fn last_bytes(text: &str, max: usize) -> &str {
     &text[text.ceil_char_boundary(text.len().saturating_sub(max))..]
 }

@@ -10,14 +10,14 @@ use prism_types::{Id, JobId};
 
 use crate::{Config, logs};
 
-/// Shorter texts are in any output by chance.
-const SHORTEST: usize = 6;
+/// Shorter strings are not redacted, because they occur in output by chance.
+const SECRET_LEN_MIN: usize = 6;
 
-/// What is hidden of one job: each line of its secrets.
+/// Masks each line of a job's or instance's secrets.
 #[derive(Debug, Default)]
 pub struct Redactor(pub SecretMask);
 
-/// As JSON has a text, also in ASCII only, as Python shows it, and in a URL.
+/// Returns the escaped forms of `text`: JSON, ASCII-only JSON, Python `repr` and URL encodings.
 fn escaped(text: &str) -> [String; 7] {
     let quoted = serde_json::Value::from(text).to_string();
     let json = &quoted[1..quoted.len() - 1];
@@ -25,10 +25,13 @@ fn escaped(text: &str) -> [String; 7] {
         0..128 => char::from(unit as u8).to_string(),
         _ => format!("\\u{unit:04x}"),
     });
-    // Each library leaves other characters as they are.
-    let in_url = |left: &[u8]| {
+    // URL libraries differ in which characters they leave unescaped.
+    let url_encode = |unescaped: &[u8]| {
         String::from_iter(text.bytes().map(|byte| {
-            match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || left.contains(&byte) {
+            match byte.is_ascii_alphanumeric()
+                || b"-_.~".contains(&byte)
+                || unescaped.contains(&byte)
+            {
                 true => char::from(byte).to_string(),
                 false => format!("%{byte:02X}"),
             }
@@ -38,20 +41,20 @@ fn escaped(text: &str) -> [String; 7] {
         json.to_owned(),
         in_ascii.collect(),
         text.replace('\\', "\\\\"),
-        in_url(b""),
-        in_url(b"/"),
-        in_url(b"!'()*"),
-        in_url(b" ").replace(' ', "+"),
+        url_encode(b""),
+        url_encode(b"/"),
+        url_encode(b"!'()*"),
+        url_encode(b" ").replace(' ', "+"),
     ]
 }
 
 impl Redactor {
-    pub(crate) fn of(config: &Config, job: JobId) -> Self {
-        Self::of_owner(config, job.0)
+    pub(crate) fn for_job(config: &Config, job: JobId) -> Self {
+        Self::for_owner(config, job.0)
     }
 
-    /// For a job or an instance.
-    pub(crate) fn of_owner(config: &Config, owner: Id) -> Self {
+    /// Builds the redactor for a job or an instance.
+    pub(crate) fn for_owner(config: &Config, owner: Id) -> Self {
         let values = crate::staging::secrets::values(config, owner);
         let lines = values.iter().flat_map(|value| {
             value
@@ -59,56 +62,57 @@ impl Redactor {
                 .unwrap_or(value)
                 .split(|byte| *byte == b'\n')
         });
-        let mut all: Vec<Vec<u8>> = lines
+        let mut patterns: Vec<Vec<u8>> = lines
             .map(<[u8]>::trim_ascii)
-            .filter(|line| line.len() >= SHORTEST)
+            .filter(|line| line.len() >= SECRET_LEN_MIN)
             .map(Vec::from)
             .collect();
-        // The keys in a file of variables or of JSON are printed one by one.
-        let parts = all
+        // Keys inside an env or JSON file may be printed on their own.
+        let parts = patterns
             .iter()
             .flat_map(|line| line.split(|byte| b"=\"' ".contains(byte)).skip(1));
-        let keys =
-            parts.filter(|part| part.len() >= 2 * SHORTEST && part.iter().any(u8::is_ascii_digit));
-        all.extend(Vec::from_iter(keys.map(Vec::from)));
-        let texts = all.iter().flat_map(|line| str::from_utf8(line));
-        all.extend(Vec::from_iter(
+        let keys = parts
+            .filter(|part| part.len() >= 2 * SECRET_LEN_MIN && part.iter().any(u8::is_ascii_digit));
+        patterns.extend(Vec::from_iter(keys.map(Vec::from)));
+        let texts = patterns.iter().flat_map(|line| str::from_utf8(line));
+        patterns.extend(Vec::from_iter(
             texts.flat_map(escaped).map(String::into_bytes),
         ));
-        all.sort();
-        all.dedup();
-        Self(SecretMask::new(all))
+        patterns.sort();
+        patterns.dedup();
+        Self(SecretMask::new(patterns))
     }
 
-    /// [`logs::read`] of output that may grow: an end that could be the beginning of a secret is held back.
+    /// Like [`logs::read`], but redacts output that may still grow. Withholds a suffix that could
+    /// be the start of a secret.
     pub fn read(&self, dir: &Path, stream: Stream, offset: u64, max: usize) -> io::Result<Chunk> {
         let margin = self.0.longest();
         if margin == 0 {
             return logs::read(dir, stream, offset, max);
         }
-        let around = logs::read(
+        let window = logs::read(
             dir,
             stream,
             offset.saturating_sub(margin as u64),
             max.saturating_add(2 * margin),
         )?;
-        let mut data = around.data.to_vec();
+        let mut data = window.data.to_vec();
         self.0.bytes(&mut data, usize::MAX);
         data.truncate(self.0.safe_length(&data));
         let data = data
             .into_iter()
-            .skip(offset.saturating_sub(around.offset) as usize)
+            .skip(offset.saturating_sub(window.offset) as usize)
             .take(max)
             .collect();
         Ok(Chunk {
-            offset: offset.max(around.offset),
+            offset: offset.max(window.offset),
             data,
             end: false,
         })
     }
 
-    /// Hides them in the files of a task that is over.
-    pub(crate) fn files(&self, dir: &Path) -> io::Result<()> {
+    /// Redacts the log files of a finished task in place.
+    pub(crate) fn redact_files(&self, dir: &Path) -> io::Result<()> {
         for stream in [Stream::Stdout, Stream::Stderr]
             .into_iter()
             .filter(|_| self.0.longest() > 0)
@@ -118,14 +122,14 @@ impl Redactor {
                 .iter()
                 .map(|(_, path)| std::fs::read(path))
                 .collect::<io::Result<Vec<_>>>()?;
-            let (mut all, mut at) = (parts.concat(), 0);
-            if self.0.bytes(&mut all, usize::MAX) {
+            let (mut content, mut offset) = (parts.concat(), 0);
+            if self.0.bytes(&mut content, usize::MAX) {
                 for ((_, path), part) in segments.iter().zip(&parts) {
                     io::Write::write_all(
                         &mut std::fs::File::options().write(true).open(path)?,
-                        &all[at..at + part.len()],
+                        &content[offset..offset + part.len()],
                     )?;
-                    at += part.len();
+                    offset += part.len();
                 }
             }
         }

@@ -8,7 +8,8 @@ use std::path::Path;
 use prism_faults::point;
 use prism_telemetry::{catalog, global};
 
-/// Removes every entry of `dir` whose name is not in `keep`, directories by `remove`. Leftovers of a crash are found by their names alone.
+/// Removes every entry of `dir` whose name is not in `keep`, using `remove` for directories. Crash
+/// leftovers are identified by name alone.
 pub fn keep_only(
     dir: &Path,
     keep: &BTreeSet<String>,

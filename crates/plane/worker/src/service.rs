@@ -595,7 +595,7 @@ impl Service {
             DataCall::ResolveImage { kind, name } => Box::pin(self.resolve_image(kind, name)),
             DataCall::InstanceUsage(ids) => Box::pin(self.instance_usage(ids)),
             DataCall::Retain(retained) => Box::pin(self.retain(retained)),
-            call => self.blocking(move |s| data::answer(s, call)),
+            call => self.blocking(move |s| data::respond(s, call)),
         }
     }
 }

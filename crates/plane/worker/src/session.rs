@@ -11,8 +11,8 @@ use prism_faults::point;
 use prism_protocol::resume::ReportedInventory;
 use prism_protocol::{BoxFuture, NodeRpc, ToWorker, WorkerEnd};
 use prism_runtime::{
-    EventSink, HostFiles, RunEvent, RunObservation, Runtime, RuntimeError, make_own,
-    spread_subdirectories,
+    EventSink, HostFiles, RunEvent, RunObservation, Runtime, RuntimeError,
+    create_dir_with_own_group, spread_subdirectories,
 };
 use prism_spec::JobSpec;
 use prism_telemetry::trace::TraceTable;
@@ -30,10 +30,10 @@ use crate::{Config, UnsandboxedFallback, retention, service, staging};
 
 mod events;
 mod greeting;
-mod kept_logs;
 mod leaving;
 mod orders;
 mod reports;
+mod retained_logs;
 mod services;
 mod staged;
 mod task_span;
@@ -101,7 +101,7 @@ pub(crate) struct WorkerShared {
     pub(crate) subpaths: staging::subpath_guard::SubpathGuard,
     pub(crate) pulls: staging::images::Pulls,
     pub(crate) lookups: service::ImageLookups,
-    pub(crate) wants: staging::wants::DataRequester,
+    pub(crate) wants: staging::data_requester::DataRequester,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
     /// Notified when the node's images or volumes change.
@@ -138,7 +138,7 @@ pub struct Worker {
     /// the leader has recorded them.
     unrecorded_failures: BTreeSet<TaskRef>,
     reports: Reports,
-    logs: kept_logs::KeptLogs,
+    logs: retained_logs::RetainedLogs,
     staging: staged::Staging,
     lease: Lease,
     losses: services::RouterLosses,
@@ -219,7 +219,7 @@ fn create_directories(config: &Config) -> Result<(), WorkerError> {
     for name in ["logs", "jobs", "scratch", "sandboxes", "snapshots"] {
         let path = config.data_dir.join(name);
         point!("worker.dirs.before_make")
-            .and_then(|()| make_own(&path))
+            .and_then(|()| create_dir_with_own_group(&path))
             .and_then(|()| spread_subdirectories(&path))
             .and_then(|()| point!("worker.dirs.after_make"))
             .map_err(|e| directory_error(&path, e))?;
@@ -296,7 +296,7 @@ impl Worker {
             task_ended: tokio::sync::Notify::new(),
             live: parking_lot::Mutex::default(),
         });
-        crate::offers::look(&shared);
+        crate::offers::refresh(&shared);
         Self::remove_leftovers(&shared, &observed)
             .map_err(|e| directory_error(&shared.config.data_dir, e))?;
         Ok(Self {
@@ -311,7 +311,7 @@ impl Worker {
             unrecorded_failures: BTreeSet::new(),
             reprobe_at: None,
             reported_inventory: None,
-            logs: kept_logs::KeptLogs::new(),
+            logs: retained_logs::RetainedLogs::new(),
             staging,
             lease: Lease::default(),
             losses: services::RouterLosses::default(),
@@ -358,7 +358,7 @@ impl Worker {
         let claims = shared
             .table
             .select(|r| r.is_active().then(|| RunId::sandbox(r.id)));
-        shared.gpus.keep_only(|run| {
+        shared.gpus.retain_claims(|run| {
             live.contains(run) || claims.iter().any(|claim| claim.as_str() == run)
         });
         let is_in_use = |id| {
@@ -424,7 +424,7 @@ impl Worker {
                 }
             }
             self.staging
-                .unanswered()
+                .pending_requests()
                 .for_each(|want| self.reports.push(want));
             let mut orders: Vec<ToWorker> = Vec::new();
             let mut services = self.open_services();
@@ -526,9 +526,9 @@ impl Worker {
         self.send_heartbeat();
         self.request_lease_renewal();
         self.reports.resend_overdue();
-        self.keep_logs();
-        self.count_volumes();
-        self.look_at_offers();
+        self.maintain_logs();
+        self.measure_volumes();
+        self.poll_offers();
         self.shared.channels.sweep();
     }
 

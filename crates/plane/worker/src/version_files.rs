@@ -17,10 +17,11 @@ const NAMES: &[&str] = &[
     "rust-toolchain.toml",
 ];
 
-/// Links into a directory those that hold in this process's own, in place of an earlier caller's.
+/// Links the version files that apply to the current directory into `above_tasks`, replacing an
+/// earlier caller's links.
 pub(crate) fn link_into(above_tasks: &Path) -> std::io::Result<()> {
-    let here = std::env::current_dir().unwrap_or_default();
-    // asdf has its defaults in the home, and a task has another.
+    let cwd = std::env::current_dir().unwrap_or_default();
+    // asdf keeps its defaults in the home directory, and tasks have a different home.
     let home = std::env::home_dir();
     for name in NAMES {
         let link = above_tasks.join(name);
@@ -28,40 +29,41 @@ pub(crate) fn link_into(above_tasks: &Path) -> std::io::Result<()> {
             std::fs::remove_file(&link)?;
         }
         let defaults = home.as_deref().filter(|_| *name == ".tool-versions");
-        let folders = here.ancestors().chain(defaults);
-        if let Some(file) = folders.map(|f| f.join(name)).find(|f| f.is_file()) {
+        let dirs = cwd.ancestors().chain(defaults);
+        if let Some(file) = dirs.map(|f| f.join(name)).find(|f| f.is_file()) {
             std::os::unix::fs::symlink(file, link)?;
         }
     }
     Ok(())
 }
 
-/// This process's `PATH` with the programs that mise has chosen here, in place of its shims: it trusts a project's files by their paths,
-/// and would take no link to them. Where it does not answer, the shims stay and say why.
+/// Replaces mise's shim directory in `own_path` with the tool directories that mise selects here.
+/// mise trusts project files by path, so it would reject links to them. If mise fails, the shims
+/// stay and report the error.
 pub(crate) fn resolve_mise_shims(own_path: &str) -> String {
-    let resolved = own_path.split(':').map(|folder| {
-        let is_shims = Path::new(folder).ends_with("mise/shims");
-        let chosen = is_shims.then(|| chosen_by_mise(folder));
-        chosen.flatten().unwrap_or_else(|| folder.to_owned())
+    let resolved = own_path.split(':').map(|dir| {
+        let is_shims = Path::new(dir).ends_with("mise/shims");
+        let chosen = is_shims.then(|| mise_bin_paths(dir));
+        chosen.flatten().unwrap_or_else(|| dir.to_owned())
     });
     resolved.collect::<Vec<_>>().join(":")
 }
 
-fn chosen_by_mise(shims: &str) -> Option<String> {
-    // Each shim is a link to it.
+fn mise_bin_paths(shims: &str) -> Option<String> {
+    // Each shim is a symlink to the mise executable.
     let mut links = std::fs::read_dir(shims).ok()?.flatten();
     let mise = links.find_map(|shim| {
         shim.path()
             .canonicalize()
             .ok()
-            .filter(|to| to.ends_with("mise"))
+            .filter(|target| target.ends_with("mise"))
     })?;
-    let said = Command::new(mise)
+    let output = Command::new(mise)
         .arg("bin-paths")
         .stdin(Stdio::null())
         .output()
         .ok()?;
-    let folders = String::from_utf8(said.stdout).ok()?;
-    let folders = folders.lines().collect::<Vec<_>>().join(":");
-    (said.status.success() && !folders.is_empty()).then_some(folders)
+    let dirs = String::from_utf8(output.stdout).ok()?;
+    let dirs = dirs.lines().collect::<Vec<_>>().join(":");
+    (output.status.success() && !dirs.is_empty()).then_some(dirs)
 }

@@ -81,10 +81,10 @@ fn constraint(text: &str) -> Result<Constraint, &'static str> {
 }
 
 impl AttachArgs {
-    /// Puts them into the fields of a spec.
+    /// Overrides the spec's fields with these flags.
     ///
     /// # Errors
-    /// If two constraints have the same key.
+    /// Fails if two constraints have the same key.
     pub fn lay_over(&self, spec: &mut Value) -> Result<(), Failure> {
         let lists = [
             ("network", json!(self.network)),

@@ -21,11 +21,11 @@ pub fn before_write() {
     CLOSED_AT_FIRST_WRITE.get_or_init(|| {
         let stdout = io::stdout();
         let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
-        let at_once = Timespec {
+        let no_wait = Timespec {
             tv_sec: 0,
             tv_nsec: 0,
         };
-        let polled = rustix::io::retry_on_intr(|| poll(&mut watched, Some(&at_once)));
+        let polled = rustix::io::retry_on_intr(|| poll(&mut watched, Some(&no_wait)));
         polled.is_ok()
             && watched[0]
                 .revents()
@@ -38,7 +38,7 @@ pub fn lost_all_output() -> bool {
     CLOSED_AT_FIRST_WRITE.get() == Some(&true)
 }
 
-/// Whether it does nothing but print what comes.
+/// Whether the command only streams output.
 pub fn follows(command: &Command) -> bool {
     match command {
         Command::Events(args) => args.follow,
@@ -53,7 +53,8 @@ pub fn follows(command: &Command) -> bool {
     }
 }
 
-/// Whether its exit code says how work went, or it has more to change after its first line: `| head` must not make a success of that.
+/// Whether the command's exit code reports an outcome, or it makes changes after its first line. A
+/// broken pipe, as with `| head`, must not turn these into successes.
 pub fn has_outcome(command: &Command) -> bool {
     match command {
         Command::Run(_)
@@ -70,17 +71,17 @@ pub fn has_outcome(command: &Command) -> bool {
     }
 }
 
-/// Waits until standard output is a pipe that nobody reads; answers what a write would.
+/// Waits until stdout is a pipe with no reader, and returns the error that a write would.
 pub async fn reader_gone() -> Failure {
-    let (tell, told) = tokio::sync::oneshot::channel();
-    // Asked for nothing, the kernel tells only of that. The thread ends with the process.
-    let _without_it_the_next_write_tells = std::thread::Builder::new().spawn(|| {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    // With no requested events, `poll` reports only errors and hangups. The thread exits with the process.
+    let _detached = std::thread::Builder::new().spawn(|| {
         let stdout = io::stdout();
         let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
         let _ = rustix::io::retry_on_intr(|| poll(&mut watched, None));
-        let _ = tell.send(watched[0].revents().contains(PollFlags::ERR));
+        let _ = sender.send(watched[0].revents().contains(PollFlags::ERR));
     });
-    if told.await == Ok(true) {
+    if receiver.await == Ok(true) {
         return io::Error::from(io::ErrorKind::BrokenPipe).into();
     }
     std::future::pending().await

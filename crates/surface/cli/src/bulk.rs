@@ -3,33 +3,33 @@
 use crate::exit::{Exit, Failure};
 use crate::output::CliOutput;
 
-/// Does it to each, and ends as the first failure, if there is any, once all had their turn. `done` is the word for it, as in `cancelled`;
-/// `list` shows how they are.
+/// Runs `action` for each name, then returns the first failure, if any. `labels` holds the past
+/// participle for messages, such as `cancelled`, and the listing command to suggest.
 ///
 /// # Errors
-/// When it failed for some of them, or the server could not be reached.
-pub async fn each(
+/// Fails if any action fails or the server is unreachable.
+pub async fn for_each_name(
     names: &[String],
-    words: (&str, &str),
+    labels: (&str, &str),
     out: &CliOutput,
-    one: impl AsyncFn(&str) -> Result<(), Failure>,
+    action: impl AsyncFn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let all = in_turn(names, words, out, one);
+    let result = run_sequentially(names, labels, out, action);
     match names.len() {
-        1 => all.await,
-        _ => out.merge_documents(all).await,
+        1 => result.await,
+        _ => out.merge_documents(result).await,
     }
 }
 
-async fn in_turn(
+async fn run_sequentially(
     names: &[String],
-    (done, list): (&str, &str),
+    (done, list_command): (&str, &str),
     out: &CliOutput,
-    one: impl AsyncFn(&str) -> Result<(), Failure>,
+    action: impl AsyncFn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut failed = Vec::new();
     for name in names {
-        match one(name).await {
+        match action(name).await {
             Err(e) if names.len() > 1 && e.reason().is_some() && e.exit() != Exit::Unreachable => {
                 out.note(&format!("{name}: {}", e.message()));
                 failed.push(e);
@@ -45,9 +45,9 @@ async fn in_turn(
     match failed.into_iter().next() {
         None => Ok(()),
         Some(first) => {
-            let all = names.len();
-            let text = format!("{count} of {all} not {done} (see above){state}");
-            Err(first.with_message(text).next(list))
+            let total = names.len();
+            let text = format!("{count} of {total} not {done} (see above){state}");
+            Err(first.with_message(text).next(list_command))
         }
     }
 }

@@ -1,19 +1,19 @@
 //! The single-machine examples from `examples/`, embedded in the binary so that they need no checkout.
 
-/// One example.
+/// An embedded example.
 #[derive(Clone, Copy, Debug)]
 pub struct Example {
-    /// Its name, and that of its directory.
+    /// The name of the example and its directory.
     pub name: &'static str,
-    /// What it shows, in a few words.
+    /// A short description.
     pub about: &'static str,
     /// The `prismctl` subcommand that starts it.
     pub command: &'static str,
     /// The file for that subcommand.
     pub run: &'static str,
-    /// What has to be run in its directory first.
+    /// A setup command to run in the example's directory first.
     pub prepare: Option<&'static str>,
-    /// All its files.
+    /// The names and contents of its files.
     pub files: &'static [(&'static str, &'static [u8])],
 }
 
@@ -26,7 +26,7 @@ macro_rules! files {
     };
 }
 
-/// All of them, the first to try first.
+/// All examples, in the recommended order.
 pub const ALL: &[Example] = &[
     Example {
         name: "digits",
@@ -92,7 +92,7 @@ pub const ALL: &[Example] = &[
     },
 ];
 
-/// Whether a file is a program that is started by its name.
+/// Whether a file has a shebang and should be executable.
 pub fn is_program(content: &[u8]) -> bool {
     content.starts_with(b"#!")
 }
@@ -105,23 +105,23 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn the_program_has_every_file_of_its_examples() {
+    fn every_example_file_is_embedded() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../examples");
         for example in ALL {
-            let here: BTreeMap<_, _> = example.files.iter().copied().collect();
-            assert!(here.contains_key(example.run), "{}", example.name);
-            let there = std::fs::read_dir(root.join(example.name)).unwrap();
-            let there: Vec<_> = there.map(|e| e.unwrap()).collect();
-            let there = there.iter().filter(|e| e.file_type().unwrap().is_file());
+            let embedded: BTreeMap<_, _> = example.files.iter().copied().collect();
+            assert!(embedded.contains_key(example.run), "{}", example.name);
+            let on_disk = std::fs::read_dir(root.join(example.name)).unwrap();
+            let on_disk: Vec<_> = on_disk.map(|e| e.unwrap()).collect();
+            let on_disk = on_disk.iter().filter(|e| e.file_type().unwrap().is_file());
             let mut count = 0;
-            for file in there {
+            for file in on_disk {
                 let (name, mode) = (file.file_name(), file.metadata().unwrap().permissions());
-                let content = here.get(name.to_str().unwrap());
+                let content = embedded.get(name.to_str().unwrap());
                 let content = content.unwrap_or_else(|| panic!("{}: {name:?}", example.name));
                 assert_eq!(is_program(content), mode.mode() & 0o100 != 0, "{name:?}");
                 count += 1;
             }
-            assert_eq!(count, here.len(), "{}", example.name);
+            assert_eq!(count, embedded.len(), "{}", example.name);
         }
     }
 }

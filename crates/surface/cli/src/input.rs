@@ -15,50 +15,50 @@ use crate::exit::Failure;
 use crate::output::CliOutput;
 pub use large::remove_spooled;
 
-/// How long a program that has begun this one is given to write into its pipe, or a shell to let go of it.
+/// How long to wait for the parent to write to the pipe, or for a shell to close its copy.
 const GRACE: Duration = Duration::from_millis(200);
-/// Room for the small program that starts a command with its input.
-const STARTER_MAX: u64 = 8 << 10;
-/// When it is said that input is waited for.
-const QUIET: Duration = Duration::from_secs(2);
+/// Upload bytes reserved for the wrapper that starts a command with its input.
+const WRAPPER_BYTES_MAX: u64 = 8 << 10;
+/// How long to wait for input before printing a notice.
+const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
-/// What standard input is.
+/// The classification of standard input.
 #[derive(Debug)]
 enum Input {
-    /// Nothing that has an end: a terminal, `/dev/null`; or at its end.
+    /// No input to send: a terminal, `/dev/null` or a stream at EOF.
     Nothing,
-    /// A file from its beginning.
-    Whole(File),
-    /// A pipe that nobody else reads.
+    /// A regular file, positioned at its start.
+    UnreadFile(File),
+    /// A pipe that no other process reads.
     Pipe,
-    /// Something is in it, and it may be for somebody else.
-    Doubtful,
+    /// There may be input, but it may be meant for another process.
+    Ambiguous,
 }
 
-/// Gives it to the tasks, if there is any for them. `asked`: it was said that there is some. What is too large to be sent along stays on
-/// this machine, if the job `runs_here`.
+/// Attaches standard input to the job, if it is meant for the tasks. `forced` skips that check.
+/// Input too large to upload is spooled to disk if the job runs locally.
 ///
 /// # Errors
-/// When it is too large or cannot be read.
-pub fn give(
+/// Fails if the input is too large or cannot be read.
+pub fn attach(
     job: Submission,
-    asked: bool,
-    runs_here: &dyn Fn() -> bool,
+    forced: bool,
+    runs_locally: &dyn Fn() -> bool,
     out: &CliOutput,
 ) -> Result<Submission, Failure> {
-    let found = match asked {
+    let input = match forced {
         true => Input::Pipe,
-        false => look(),
+        false => classify(),
     };
-    let mut reader: Box<dyn Read> = match &found {
+    let mut reader: Box<dyn Read> = match &input {
         Input::Nothing => return Ok(job),
-        Input::Doubtful => {
+        Input::Ambiguous => {
             out.note("standard input is not sent to the task because another process may be reading it: use --stdin to send it, or </dev/null for no input");
             return Ok(job);
         }
-        Input::Whole(file) => Box::new(OffsetReader(file, 0)),
+        Input::UnreadFile(file) => Box::new(OffsetReader(file, 0)),
         Input::Pipe => {
-            if !is_ready(QUIET) {
+            if !is_ready(NOTICE_DELAY) {
                 out.note(
                     "waiting for standard input to send to the task; use </dev/null for no input",
                 );
@@ -67,19 +67,21 @@ pub fn give(
         }
     };
     let sent: u64 = job.blobs.values().map(|blob| blob.len() as u64).sum();
-    let room = limits::CONTENTS_MAX.saturating_sub(sent);
-    let mut first = Vec::new();
+    let available = limits::CONTENTS_MAX.saturating_sub(sent);
+    let mut head = Vec::new();
     let read = reader
         .by_ref()
         .take(limits::CONTENTS_MAX + 1)
-        .read_to_end(&mut first);
-    let given = match read.map_err(|e| refused(&format!("cannot be read: {e}")))? as u64 {
+        .read_to_end(&mut head);
+    let attached = match read.map_err(|e| stdin_error(&format!("cannot be read: {e}")))? as u64 {
         0 => Ok(job),
-        size if size + STARTER_MAX <= room || !runs_here() => job.with_stdin(first, !is_file()),
-        _ => large::spooled(first.chain(reader), out)
+        size if size + WRAPPER_BYTES_MAX <= available || !runs_locally() => {
+            job.with_stdin(head, !is_file())
+        }
+        _ => large::spooled(head.chain(reader), out)
             .and_then(|path| job.with_stdin_at(&path, !is_file())),
     };
-    given.map_err(|why| refused(&why))
+    attached.map_err(|why| stdin_error(&why))
 }
 
 /// Whether standard input is a file, in which a program can seek.
@@ -92,14 +94,14 @@ pub fn is_empty_file() -> bool {
     std::fs::metadata("/proc/self/fd/0").is_ok_and(|file| file.is_file() && file.len() == 0)
 }
 
-/// Says so where input that would go to a command does not go to the tasks of a job file.
+/// Warns that redirected input is not sent to the tasks of a job file.
 pub fn note_unused(out: &CliOutput) {
-    let is_meant = match look() {
-        Input::Whole(_) => true,
-        Input::Pipe => waiting() > 0,
-        Input::Nothing | Input::Doubtful => false,
+    let has_input = match classify() {
+        Input::UnreadFile(_) => true,
+        Input::Pipe => bytes_available() > 0,
+        Input::Nothing | Input::Ambiguous => false,
     };
-    if is_meant {
+    if has_input {
         out.note("jobs defined in a file do not read standard input: list the data in `files` and read it in `command`");
     }
 }
@@ -109,78 +111,82 @@ pub fn note_unused(out: &CliOutput) {
 pub fn is_unread() -> bool {
     let is_pipe = std::fs::metadata("/proc/self/fd/0").is_ok_and(|it| it.file_type().is_fifo());
     match is_pipe {
-        true => !is_at_end() && matches!(held_by_parent(), PipeUse::No),
-        false => is_file() && matches!(look(), Input::Whole(_)),
+        true => !is_at_end() && matches!(held_by_parent(), PipeUse::NotShared),
+        false => is_file() && matches!(classify(), Input::UnreadFile(_)),
     }
 }
 
-/// A refusal of standard input.
-fn refused(why: &str) -> Failure {
+/// Builds an error about standard input.
+fn stdin_error(why: &str) -> Failure {
     Failure::file(format!("standard input {why}"))
         .next("for large input, use `run --local` or mount the data with --volume FILE:NAME; for no input, use </dev/null")
 }
 
-fn look() -> Input {
+fn classify() -> Input {
     use rustix::fs::FileType;
     let stdin = io::stdin();
     let Ok(stat) = rustix::fs::fstat(&stdin) else {
         return Input::Nothing;
     };
-    let doubtful = |is_there: bool| match is_there {
-        true => Input::Doubtful,
+    let ambiguous_if = |has_data: bool| match has_data {
+        true => Input::Ambiguous,
         false => Input::Nothing,
     };
     match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => {
             let size = u64::try_from(stat.st_size).unwrap_or(0);
-            let Ok(at) = rustix::fs::tell(&stdin) else {
+            let Ok(position) = rustix::fs::tell(&stdin) else {
                 return Input::Nothing;
             };
             match rustix::io::dup(&stdin) {
-                Ok(file) if at == 0 && size > 0 => Input::Whole(File::from(file)),
-                // Somebody has read some of it, and may go on with that.
-                _ => doubtful(at < size),
+                Ok(file) if position == 0 && size > 0 => Input::UnreadFile(File::from(file)),
+                // Another process has read part of the file and may continue.
+                _ => ambiguous_if(position < size),
             }
         }
-        FileType::Fifo => match holder() {
-            PipeUse::No => Input::Pipe,
-            PipeUse::AsInput => doubtful(!is_at_end()),
-            PipeUse::Outside if is_ready(QUIET) => Input::Pipe,
-            PipeUse::Elsewhere | PipeUse::Outside => Input::Doubtful,
+        FileType::Fifo => match pipe_use() {
+            PipeUse::NotShared => Input::Pipe,
+            PipeUse::AsInput => ambiguous_if(!is_at_end()),
+            PipeUse::OutsideContainer if is_ready(NOTICE_DELAY) => Input::Pipe,
+            PipeUse::OtherDescriptor | PipeUse::OutsideContainer => Input::Ambiguous,
         },
-        // Node gives its children such; who has written nothing yet may still do so.
-        FileType::Socket => doubtful(!is_ready(GRACE) || waiting() > 0),
+        // Node gives its children sockets. A parent that has not written yet may still do so.
+        FileType::Socket => ambiguous_if(!is_ready(GRACE) || bytes_available() > 0),
         _ => Input::Nothing,
     }
 }
 
-/// Who else has the pipe that is standard input. In `data | prismctl` the shell has made it and keeps no end of it; a loop has it as its
-/// own standard input. A program that has begun this one keeps the end into which it writes, if it has anything to say.
-fn holder() -> PipeUse {
-    let began = Instant::now();
+/// Determines whether another process shares the stdin pipe.
+///
+/// In `data | prismctl`, the shell closes both ends. A shell loop has the pipe as its own stdin. A
+/// parent program that supplies input keeps the write end.
+fn pipe_use() -> PipeUse {
+    let started = Instant::now();
     loop {
         match held_by_parent() {
-            PipeUse::Elsewhere if is_ready(Duration::from_millis(10)) => return PipeUse::No,
-            PipeUse::Elsewhere if began.elapsed() < GRACE => {}
+            PipeUse::OtherDescriptor if is_ready(Duration::from_millis(10)) => {
+                return PipeUse::NotShared;
+            }
+            PipeUse::OtherDescriptor if started.elapsed() < GRACE => {}
             held => return held,
         }
     }
 }
 
-/// How another process has the pipe that is standard input.
+/// How the parent process uses the stdin pipe.
 enum PipeUse {
-    No,
-    /// As its own standard input. Also where that cannot be known.
+    NotShared,
+    /// The pipe is the parent's stdin too. Also assumed if that cannot be determined.
     AsInput,
-    Elsewhere,
-    /// It comes from outside of this container. A terminal may be at its other end, and never close it.
-    Outside,
+    OtherDescriptor,
+    /// The pipe comes from outside this container. The other end may be a terminal that never closes it.
+    OutsideContainer,
 }
 
-/// The process that began this one; of programs that only begin another and wait for it, who began those.
-/// It is 0 outside of this container, where an engine makes a pipe for each command.
+/// Returns the parent PID, skipping wrappers such as `sudo`. Returns 0 if the parent is outside
+/// this container, where the engine creates a pipe per command.
 fn parent() -> Option<u32> {
-    const WAIT: &[&str] = &[
+    const WRAPPERS: &[&str] = &[
         "catatonit",
         "docker-init",
         "dumb-init",
@@ -198,44 +204,44 @@ fn parent() -> Option<u32> {
     let mut parent = std::os::unix::process::parent_id();
     while parent != 0 {
         let name = std::fs::read_to_string(format!("/proc/{parent}/comm")).ok()?;
-        let is_in_front = parent == 1 && name.trim_end() == "prismctl";
-        if !WAIT.contains(&name.trim_end()) && !is_in_front {
+        let is_own_init = parent == 1 && name.trim_end() == "prismctl";
+        if !WRAPPERS.contains(&name.trim_end()) && !is_own_init {
             return Some(parent);
         }
         let status = std::fs::read_to_string(format!("/proc/{parent}/status")).ok()?;
-        let above = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
-        parent = above.trim().parse().ok()?;
+        let ppid = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
+        parent = ppid.trim().parse().ok()?;
     }
     Some(0)
 }
 
-/// How the process that began this one has its standard input.
+/// Checks how the parent process holds this process's stdin pipe.
 fn held_by_parent() -> PipeUse {
     let parent = match parent() {
         None => return PipeUse::AsInput,
-        Some(0) => return PipeUse::Outside,
+        Some(0) => return PipeUse::OutsideContainer,
         Some(parent) => parent,
     };
-    let folder = format!("/proc/{parent}/fd");
+    let fd_dir = format!("/proc/{parent}/fd");
     let (Ok(ours), Ok(entries)) = (
         std::fs::read_link("/proc/self/fd/0"),
-        std::fs::read_dir(folder),
+        std::fs::read_dir(fd_dir),
     ) else {
         return PipeUse::AsInput;
     };
-    let mut held = PipeUse::No;
+    let mut held = PipeUse::NotShared;
     for entry in entries.flatten() {
         if std::fs::read_link(entry.path()).is_ok_and(|link| link == ours) {
             if entry.file_name() == "0" {
                 return PipeUse::AsInput;
             }
-            held = PipeUse::Elsewhere;
+            held = PipeUse::OtherDescriptor;
         }
     }
     held
 }
 
-/// Whether there is something to read, or the end, within this time.
+/// Whether data or EOF arrives within `limit`.
 fn is_ready(limit: Duration) -> bool {
     let stdin = io::stdin();
     let mut fds = [PollFd::new(&stdin, PollFlags::IN)];
@@ -243,22 +249,22 @@ fn is_ready(limit: Duration) -> bool {
     poll(&mut fds, limit.as_ref()).is_ok_and(|ready| ready > 0)
 }
 
-/// Whether nothing is in a pipe, and nothing more can come.
+/// Whether the pipe is empty and has no writers.
 fn is_at_end() -> bool {
-    is_ready(Duration::ZERO) && waiting() == 0
+    is_ready(Duration::ZERO) && bytes_available() == 0
 }
 
-/// How many bytes can be read at once.
-fn waiting() -> u64 {
+/// Returns how many bytes can be read without blocking.
+fn bytes_available() -> u64 {
     rustix::io::ioctl_fionread(io::stdin()).unwrap_or(0)
 }
 
-/// A file from a place on, read without moving the one that others read on from.
+/// Reads a file from an offset without moving the file position that other processes share.
 struct OffsetReader<'a>(&'a File, u64);
 
 impl Read for OffsetReader<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.0.read_at(into, self.1)?;
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let read = self.0.read_at(buf, self.1)?;
         self.1 += read as u64;
         Ok(read)
     }

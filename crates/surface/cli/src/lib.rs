@@ -8,6 +8,7 @@ mod broken_pipe;
 mod bulk;
 mod cli;
 pub mod context;
+pub mod context_merge;
 mod environment;
 mod error_pages;
 mod examples;
@@ -15,7 +16,6 @@ mod exit;
 mod impact;
 mod input;
 mod json_arg;
-pub mod kept_context;
 mod lints;
 mod listing;
 mod local;
@@ -179,11 +179,11 @@ fn without_server(command: Command, out: &CliOutput) -> CliResult {
     let job = job_of(&command);
     let unknown = job
         .clone()
-        .filter(|job| !verb::run::has_run(job, RunAccess::Look));
+        .filter(|job| !verb::run::has_run(job, RunAccess::Read));
     let is_local_retry = is_retry_of_run(&command);
     run_to_completion(runtime()?, async {
         if let Command::Job(command) = &command
-            && let Some(result) = verb::job::local_runs::several(command, out).await
+            && let Some(result) = verb::job::local_runs::run_multi_job(command, out).await
         {
             return result;
         }
@@ -204,7 +204,7 @@ fn without_server(command: Command, out: &CliOutput) -> CliResult {
             }
             (command, Some(job)) => {
                 let query = async |server: &Server| execute(command, server, out).await;
-                verb::run::of_last(&job, access, out, query).await
+                verb::run::with_latest_run(&job, access, out, query).await
             }
             _ => None,
         };
@@ -227,7 +227,7 @@ fn may_use_raw_terminal(command: &Command) -> bool {
 
 fn is_retry_of_run(command: &Command) -> bool {
     matches!(command, Command::Job(JobCommand::Retry(_)))
-        && job_of(command).is_some_and(|job| verb::run::has_run(&job, RunAccess::Look))
+        && job_of(command).is_some_and(|job| verb::run::has_run(&job, RunAccess::Read))
 }
 
 fn required_access(command: &Command) -> RunAccess {
@@ -236,12 +236,12 @@ fn required_access(command: &Command) -> RunAccess {
             SweepCommand::Get { .. } | SweepCommand::Files(_) | SweepCommand::Report { .. },
         ) => RunAccess::Peek,
         Command::Sweep(SweepCommand::Extend { .. } | SweepCommand::Finish { .. }) => RunAccess::Run,
-        Command::Job(JobCommand::Cancel(_)) => RunAccess::End,
+        Command::Job(JobCommand::Cancel(_)) => RunAccess::Cancel,
         Command::Job(JobCommand::Rm(_)) | Command::Sweep(SweepCommand::Rm(_)) => RunAccess::Peek,
         Command::Job(command) if command.needs_no_run() => RunAccess::Peek,
         Command::Explain(_) => RunAccess::Peek,
         _ if command.about().mutates => RunAccess::Change,
-        _ => RunAccess::Look,
+        _ => RunAccess::Read,
     }
 }
 
@@ -280,12 +280,12 @@ fn targets_local_runs(
         return Ok(all_local);
     }
     let is_gone = || target.is_implicit_dev() && !context::is_listening_locally(&target.api);
-    if !matches!(access, RunAccess::Change | RunAccess::End) || is_gone() {
+    if !matches!(access, RunAccess::Change | RunAccess::Cancel) || is_gone() {
         return Ok(false);
     }
     runtime()?.block_on(async {
         let server = Server::new(target, globals.request_timeout(), out)?;
-        verb::run::refuse_open_in_both(&local_jobs, &server).await
+        verb::run::reject_ambiguous_names(&local_jobs, &server).await
     })?;
     Ok(all_local)
 }
@@ -305,7 +305,7 @@ fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
 fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliResult {
     pass_timeout(&mut command, globals, out);
     if let Some(namespace) = &globals.namespace {
-        verb::run::work_in(namespace);
+        verb::run::set_namespace(namespace);
     }
     let Some(target) = server_startup::target(globals)? else {
         return without_server(command, out);
@@ -353,10 +353,12 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
         }
         result.map_err(|failure| match failure.reason() {
             Some(Reason::NotFound) if is_local_retry => failure.next(RUN_AGAIN),
-            None if failure.exit() == Exit::Unreachable && !target.explicit => verb::run::offer_id(
-                server.add_hint(failure, &error_context),
-                local_job.as_deref(),
-            ),
+            None if failure.exit() == Exit::Unreachable && !target.explicit => {
+                verb::run::suggest_local_id(
+                    server.add_hint(failure, &error_context),
+                    local_job.as_deref(),
+                )
+            }
             _ => server.add_hint(failure, &error_context),
         })
     });
@@ -365,7 +367,7 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
         && !target.explicit
         && out.format == output::Format::Table
     {
-        verb::run::note_beside_server(noun, out);
+        verb::run::note_hidden_local_runs(noun, out);
     }
     match read_command_line() {
         // The job ran locally, possibly before the server was started.

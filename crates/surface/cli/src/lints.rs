@@ -8,10 +8,12 @@ mod placeholder_clash;
 mod sweep;
 pub mod system;
 
-use prism_spec::{IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, Work, is_of_windows};
+use prism_spec::{
+    IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, Work, has_windows_format,
+};
 
-/// Their variables, and what stands for each.
-const VARIABLES: &[(&str, &str)] = &[
+/// Variables of other schedulers, each with advice on Prism's equivalent.
+const SCHEDULER_VARIABLES: &[(&str, &str)] = &[
     (
         "SLURM_ARRAY_TASK_ID",
         "use PRISM_TASK_INDEX, which counts from 0",
@@ -38,33 +40,38 @@ const VARIABLES: &[(&str, &str)] = &[
     ("HQ_ENTRY", "use PRISM_MAP_ITEM"),
 ];
 
-/// A line for each.
-pub fn doubts(submission: &Submission) -> Vec<String> {
+/// Returns one line for each likely mistake in a submission.
+pub fn warnings(submission: &Submission) -> Vec<String> {
     let spec = &submission.spec;
-    let mut all = [of_work(submission), of_earlier(spec), of_volumes(spec)].concat();
-    all.extend(of_windows(submission));
-    if texts(spec).any(|text| text.contains("\r\n")) {
+    let mut all = [
+        check_work(submission),
+        check_job_references(spec),
+        check_volume_paths(spec),
+    ]
+    .concat();
+    all.extend(check_line_endings(submission));
+    if command_and_env_texts(spec).any(|text| text.contains("\r\n")) {
         all.push(
             "the command has Windows line endings (CR LF), which the shell treats as part of the arguments"
                 .to_owned(),
         );
     }
-    all.extend(crate::volumes::doubts(spec));
+    all.extend(crate::volumes::warnings(spec));
     if spec.isolation.is_isolated() {
-        all.extend(crate::symlinks::doubt(spec));
-        all.extend(permissions::doubts(spec));
-        all.extend(system::doubts(spec));
+        all.extend(crate::symlinks::warning(spec));
+        all.extend(permissions::warnings(spec));
+        all.extend(system::warnings(spec));
     }
-    all.extend(of_first_line(spec));
-    all.extend(of_own_python(submission));
-    all.extend(bash::doubt(submission));
-    all.extend(placeholder_clash::doubt(spec));
-    all.extend(commands::doubt(spec));
+    all.extend(check_inline_shebang(spec));
+    all.extend(check_python_shebang(submission));
+    all.extend(bash::warning(submission));
+    all.extend(placeholder_clash::warning(spec));
+    all.extend(commands::warning(spec));
     all
 }
 
-/// The words of all its commands, and the values of its variables.
-pub fn texts(spec: &JobSpec) -> impl Iterator<Item = &String> {
+/// Returns the arguments of all commands in the spec, and the values of its variables.
+pub fn command_and_env_texts(spec: &JobSpec) -> impl Iterator<Item = &String> {
     let commands: Vec<&Vec<String>> = match &spec.work {
         Work::Array { command, .. } | Work::Map { command, .. } => vec![command],
         Work::List { tasks } => tasks.iter().map(|task| &task.command).collect(),
@@ -73,22 +80,23 @@ pub fn texts(spec: &JobSpec) -> impl Iterator<Item = &String> {
     commands.into_iter().flatten().chain(spec.env.values())
 }
 
-/// Volumes that are named as from beside them, where no task is unless it goes there.
-fn of_volumes(spec: &JobSpec) -> Vec<String> {
-    let doubt = |volume: &VolumeSpec| {
+/// Warns about `../NAME` references to a volume, which miss it unless the command changes directory.
+fn check_volume_paths(spec: &JobSpec) -> Vec<String> {
+    let warning = |volume: &VolumeSpec| {
         let name = volume.at.strip_prefix(TASK_DIR)?.strip_prefix('/')?;
-        let above = format!("../{name}");
-        let is_named = texts(spec).any(|text| text.contains(&above) && !text.contains("cd "));
+        let via_parent = format!("../{name}");
+        let is_named = command_and_env_texts(spec)
+            .any(|text| text.contains(&via_parent) && !text.contains("cd "));
         is_named.then(|| {
-            format!("{above} is outside the volume, so files written there are lost: tasks see the volume as {name}")
+            format!("{via_parent} is outside the volume, so files written there are lost: tasks see the volume as {name}")
         })
     };
-    spec.volumes.iter().filter_map(doubt).collect()
+    spec.volumes.iter().filter_map(warning).collect()
 }
 
-/// A command whose `#!` names something else than a shell.
-fn of_first_line(spec: &JobSpec) -> Option<String> {
-    let texts: Vec<&String> = texts(spec).collect();
+/// Warns about an inline command whose shebang does not name a shell.
+fn check_inline_shebang(spec: &JobSpec) -> Option<String> {
+    let texts: Vec<&String> = command_and_env_texts(spec).collect();
     let line = texts.windows(3).find_map(|words| {
         let first = words[2].strip_prefix("#!")?.lines().next()?;
         (words[0] == "sh" && words[1] == "-c" && !first.contains("sh")).then_some(first)
@@ -98,28 +106,28 @@ fn of_first_line(spec: &JobSpec) -> Option<String> {
     ))
 }
 
-/// A script that `python3` runs, and whose `#!` names the interpreter of an environment.
-fn of_own_python(submission: &Submission) -> Option<String> {
-    let texts: Vec<&String> = texts(&submission.spec).collect();
+/// Warns if `python3` runs a script whose shebang names another environment's interpreter.
+fn check_python_shebang(submission: &Submission) -> Option<String> {
+    let texts: Vec<&String> = command_and_env_texts(&submission.spec).collect();
     let script = texts.windows(2).find(|words| words[0] == "python3")?[1];
     let mut files = submission.spec.files.iter();
     let file = files.find(|file| file.path == script.trim_start_matches("./"))?;
     let line = submission.blobs.get(&file.sha256)?.strip_prefix(b"#!")?;
     let line = std::str::from_utf8(line.split(|b| *b == b'\n').next()?).ok()?;
     let program = line.split_whitespace().next()?;
-    let is_of_system = ["/usr/", "/bin/"]
+    let is_system = ["/usr/", "/bin/"]
         .iter()
         .any(|dir| program.starts_with(dir));
-    (!is_of_system).then(|| format!("{script} is run by python3, not by {program} from its #! line: to use that interpreter, put it and the script in `command`"))
+    (!is_system).then(|| format!("{script} is run by python3, not by {program} from its #! line: to use that interpreter, put it and the script in `command`"))
 }
 
-/// A line for the shell without what stands in quotes.
+/// Removes quoted text from a shell line.
 fn unquoted(line: &str) -> String {
-    outside(line, &['\'', '"'])
+    strip_quoted(line, &['\'', '"'])
 }
 
-/// The same for these quotes only.
-fn outside(line: &str, quotes: &[char]) -> String {
+/// Removes the text inside the given kinds of quotes.
+fn strip_quoted(line: &str, quotes: &[char]) -> String {
     let (mut bare, mut open) = (String::new(), None);
     for c in line.chars() {
         match open {
@@ -133,18 +141,18 @@ fn outside(line: &str, quotes: &[char]) -> String {
     bare
 }
 
-/// Whether a text for the shell asks for the value of this variable.
+/// Whether shell text expands the variable `name`.
 fn expands(text: &str, name: &str) -> bool {
     let is_whole = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
     let is_used = |open: &str| text.split(&format!("{open}{name}")).skip(1).any(is_whole);
     is_used("${") || is_used("$")
 }
 
-/// How `parallel` and the shell write a part of an item. Nothing is put in for these.
-fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
-    let mut own = ["item", "index"].into_iter();
-    let of_shell = own.find(|name| expands(line, name) && !is_set(name));
-    if let Some(name) = of_shell {
+/// Warns about GNU `parallel` and shell spellings of placeholders, which Prism does not substitute.
+fn check_placeholder_syntax(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
+    let mut names = ["item", "index"].into_iter();
+    let shell_variable = names.find(|name| expands(line, name) && !is_set(name));
+    if let Some(name) = shell_variable {
         return Some(format!(
             "${name} and ${{{name}}} are unset shell variables: write {{{name}}}, or start the command with {name}={{{name}}};"
         ));
@@ -155,17 +163,20 @@ fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
                 .to_owned(),
         );
     }
-    let is_own = ["parallel ", "xargs ", "find "]
+    let has_own_placeholders = ["parallel ", "xargs ", "find "]
         .iter()
         .any(|program| line.contains(program));
-    let of_parallel = [
+    let parallel_forms = [
         "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}", "{item%", "{item#", "{item.", "/{}", " {}.",
     ];
-    let stays = |word: &&str| {
+    let is_literal = |word: &&str| {
         line.match_indices(*word)
             .any(|(at, _)| !line[..at].ends_with('$'))
     };
-    let word = of_parallel.into_iter().find(stays).filter(|_| !is_own)?;
+    let word = parallel_forms
+        .into_iter()
+        .find(is_literal)
+        .filter(|_| !has_own_placeholders)?;
     if matches!(word, "{#}" | "{%}") {
         return Some(format!(
             "{word} is not substituted: use {{index}} for the task number, which counts from 0"
@@ -176,11 +187,12 @@ fn of_spellings(line: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
     ))
 }
 
-/// A script among the files. Only the job's own is made fit for Linux: the others may be somebody's data.
-fn of_windows(submission: &Submission) -> Option<String> {
+/// Warns about an uploaded script in Windows format. Only the job's own script is converted,
+/// because other files may be data.
+fn check_line_endings(submission: &Submission) -> Option<String> {
     let file = submission.spec.files.iter().find(|file| {
         let content = submission.blobs.get(&file.sha256);
-        content.is_some_and(|content| is_of_windows(&file.path, content))
+        content.is_some_and(|content| has_windows_format(&file.path, content))
     })?;
     Some(format!(
         "{0} has Windows line endings (CR LF) or a byte order mark, which break shell scripts and #! lines: run dos2unix {0}",
@@ -188,12 +200,12 @@ fn of_windows(submission: &Submission) -> Option<String> {
     ))
 }
 
-/// Names in braces that begin with that of an earlier job, and stay as they are.
-fn of_earlier(spec: &JobSpec) -> Vec<String> {
-    let doubt = |after: &String| {
+/// Warns about placeholders that name an earlier job but are not substituted.
+fn check_job_references(spec: &JobSpec) -> Vec<String> {
+    let warning = |after: &String| {
         let name = after.rsplit(':').next()?;
         let open = format!("{{{name}.");
-        let mut used = texts(spec).flat_map(|text| text.split(&open).skip(1));
+        let mut used = command_and_env_texts(spec).flat_map(|text| text.split(&open).skip(1));
         let other = used
             .find(|rest| !rest.starts_with("best."))?
             .split_once('}')?
@@ -202,14 +214,14 @@ fn of_earlier(spec: &JobSpec) -> Vec<String> {
             "{open}{other}}} is not substituted: a sweep provides only {open}best.NAME}}"
         ))
     };
-    spec.after.iter().filter_map(doubt).collect()
+    spec.after.iter().filter_map(warning).collect()
 }
 
-/// A list that the command does not use, or one that it expects and does not have.
-fn of_list(command: &[String], has_list: bool, reads_variable: bool) -> Option<String> {
+/// Warns if the command ignores the input list, or expects a list that is missing.
+fn check_input_list(command: &[String], has_list: bool, reads_variable: bool) -> Option<String> {
     let line = command.join(" ");
     let has_word = |word| unquoted(&line).split_whitespace().any(|w| w == word);
-    let doubt = if (has_word(":::") || has_word("::::")) && !line.contains("parallel") {
+    let warning = if (has_word(":::") || has_word("::::")) && !line.contains("parallel") {
         "::: and the values after it are passed to the command as arguments; to run one task per value: printf '%s\\n' a b c | prismctl run --map - -- COMMAND {item}"
     } else if has_list && !line.contains("{item}") && !reads_variable {
         "the command does not use the input lines, and they are not appended automatically: add {item} to the command"
@@ -218,26 +230,26 @@ fn of_list(command: &[String], has_list: bool, reads_variable: bool) -> Option<S
     } else {
         return None;
     };
-    Some(doubt.to_owned())
+    Some(warning.to_owned())
 }
 
-/// Longest script in which is looked for others that it calls, in bytes.
+/// Maximum size of a script that is searched for calls to other scripts, in bytes.
 const WRAPPER_MAX: usize = 16 << 10;
 
-/// A folder in a task's home that is neither sent nor a volume: what is moved there is lost.
-fn of_home(spec: &JobSpec, line: &str) -> Option<String> {
+/// Warns about a path in the task's home that is neither uploaded nor a volume. Files written there are lost.
+fn check_home_paths(spec: &JobSpec, line: &str) -> Option<String> {
     let starts = [" ~/", ">~/", "$HOME/", "${HOME}/"];
     let named = starts.iter().flat_map(|start| line.split(start).skip(1));
     let is_end = |c: char| c.is_whitespace() || "/\"';&|)".contains(c);
-    let is_given = |name: &str| {
-        let places = spec.volumes.iter().map(|volume| &volume.at);
-        let mut all = places.chain(spec.files.iter().map(|file| &file.path));
+    let is_provided = |name: &str| {
+        let mounts = spec.volumes.iter().map(|volume| &volume.at);
+        let mut all = mounts.chain(spec.files.iter().map(|file| &file.path));
         all.any(|path| path == prism_spec::TASK_DIR || path.split('/').any(|part| part == name))
     };
     let name = named
         .filter_map(|rest| rest.split(is_end).next())
-        .find(|name| !is_given(name))?;
-    let way = match spec.isolation {
+        .find(|name| !is_provided(name))?;
+    let fix = match spec.isolation {
         IsolationSpec::Sandbox | IsolationSpec::MicroVm
             if spec.image != prism_spec::ImageRef::Host =>
         {
@@ -247,58 +259,60 @@ fn of_home(spec: &JobSpec, line: &str) -> Option<String> {
         IsolationSpec::None => "--env HOME".to_owned(),
     };
     (!spec.env.contains_key("HOME") && !line.contains("HOME="))
-        .then(|| format!("~/{name} is in the task's temporary home directory; to use yours: {way}"))
+        .then(|| format!("~/{name} is in the task's temporary home directory; to use yours: {fix}"))
 }
 
-fn of_work(submission: &Submission) -> Vec<String> {
+fn check_work(submission: &Submission) -> Vec<String> {
     let spec = &submission.spec;
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return spec
             .sweep()
-            .map(|sweep| sweep::doubts(submission, sweep))
+            .map(|sweep| sweep::warnings(submission, sweep))
             .unwrap_or_default();
     };
     let line = command.join(" ");
-    let named_in = |text: &str| -> Vec<String> {
+    let files_named_in = |text: &str| -> Vec<String> {
         let files = spec.files.iter().filter(|file| text.contains(&file.path));
         let contents = files.filter_map(|file| submission.blobs.get(&file.sha256));
         contents
             .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
             .collect()
     };
-    let mut scripts = named_in(&line);
+    let mut scripts = files_named_in(&line);
     // A wrapper for sbatch calls the program that reads the variables.
     let wrappers = scripts.iter().filter(|text| text.len() <= WRAPPER_MAX);
-    scripts.extend(named_in(&wrappers.cloned().collect::<Vec<_>>().join("\n")));
+    scripts.extend(files_named_in(
+        &wrappers.cloned().collect::<Vec<_>>().join("\n"),
+    ));
     let uses = |word: &str| line.contains(word) || scripts.iter().any(|text| text.contains(word));
-    let unset = VARIABLES.iter().filter(|(name, _)| {
+    let unset = SCHEDULER_VARIABLES.iter().filter(|(name, _)| {
         uses(name) && !uses(&format!("{name}=")) && !spec.env.contains_key(*name)
     });
-    let mut doubts: Vec<String> = unset
-        .map(|(name, ours)| format!("{name} is not set by Prism; {ours}"))
+    let mut found: Vec<String> = unset
+        .map(|(name, advice)| format!("{name} is not set by Prism; {advice}"))
         .collect();
-    // A plain process without a server has them of its caller.
+    // An unsandboxed local task inherits these variables from the caller.
     let is_sandboxed = spec.isolation.is_isolated();
     for name in ["USER", "LOGNAME"].into_iter().filter(|_| is_sandboxed) {
         let is_used = std::iter::once(&*line)
             .chain(scripts.iter().map(|text| &**text))
             .any(|text| expands(text, name));
         if is_used && !uses(&format!("{name}=")) && !spec.env.contains_key(name) {
-            doubts.push(format!(
+            found.push(format!(
                 "${name} is empty in a sandbox; pass your value with --env {name}"
             ));
         }
     }
-    doubts.extend(of_home(spec, &line));
+    found.extend(check_home_paths(spec, &line));
     if let [.., flag, text] = &command[..]
         && flag == "-c"
         && text.starts_with('#')
         && !text.trim_end().contains('\n')
     {
-        doubts.push("the whole command is a comment and runs nothing: in YAML, use `|` to keep line breaks, because `>` joins lines".to_owned());
+        found.push("the whole command is a comment and runs nothing: in YAML, use `|` to keep line breaks, because `>` joins lines".to_owned());
     }
     let has_list = matches!(spec.work, Work::Map { .. });
-    doubts.extend(of_list(command, has_list, uses("PRISM_MAP_ITEM")));
+    found.extend(check_input_list(command, has_list, uses("PRISM_MAP_ITEM")));
     let is_set = |name: &str| {
         let sets = [
             format!("{name}="),
@@ -309,7 +323,7 @@ fn of_work(submission: &Submission) -> Vec<String> {
         sets.iter().any(|set| line.contains(set)) || spec.env.contains_key(name)
     };
     if spec.task_count() > 1 || has_list {
-        doubts.extend(of_spellings(&line, is_set));
+        found.extend(check_placeholder_syntax(&line, is_set));
     }
     for word in [
         "{item}",
@@ -318,8 +332,8 @@ fn of_work(submission: &Submission) -> Vec<String> {
         "${PRISM_TASK_INDEX}",
     ] {
         if let Some((name, _)) = spec.env.iter().find(|(_, text)| text.contains(word)) {
-            doubts.push(format!("{word} is not substituted in the variable {name}; read PRISM_TASK_INDEX, or PRISM_MAP_ITEM in a map job"));
+            found.push(format!("{word} is not substituted in the variable {name}; read PRISM_TASK_INDEX, or PRISM_MAP_ITEM in a map job"));
         }
     }
-    doubts
+    found
 }

@@ -10,10 +10,10 @@ use crate::exit::{CliResult, Failure};
 use crate::output::CliOutput;
 use crate::server::Server;
 
-/// Does something to the cache, through a node that is there for that.
+/// Runs `work` against a temporary embedded node that uses the local cache.
 ///
 /// # Errors
-/// Those of the work, or when no node starts.
+/// Fails if the node cannot start or `work` fails.
 pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliResult) -> CliResult {
     let cache = cache_dir().ok_or_else(|| crate::settings::no_server(None))?;
     let data = cache.join(format!("node-{}", std::process::id()));
@@ -26,16 +26,19 @@ pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliRe
         out,
     )
     .await?;
-    let done = crate::verb::job::interruptible(work(&node.server(out)?)).await;
+    let result = crate::verb::job::interruptible(work(&node.server(out)?)).await;
     node.local.stop().await;
-    let _holds_nothing = std::fs::remove_dir_all(data);
-    Ok(done?.unwrap_or(crate::exit::Exit::Interrupted))
+    // The directory has no data worth keeping.
+    let _ = std::fs::remove_dir_all(data);
+    Ok(result?.unwrap_or(crate::exit::Exit::Interrupted))
 }
 
 /// Gives an embedded node the secrets that a job names.
 pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure> {
     for name in spec.attached.secrets.iter().map(|secret| &secret.name) {
-        let value = Secrets::here().ok().and_then(|all| all.get(name));
+        let value = Secrets::for_current_user()
+            .ok()
+            .and_then(|all| all.get(name));
         let value = value.ok_or_else(|| {
             Failure::invalid(format!("secrets: {name} is not set for local runs"))
                 .next(format!("prismctl secret set {name} --local"))

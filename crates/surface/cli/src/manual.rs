@@ -8,32 +8,35 @@ use clap_mangen::Man;
 
 use crate::cli::Cli;
 
-/// Writes the pages of `prismctl` and of `daemon`, and of each verb of both, into a directory that exists.
+/// Writes man pages for `prismctl`, `daemon` and all their subcommands into an existing directory.
 ///
 /// # Errors
-/// When a page cannot be written.
-pub fn manual(daemon: Command, into: &Path) -> io::Result<()> {
+/// Fails if a page cannot be written.
+pub fn manual(daemon: Command, dir: &Path) -> io::Result<()> {
     for (command, section) in [(Cli::command(), "1"), (daemon, "8")] {
         let mut command = command.disable_help_subcommand(true);
         command.build();
-        pages(&command, section, into)?;
+        write_pages(&command, section, dir)?;
     }
     Ok(())
 }
 
-fn pages(command: &Command, section: &str, into: &Path) -> io::Result<()> {
-    for verb in command.get_subcommands().filter(|verb| !verb.is_hide_set()) {
-        pages(verb, section, into)?;
+fn write_pages(command: &Command, section: &str, dir: &Path) -> io::Result<()> {
+    for subcommand in command
+        .get_subcommands()
+        .filter(|subcommand| !subcommand.is_hide_set())
+    {
+        write_pages(subcommand, section, dir)?;
     }
     let page = Man::new(command.clone()).section(section);
     let mut text = Vec::new();
     page.render(&mut text)?;
-    let text = as_written(&String::from_utf8_lossy(&text));
-    std::fs::write(into.join(page.get_filename()), text)
+    let text = preserve_examples(&String::from_utf8_lossy(&text));
+    std::fs::write(dir.join(page.get_filename()), text)
 }
 
-/// Keeps the lines of the examples as they are; the generator would fill them up like any other text.
-fn as_written(page: &str) -> String {
+/// Preserves the line breaks of the examples, which would otherwise be reflowed.
+fn preserve_examples(page: &str) -> String {
     let Some((before, examples)) = page.split_once("\n.SH EXTRA\n") else {
         return page.to_owned();
     };
@@ -46,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_verb_has_a_page_and_examples_keep_their_lines() {
+    fn subcommands_have_pages_and_examples_keep_line_breaks() {
         let dir = tempfile::tempdir().unwrap();
         manual(Command::new("prismd").about("The daemon"), dir.path()).unwrap();
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use prism_spec::{JobSpec, TASK_DIR, Work};
 
 use crate::output::text::quoted;
-use crate::script_file::beneath_here;
+use crate::script_file::relative_to_cwd;
 use crate::volumes;
 
-/// What programs say of a file that is not there.
+/// Fragments of error messages about a missing file.
 pub const NO_FILE: &[&str] = &[
     "No such file",
     "can't cd to",
@@ -19,94 +19,97 @@ pub const NO_FILE: &[&str] = &[
     "No module named",
     "Directory nonexistent",
 ];
-/// Endings that languages add to the name of what they load.
-const ADDED: &[&str] = &["", ".py", ".js", ".rb", ".R"];
+/// File extensions that languages append to the name of a module.
+const MODULE_EXTENSIONS: &[&str] = &["", ".py", ".js", ".rb", ".R"];
 
-/// Whether a character of a program's message is no part of the path before it.
+/// Whether a character ends a path in an error message.
 pub fn ends_path(c: char) -> bool {
     c.is_whitespace() || "'\"`:;,()".contains(c)
 }
 
-/// Where a job came from, as far as that is known.
+/// Where a job was submitted from, if known.
 #[derive(Clone, Debug)]
 pub struct Origin {
-    /// Where its files lie.
-    folder: PathBuf,
-    /// Whether it has a file of its own, and not only flags.
-    has_file: Option<bool>,
+    /// The directory that the job's file paths are relative to.
+    dir: PathBuf,
+    /// Whether the job was defined in a file rather than by flags. `None` if unknown.
+    has_job_file: Option<bool>,
 }
 
-/// The virtual environment that a path beneath a folder lies in: a file of it is of no use alone.
-pub fn environment_of<'a>(folder: &Path, path: &'a str) -> Option<&'a str> {
+/// Returns the virtual environment under `root` that contains `path`. Uploading a single file of it would not help.
+pub fn enclosing_venv<'a>(root: &Path, path: &'a str) -> Option<&'a str> {
     let mut above = Path::new(path).ancestors().filter_map(Path::to_str);
-    above.find(|dir| !dir.is_empty() && folder.join(dir).join("pyvenv.cfg").is_file())
+    above.find(|ancestor| !ancestor.is_empty() && root.join(ancestor).join("pyvenv.cfg").is_file())
 }
 
 impl Origin {
-    /// It was submitted some time before, from here most likely.
+    /// The origin of a job submitted earlier, assumed to be the current directory.
     pub fn unknown() -> Self {
         Self {
-            folder: PathBuf::from("."),
-            has_file: None,
+            dir: PathBuf::from("."),
+            has_job_file: None,
         }
     }
 
-    /// Whether it was a job file, as far as is known, and no script or command.
+    /// Whether the job came from a job file rather than a script or command. True if unknown.
     pub fn is_job_file(&self) -> bool {
-        self.has_file != Some(false)
+        self.has_job_file != Some(false)
     }
 
-    /// A job file, or a script or command.
-    pub fn of(file: Option<&Path>, is_job: bool) -> Self {
-        let parent = file.filter(|file| is_job || beneath_here(file).is_none());
+    /// The origin of a job file if `is_job` is set, otherwise of a script or command.
+    pub fn new(file: Option<&Path>, is_job: bool) -> Self {
+        let parent = file.filter(|file| is_job || relative_to_cwd(file).is_none());
         let parent = parent.and_then(Path::parent);
-        let folder = parent.filter(|parent| !parent.as_os_str().is_empty());
+        let dir = parent.filter(|parent| !parent.as_os_str().is_empty());
         Self {
-            folder: folder.unwrap_or(Path::new(".")).to_owned(),
-            has_file: Some(is_job),
+            dir: dir.unwrap_or(Path::new(".")).to_owned(),
+            has_job_file: Some(is_job),
         }
     }
 
-    /// How what a task did not find is sent along, if it is here and was not sent.
+    /// Explains how to provide a missing file that exists locally but was not uploaded.
     pub fn hint(&self, spec: &JobSpec, message: &str) -> Option<String> {
         // Other lines may name files that were found.
-        let says = |line: &&str| NO_FILE.iter().any(|said| line.contains(said));
-        let mut lines = message.lines().filter(says);
-        lines.find_map(|line| self.hint_of(spec, line))
+        let reports_missing = |line: &&str| NO_FILE.iter().any(|pattern| line.contains(pattern));
+        let mut lines = message.lines().filter(reports_missing);
+        lines.find_map(|line| self.hint_for_line(spec, line))
     }
 
-    fn hint_of(&self, spec: &JobSpec, message: &str) -> Option<String> {
-        let scripts = folders_of_scripts(spec);
-        let wanted = names(message);
-        let mut places = wanted.iter().flat_map(|name| {
-            let beside = scripts.iter().map(move |folder| (folder.as_str(), name));
-            // A module is looked for beside the script, and all else in the working directory.
+    fn hint_for_line(&self, spec: &JobSpec, message: &str) -> Option<String> {
+        let scripts = script_dirs(spec);
+        let wanted = missing_names(message);
+        let mut candidates = wanted.iter().flat_map(|name| {
+            let beside = scripts.iter().map(move |dir| (dir.as_str(), name));
+            // Modules are resolved next to the script. Other names are tried in the working directory first.
             let first = (!name.is_module).then_some(("", name));
             first.into_iter().chain(beside)
         });
-        let found = places.find_map(|(folder, name)| {
-            let path = self.lies_at(folder, &name.text)?;
-            let is_within =
-                |sent: &str| sent.strip_prefix(&path).is_some_and(|r| r.starts_with('/'));
-            let is_sent = spec
+        let found = candidates.find_map(|(dir, name)| {
+            let path = self.find_local(dir, &name.text)?;
+            let is_within = |uploaded: &str| {
+                uploaded
+                    .strip_prefix(&path)
+                    .is_some_and(|r| r.starts_with('/'))
+            };
+            let is_uploaded = spec
                 .files
                 .iter()
                 .any(|f| f.path == path || is_within(&f.path));
-            (!is_sent && !self.is_in_project(spec, &path)).then_some((folder, name, path))
+            (!is_uploaded && !self.is_in_project(spec, &path)).then_some((dir, name, path))
         });
         let Some((beside, name, path)) = found else {
-            return self.folder_of(spec, &wanted);
+            return self.directory_hint(spec, &wanted);
         };
-        if let Some(why) = volumes::missed(spec, &self.folder, &path) {
+        if let Some(why) = volumes::explain_missing_path(spec, &self.dir, &path) {
             return Some(why);
         }
-        if volumes::shows(spec, &self.folder.join(&path)) {
+        if volumes::is_mounted(spec, &self.dir.join(&path)) {
             return None;
         }
-        if let Some(folder) = environment_of(&self.folder, &path) {
+        if let Some(dir) = enclosing_venv(&self.dir, &path) {
             return Some(format!(
-                "{folder} is a local Python environment that tasks cannot access: use `python: {folder}` (--python), or {}",
-                self.volume(folder)
+                "{dir} is a local Python environment that tasks cannot access: use `python: {dir}` (--python), or {}",
+                self.volume(dir)
             ));
         }
         if spec.has_project() {
@@ -115,7 +118,7 @@ impl Origin {
                 self.volume(&path)
             ));
         }
-        Some(self.how_to_send(spec, beside, name, path))
+        Some(self.upload_hint(spec, beside, name, path))
     }
 
     fn is_in_project(&self, spec: &JobSpec, path: &str) -> bool {
@@ -125,106 +128,104 @@ impl Origin {
             .paths
             .iter()
             .any(|above| path.starts_with(&format!("{above}/")));
-        spec.has_project() && !is_output && crate::project::scan::has(&self.folder, path)
+        spec.has_project() && !is_output && crate::project::scan::includes(&self.dir, path)
     }
 
-    fn how_to_send(
+    fn upload_hint(
         &self,
         spec: &JobSpec,
-        beside: &str,
+        script_dir: &str,
         name: &MissingName,
         path: String,
     ) -> String {
-        // From the working directory of the task it would be found under another name only.
-        let (go_to, path) = match beside.is_empty() || name.is_module {
-            true => (self.folder.clone(), path),
+        // A file next to the script has the expected relative path only if the job is submitted from there.
+        let (submit_dir, path) = match script_dir.is_empty() || name.is_module {
+            true => (self.dir.clone(), path),
             false => (
-                self.folder.join(beside),
-                path[beside.len() + 1..].to_owned(),
+                self.dir.join(script_dir),
+                path[script_dir.len() + 1..].to_owned(),
             ),
         };
         let in_file = format!("list it in the job file: files: [{path}]");
-        let flag = match self.has_file != Some(true) && go_to != Path::new(".") {
+        let flag = match self.has_job_file != Some(true) && submit_dir != Path::new(".") {
             true => format!(
                 "go to {} and add --file {}",
-                quoted(&go_to.to_string_lossy()),
+                quoted(&submit_dir.to_string_lossy()),
                 quoted(&path)
             ),
             false => format!("add --file {}", quoted(&path)),
         };
-        let way = match self.has_file {
+        let fix = match self.has_job_file {
             Some(true) => in_file,
             Some(false) => flag,
             None => format!("{flag}, or {in_file}"),
         };
-        // Whether it was to be read or written is not told.
-        let folder = Path::new(&path).parent().and_then(Path::to_str);
-        let folder = folder.filter(|folder| !folder.is_empty() && !name.is_module);
-        let to_write = folder.map_or(String::new(), |folder| {
-            format!("; to let tasks write there: {}", self.volume(folder))
+        // The message does not show whether the task tried to read or write.
+        let dir = Path::new(&path).parent().and_then(Path::to_str);
+        let dir = dir.filter(|dir| !dir.is_empty() && !name.is_module);
+        let write_hint = dir.map_or(String::new(), |dir| {
+            format!("; to let tasks write there: {}", self.volume(dir))
         });
-        let of_list = folder.filter(|_| matches!(spec.work, Work::Map { .. }));
-        let for_all = of_list.map_or(String::new(), |folder| {
-            format!("; to cover every item, include all of {folder}")
+        let map_dir = dir.filter(|_| matches!(spec.work, Work::Map { .. }));
+        let map_hint = map_dir.map_or(String::new(), |dir| {
+            format!("; to cover every item, include all of {dir}")
         });
-        format!("{path} exists locally but was not uploaded; {way}{for_all}{to_write}")
+        format!("{path} exists locally but was not uploaded; {fix}{map_hint}{write_hint}")
     }
 
-    /// How a folder is shown to tasks itself.
-    fn volume(&self, folder: &str) -> String {
-        let volume = volumes::in_place(folder);
-        match self.has_file {
+    /// Returns the flag or field that mounts a directory as a volume.
+    fn volume(&self, dir: &str) -> String {
+        let volume = volumes::same_path_mount(dir);
+        match self.has_job_file {
             Some(true) => format!("volumes: [{volume}]"),
             _ => format!("--volume {}", quoted(&volume)),
         }
     }
 
-    /// A folder that is here, in which a task found no file of a name; it may have been about to make it.
-    fn folder_of(&self, spec: &JobSpec, wanted: &[MissingName]) -> Option<String> {
-        let folders = wanted.iter().filter(|name| !name.is_module);
-        let mut folders = folders.filter_map(|name| Path::new(&name.text).parent()?.to_str());
-        let folder = folders.find(|folder| {
-            let is_sent = |sent: &str| Path::new(sent).starts_with(folder);
-            !folder.is_empty()
-                && self.folder.join(folder).is_dir()
-                && !self.is_in_project(spec, folder)
-                && !spec.files.iter().any(|file| is_sent(&file.path))
-                && !volumes::shows(spec, &self.folder.join(folder).join("any"))
+    /// Returns a hint if only the missing file's directory exists locally. The task may have been creating the file.
+    fn directory_hint(&self, spec: &JobSpec, wanted: &[MissingName]) -> Option<String> {
+        let dirs = wanted.iter().filter(|name| !name.is_module);
+        let mut dirs = dirs.filter_map(|name| Path::new(&name.text).parent()?.to_str());
+        let dir = dirs.find(|dir| {
+            let is_uploaded = |uploaded: &str| Path::new(uploaded).starts_with(dir);
+            !dir.is_empty()
+                && self.dir.join(dir).is_dir()
+                && !self.is_in_project(spec, dir)
+                && !spec.files.iter().any(|file| is_uploaded(&file.path))
+                && !volumes::is_mounted(spec, &self.dir.join(dir).join("any"))
         })?;
         if spec.has_project() {
             return Some(format!(
-                "project uploads skip paths in .gitignore or .prismignore, and `outputs` start empty; to let tasks write to {folder}, set outputs: [{folder}]"
+                "project uploads skip paths in .gitignore or .prismignore, and `outputs` start empty; to let tasks write to {dir}, set outputs: [{dir}]"
             ));
         }
         Some(format!(
-            "{folder} is a local directory that tasks cannot access: use {}",
-            self.volume(folder)
+            "{dir} is a local directory that tasks cannot access: use {}",
+            self.volume(dir)
         ))
     }
 
-    /// The path beneath the folder of what is called so in one of its folders.
-    fn lies_at(&self, folder: &str, name: &str) -> Option<String> {
-        let paths = ADDED.iter().map(|ending| match folder {
-            "" => format!("{name}{ending}"),
-            _ => format!("{folder}/{name}{ending}"),
+    /// Looks for `name` in the subdirectory `dir`, trying module extensions. Returns its path relative to the origin.
+    fn find_local(&self, dir: &str, name: &str) -> Option<String> {
+        let paths = MODULE_EXTENSIONS.iter().map(|extension| match dir {
+            "" => format!("{name}{extension}"),
+            _ => format!("{dir}/{name}{extension}"),
         });
-        paths
-            .into_iter()
-            .find(|path| self.folder.join(path).exists())
+        paths.into_iter().find(|path| self.dir.join(path).exists())
     }
 }
 
-/// The folders of the files that a job's commands name, which are its scripts.
-fn folders_of_scripts(spec: &JobSpec) -> Vec<String> {
+/// Returns the directories of the job's scripts and of its `PYTHONPATH`.
+fn script_dirs(spec: &JobSpec) -> Vec<String> {
     let commands: Vec<&[String]> = match &spec.work {
         Work::Array { command, .. } | Work::Map { command, .. } => vec![command],
         Work::List { tasks } => tasks.iter().take(1).map(|t| &t.command[..]).collect(),
         Work::Sweep(sweep) => sweep.runners.iter().map(|r| &r.command[..]).collect(),
     };
     let words = commands.into_iter().flatten();
-    let mut folders: Vec<String> = words
+    let mut dirs: Vec<String> = words
         .filter_map(|word| Path::new(word.trim_start_matches("./")).parent()?.to_str())
-        .filter(|folder| !folder.starts_with(['/', '.']))
+        .filter(|dir| !dir.starts_with(['/', '.']))
         .map(str::to_owned)
         .collect();
     let searched = spec
@@ -232,26 +233,26 @@ fn folders_of_scripts(spec: &JobSpec) -> Vec<String> {
         .get("PYTHONPATH")
         .into_iter()
         .flat_map(|list| list.split(':'));
-    folders.extend(
+    dirs.extend(
         searched
             .map(|entry| entry.trim_start_matches("/work/"))
             .filter(|entry| !entry.starts_with(['/', '.']))
             .map(str::to_owned),
     );
-    folders.push(String::new());
-    folders.dedup();
-    folders
+    dirs.push(String::new());
+    dirs.dedup();
+    dirs
 }
 
-/// What a message may name.
+/// A possible file or module name from an error message.
 #[derive(Debug, PartialEq)]
 struct MissingName {
     text: String,
     is_module: bool,
 }
 
-/// The names in a message that may be those of files, as paths beneath the working directory.
-fn names(message: &str) -> Vec<MissingName> {
+/// Extracts possible file names from a message, relative to the working directory.
+fn missing_names(message: &str) -> Vec<MissingName> {
     let mut found = Vec::new();
     let mut dotted = String::new();
     if let Some(rest) = message.split("No module named ").nth(1) {
@@ -277,7 +278,7 @@ fn names(message: &str) -> Vec<MissingName> {
         let name = name
             .strip_prefix(TASK_DIR)
             .map_or(name, |rest| rest.trim_start_matches('/'));
-        let text = beneath_here(Path::new(name)).filter(|_| !name.starts_with('/'))?;
+        let text = relative_to_cwd(Path::new(name)).filter(|_| !name.starts_with('/'))?;
         Some(MissingName { text, is_module })
     });
     inside.collect()
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_beside_the_job_is_named_as_it_is_sent() {
+    fn a_file_next_to_the_job_is_suggested_for_upload() {
         let dir = tempfile::tempdir().unwrap();
         let job = dir.path().join("job.yaml");
         std::fs::create_dir_all(dir.path().join("package")).unwrap();
@@ -311,7 +312,7 @@ mod tests {
         ] {
             std::fs::write(dir.path().join(name), "").unwrap();
         }
-        let origin = Origin::of(Some(&job), true);
+        let origin = Origin::new(Some(&job), true);
         for (message, path) in [
             (
                 "FileNotFoundError: [Errno 2] No such file or directory: 'data.csv'",
@@ -336,11 +337,11 @@ mod tests {
             ),
             ("ModuleNotFoundError: No module named 'near'", "src/near.py"),
         ] {
-            let said = hint(&origin, "[python3, src/fit.py]", message);
-            let said = said.unwrap_or_else(|| panic!("{message}"));
+            let advice = hint(&origin, "[python3, src/fit.py]", message);
+            let advice = advice.unwrap_or_else(|| panic!("{message}"));
             assert!(
-                said.ends_with(&format!("files: [{path}]")),
-                "{message}: {said}"
+                advice.ends_with(&format!("files: [{path}]")),
+                "{message}: {advice}"
             );
         }
         for other in [
@@ -353,12 +354,12 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_lies_elsewhere_is_run_from_there() {
+    fn the_hint_suggests_changing_to_the_scripts_directory() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("data.csv"), "").unwrap();
-        let origin = Origin::of(Some(&dir.path().join("read.py")), false);
-        let said = hint(&origin, "[python3, read.py]", "No such file: 'data.csv'").unwrap();
+        let origin = Origin::new(Some(&dir.path().join("read.py")), false);
+        let advice = hint(&origin, "[python3, read.py]", "No such file: 'data.csv'").unwrap();
         let wanted = format!("go to {} and add --file data.csv", dir.path().display());
-        assert!(said.ends_with(&wanted), "{said}");
+        assert!(advice.ends_with(&wanted), "{advice}");
     }
 }

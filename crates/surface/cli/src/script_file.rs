@@ -13,8 +13,9 @@ use crate::output::CliOutput;
 use crate::output::text::quoted;
 use crate::{spec_file, volumes};
 
-/// Endings of scripts, and what runs those without a first line that says so; for the others the job knows it.
-const ENDINGS: &[(&str, Option<&str>)] = &[
+/// Script extensions, each with the interpreter for a script without a shebang. `None` leaves the
+/// choice to the job spec.
+const INTERPRETERS: &[(&str, Option<&str>)] = &[
     ("sh", None),
     ("py", None),
     ("bash", Some("bash")),
@@ -27,68 +28,72 @@ const ENDINGS: &[(&str, Option<&str>)] = &[
     ("js", Some("node")),
     ("lua", Some("lua")),
 ];
-/// Endings of job files, which may begin with `#!` too.
-const JOBS: &[&str] = &["yaml", "yml", "json", "toml"];
-/// What is looked at for lines that are meant for `sbatch`.
-const HEAD: u64 = 64 << 10;
+/// Extensions of job files, which may also start with `#!`.
+const JOB_EXTENSIONS: &[&str] = &["yaml", "yml", "json", "toml"];
+/// Leading bytes of a script that are searched for `sbatch` directives.
+const HEAD_BYTES: u64 = 64 << 10;
 
-/// A script.
+/// A script file that can be submitted as a job.
 #[derive(Debug)]
 pub struct Script {
-    /// Where its files are: here, or beside it where it is not beneath here.
+    /// The base for file paths: the current directory, or the script's own if it is outside that.
     base: PathBuf,
     path: String,
-    runs_with: Option<&'static str>,
+    interpreter: Option<&'static str>,
     directives: Option<&'static str>,
 }
 
 impl Script {
-    /// The script at a path, if one is there.
-    pub fn at(path: &Path) -> Option<Self> {
+    /// Returns the script at `path`, or `None` if that is not a script.
+    pub fn detect(path: &Path) -> Option<Self> {
         if !std::fs::metadata(path).ok()?.is_file() {
             return None;
         }
-        if has_job_ending(path) {
+        if has_job_extension(path) {
             return None;
         }
-        let ending = path.extension().and_then(|e| e.to_str());
+        let extension = path.extension().and_then(|e| e.to_str());
         let mut head = Vec::new();
         File::open(path)
-            .and_then(|file| file.take(HEAD).read_to_end(&mut head))
+            .and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head))
             .ok()?;
         let head = head.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&head);
-        let known = ENDINGS.iter().find(|(e, _)| Some(*e) == ending);
-        let says = head.starts_with(b"#!") || head.starts_with(b"\x7fELF");
-        if known.is_none() && !says {
+        let known = INTERPRETERS.iter().find(|(e, _)| Some(*e) == extension);
+        let is_executable = head.starts_with(b"#!") || head.starts_with(b"\x7fELF");
+        if known.is_none() && !is_executable {
             return None;
         }
-        let (base, path) = match beneath_here(path) {
+        let (base, path) = match relative_to_cwd(path) {
             Some(path) => (PathBuf::from("."), path),
             None => (
                 path.parent()?.to_owned(),
                 path.file_name()?.to_str()?.to_owned(),
             ),
         };
-        let begins = |word: &&str| {
+        let has_directive = |word: &&str| {
             head.split(|b| *b == b'\n')
                 .any(|line| line.starts_with(word.as_bytes()))
         };
         Some(Self {
             base,
             path,
-            runs_with: known.and_then(|(_, with)| *with).filter(|_| !says),
-            directives: ["#SBATCH", "#PBS", "#BSUB", "#HQ"].into_iter().find(begins),
+            interpreter: known
+                .and_then(|(_, program)| *program)
+                .filter(|_| !is_executable),
+            directives: ["#SBATCH", "#PBS", "#BSUB", "#HQ"]
+                .into_iter()
+                .find(has_directive),
         })
     }
 
-    /// The job that runs it, named after it, with `more` of a job's fields and these arguments.
+    /// Builds a job that is named after the script and runs it with `args` and the extra spec `fields`.
     ///
     /// # Errors
-    /// When it cannot be read or run, or a field is wrong.
+    /// Fails if the script cannot be read or run, or a field is invalid.
     pub fn submission(
         &self,
         args: &[String],
-        more: Map<String, Value>,
+        fields: Map<String, Value>,
         out: &CliOutput,
     ) -> Result<Submission, Failure> {
         if let Some(directives) = self.directives {
@@ -97,7 +102,7 @@ impl Script {
                 self.path
             ));
         }
-        if self.base != Path::new(".") && more.contains_key("files") {
+        if self.base != Path::new(".") && fields.contains_key("files") {
             let text = format!(
                 "{} is outside the current directory, so files from here cannot be uploaded with it",
                 self.path
@@ -105,12 +110,12 @@ impl Script {
             return Err(Failure::usage(text).next("submit from a directory that contains both"));
         }
         let mut job = Map::new();
-        job.insert("job".into(), json!(name_of(&self.path)));
+        job.insert("job".into(), json!(job_name(&self.path)));
         job.insert("script".into(), json!(self.path));
-        if let Some(program) = self.runs_with {
+        if let Some(program) = self.interpreter {
             job.insert("command".into(), json!([program, self.path]));
         }
-        job.extend(more);
+        job.extend(fields);
         let mut submission = spec_file::inline(&Value::Object(job), &self.base)?;
         if let Work::Array { command, .. } | Work::Map { command, .. } = &mut submission.spec.work {
             command.extend(args.iter().cloned());
@@ -119,14 +124,14 @@ impl Script {
     }
 }
 
-/// Whether its name is that of a job file.
-pub fn has_job_ending(path: &Path) -> bool {
-    let ending = path.extension().and_then(|e| e.to_str());
-    ending.is_some_and(|e| JOBS.contains(&e))
+/// Whether `path` has a job file extension.
+pub fn has_job_extension(path: &Path) -> bool {
+    let extension = path.extension().and_then(|e| e.to_str());
+    extension.is_some_and(|e| JOB_EXTENSIONS.contains(&e))
 }
 
-/// A name for a job from that of a file.
-fn name_of(path: &str) -> String {
+/// Derives a job name from a file name.
+fn job_name(path: &str) -> String {
     let stem = Path::new(path).file_stem().unwrap_or_default();
     let name = stem.to_string_lossy().to_lowercase();
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
@@ -137,8 +142,8 @@ fn name_of(path: &str) -> String {
     }
 }
 
-/// A path as one beneath the working directory, if it is.
-pub fn beneath_here(path: &Path) -> Option<String> {
+/// Returns `path` relative to the current directory, or `None` if it is not inside it.
+pub fn relative_to_cwd(path: &Path) -> Option<String> {
     let path = match path.is_absolute() {
         true => path.strip_prefix(std::env::current_dir().ok()?).ok()?,
         false => path,
@@ -152,7 +157,7 @@ pub fn beneath_here(path: &Path) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join("/"))
 }
 
-/// The local files that a command names by a relative path. Uploads are not found by an absolute one.
+/// Returns the local files that a command names by relative path. An absolute path would not refer to an upload.
 pub fn mentioned_files(command: &[String]) -> Vec<String> {
     let is_separator = |c: char| c.is_whitespace() || "='\";".contains(c);
     let words = command
@@ -160,7 +165,7 @@ pub fn mentioned_files(command: &[String]) -> Vec<String> {
         .flat_map(|word| word.split(is_separator).chain([word.as_str()]))
         .filter(|word| !word.starts_with('/'));
     let mut files = Vec::new();
-    for path in words.filter_map(|word| beneath_here(Path::new(word))) {
+    for path in words.filter_map(|word| relative_to_cwd(Path::new(word))) {
         if Path::new(&path).is_file() && !files.contains(&path) {
             files.push(path);
         }
@@ -168,40 +173,41 @@ pub fn mentioned_files(command: &[String]) -> Vec<String> {
     files
 }
 
-/// Says so where a command names files that are here and are not sent along. They may be on the node as well, so it is no mistake.
-pub fn note_unsent(spec: &JobSpec, out: &CliOutput) {
+/// Warns if a command names local files that are not uploaded. This is not an error, because the
+/// node may have them too.
+pub fn warn_not_uploaded(spec: &JobSpec, out: &CliOutput) {
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return;
     };
-    let is_unsent = |path: &str| {
+    let is_local_only = |path: &str| {
         !spec.files.iter().any(|file| file.path == path)
-            && !volumes::shows(spec, Path::new(path))
+            && !volumes::is_mounted(spec, Path::new(path))
             && Path::new(path).is_file()
     };
-    let mut unsent = mentioned_files(command);
-    unsent.retain(|path| is_unsent(path));
-    // `rm -f {item}` would complete without them.
+    let mut local_only = mentioned_files(command);
+    local_only.retain(|path| is_local_only(path));
+    // A command such as `rm -f {item}` would succeed even without the files.
     if let Work::Map { lines, .. } = &spec.work
         && let Some(item) = lines
             .get(0)
             .filter(|item| spec.volumes.is_empty() && !item.starts_with('/'))
-        && beneath_here(Path::new(item)).is_some_and(|path| is_unsent(&path))
+        && relative_to_cwd(Path::new(item)).is_some_and(|path| is_local_only(&path))
     {
         out.note(&format!(
             "items such as {} are local files that tasks cannot access: mount their directory with --volume",
             quoted(item)
         ));
     }
-    if !unsent.is_empty() {
-        let flag = |path: &String| match crate::missing_files::environment_of(Path::new("."), path)
+    if !local_only.is_empty() {
+        let flag = |path: &String| match crate::missing_files::enclosing_venv(Path::new("."), path)
         {
-            Some(folder) => format!("--volume {}", quoted(folder)),
+            Some(dir) => format!("--volume {}", quoted(dir)),
             None => format!("--file {}", quoted(path)),
         };
-        let flags: Vec<String> = unsent.iter().map(flag).collect();
+        let flags: Vec<String> = local_only.iter().map(flag).collect();
         out.note(&format!(
             "the command mentions files that are not uploaded: {}; to include them, add {}",
-            unsent.join(", "),
+            local_only.join(", "),
             flags.join(" ")
         ));
     }
@@ -212,24 +218,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_is_called_as_its_script() {
+    fn a_job_is_named_after_its_script() {
         for (path, name) in [
             ("run.sh", "run"),
             ("scripts/Fit_Model.v2.R", "fit-model-v2"),
             ("_.py", "script"),
         ] {
-            assert_eq!(name_of(path), name);
+            assert_eq!(job_name(path), name);
         }
     }
 
     #[test]
-    fn only_what_lies_beneath_here_can_be_sent() {
-        let here = |path: &str| beneath_here(Path::new(path));
-        assert_eq!(here("./a//b.sh").as_deref(), Some("a/b.sh"));
+    fn only_paths_under_the_current_directory_are_accepted() {
+        let relative = |path: &str| relative_to_cwd(Path::new(path));
+        assert_eq!(relative("./a//b.sh").as_deref(), Some("a/b.sh"));
         let absolute = std::env::current_dir().unwrap().join("c");
-        assert_eq!(beneath_here(&absolute).as_deref(), Some("c"));
+        assert_eq!(relative_to_cwd(&absolute).as_deref(), Some("c"));
         for elsewhere in ["../a", "/usr/bin/env", ".", ""] {
-            assert_eq!(here(elsewhere), None, "{elsewhere}");
+            assert_eq!(relative(elsewhere), None, "{elsewhere}");
         }
     }
 }

@@ -220,7 +220,7 @@ impl Server {
     /// Sends a request as it is, and preserves the numbers in the response.
     pub(crate) async fn exchange(&self, request: ApiRequest) -> Result<Value, ClientError> {
         let response = request.send(&self.client).await?;
-        exact_numbers::read(response.text()).map_err(|e| self.client.invalid_response(e))
+        exact_numbers::parse(response.text()).map_err(|e| self.client.invalid_response(e))
     }
 
     async fn send(&self, mut request: ApiRequest) -> Result<Value, Failure> {
@@ -367,7 +367,7 @@ impl From<ClientError> for Failure {
                 Fault::Unreachable,
                 format!("cannot reach the server at {address}: {why}; nothing was sent"),
             )
-            .next(crate::server_hints::how_to_start_again(&address)),
+            .next(crate::server_hints::restart_hint(&address)),
             ClientError::Lost { address, why, key } => {
                 let failure = Self::new(
                     Exit::Unreachable,

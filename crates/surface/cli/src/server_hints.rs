@@ -1,53 +1,55 @@
 //! Advice for when no server is reachable, based on this machine's node and how Prism is installed.
 
-/// How to use the node that this container or account has already, if its context is elsewhere, or it is a worker or another account's server.
-pub fn node_of_machine() -> Option<String> {
+/// Returns advice about an existing local node: its context is elsewhere, or it is a worker,
+/// stopped, or another account's server.
+pub fn local_node_hint() -> Option<String> {
     use std::os::unix::fs::MetadataExt;
-    if let Some(usual) =
+    if let Some(default_dir) =
         crate::dirs::default_config().filter(|dir| dir.join("contexts.toml").exists())
     {
         return Some(format!(
             "the service writes its contexts to {} because it lacks this shell's XDG_CONFIG_HOME: systemctl --user import-environment XDG_CONFIG_HOME; systemctl --user restart prismd",
-            usual.display()
+            default_dir.display()
         ));
     }
     let data = crate::dirs::server_base(false).ok()?;
-    let own = server_data()?;
-    if data.join("worker/node.json").exists() || is_worker(&own) {
+    let data_dir = server_data_dir()?;
+    if data.join("worker/node.json").exists() || is_worker(&data_dir) {
         return Some("this machine is a worker: run the command on its server".to_owned());
     }
-    if let Some(running) = unknown_server() {
+    if let Some(running) = add_context_hint() {
         return Some(running);
     }
-    if std::fs::File::open(own.join("token")).is_ok() && !prism_daemon::is_running(&own) {
-        let start = how_to_start("prismd --bootstrap", true);
+    if std::fs::File::open(data_dir.join("token")).is_ok() && !prism_daemon::is_running(&data_dir) {
+        let start = start_command("prismd --bootstrap", true);
         return Some(format!(
             "the server with data in {} is stopped: start it, for example with `{start}`",
-            own.display()
+            data_dir.display()
         ));
     }
-    let owner = std::fs::metadata(own).ok()?.uid();
+    let owner = std::fs::metadata(data_dir).ok()?.uid();
     (owner != rustix::process::geteuid().as_raw())
         .then(|| format!("the local server belongs to uid {owner}: run the command as that user"))
 }
 
-/// Where this account's server has its data.
-fn server_data() -> Option<std::path::PathBuf> {
+/// Returns the data directory of this account's server.
+fn server_data_dir() -> Option<std::path::PathBuf> {
     crate::dirs::custom_data_dir()
         .or_else(|| Some(crate::dirs::server_base(false).ok()?.join("server")))
 }
 
-/// Whether this account's server runs.
-pub fn server_runs() -> bool {
-    server_data().is_some_and(|own| prism_daemon::is_running(&own) && !is_worker(&own))
+/// Whether this account's server is running.
+pub fn is_server_running() -> bool {
+    server_data_dir()
+        .is_some_and(|data_dir| prism_daemon::is_running(&data_dir) && !is_worker(&data_dir))
 }
 
-/// How to make this account's server known, if one runs.
-pub fn unknown_server() -> Option<String> {
-    let own = server_data()?;
-    if prism_daemon::is_running(&own)
-        && std::fs::File::open(own.join("token")).is_ok()
-        && let Ok(command) = std::fs::read_to_string(own.join(crate::context::ADD_CONTEXT))
+/// If this account's server is running, explains how to add a context for it or that it is not ready.
+pub fn add_context_hint() -> Option<String> {
+    let data_dir = server_data_dir()?;
+    if prism_daemon::is_running(&data_dir)
+        && std::fs::File::open(data_dir.join("token")).is_ok()
+        && let Ok(command) = std::fs::read_to_string(data_dir.join(crate::context::ADD_CONTEXT))
     {
         let other = match prism_sandbox::in_container() {
             true => " (if it is in another container: docker exec NAME prismctl …)",
@@ -55,82 +57,88 @@ pub fn unknown_server() -> Option<String> {
         };
         return Some(format!(
             "a server is running from {}{other}; add a context for it with `{}`",
-            own.display(),
+            data_dir.display(),
             command.trim_end()
         ));
     }
-    let is_starting = prism_daemon::is_running(&own)
-        && !is_worker(&own)
-        && !own.join(crate::context::ADD_CONTEXT).exists();
+    let is_starting = prism_daemon::is_running(&data_dir)
+        && !is_worker(&data_dir)
+        && !data_dir.join(crate::context::ADD_CONTEXT).exists();
     is_starting.then(|| {
         format!(
             "a node is running from {} but its API is not ready: check its log to see what it is waiting for",
-            own.display()
+            data_dir.display()
         )
     })
 }
 
 /// Whether Prism was installed with a service, and systemd runs.
 fn has_service() -> bool {
-    let there = |path: &str| std::path::Path::new(path).exists();
-    there("/usr/lib/systemd/system/prismd.service") && there("/run/systemd/system")
+    let exists = |path: &str| std::path::Path::new(path).exists();
+    exists("/usr/lib/systemd/system/prismd.service") && exists("/run/systemd/system")
 }
 
-/// The command that starts a server here: that of the service, where Prism was installed with one, or another. An account's own service,
-/// or the machine's.
-pub fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
-    match (has_service(), rustix::process::geteuid().is_root(), is_own) {
+/// Returns the command that starts a server: the service's if one is installed, otherwise
+/// `fallback`. `user_service` selects the user unit over the system unit.
+pub fn start_command(fallback: &'static str, user_service: bool) -> &'static str {
+    match (
+        has_service(),
+        rustix::process::geteuid().is_root(),
+        user_service,
+    ) {
         (false, true, _) if crate::dirs::has_system_config() => {
             "prismd --config /etc/prism/prism.toml"
         }
-        (false, ..) => otherwise,
+        (false, ..) => fallback,
         (true, true, _) => "systemctl start prismd",
         (true, false, true) => "systemctl --user start prismd",
         (true, false, false) => "sudo systemctl start prismd",
     }
 }
 
-/// Whose service it is that listens at an address when it runs: the flag by which `systemctl` means it.
-pub fn service_at(address: &str) -> Option<&'static str> {
+/// Returns the `systemctl` scope flag of the service that would listen at `address`.
+pub fn service_scope(address: &str) -> Option<&'static str> {
     let is_root = rustix::process::geteuid().is_root();
-    let noted = std::fs::read_to_string(server_data()?.join(crate::context::ADD_CONTEXT));
-    let is_own = noted.is_ok_and(|command| command.split_whitespace().any(|word| word == address));
-    let is_usual = crate::context::loopback_address(address).is_some_and(|at| at.port() == 8008);
-    match (has_service(), is_own && !is_root, is_own || is_usual) {
-        (true, true, _) if !is_usual => Some(" --user"),
+    let saved = std::fs::read_to_string(server_data_dir()?.join(crate::context::ADD_CONTEXT));
+    let is_own = saved.is_ok_and(|command| command.split_whitespace().any(|word| word == address));
+    let is_default_port =
+        crate::context::loopback_address(address).is_some_and(|at| at.port() == 8008);
+    match (has_service(), is_own && !is_root, is_own || is_default_port) {
+        (true, true, _) if !is_default_port => Some(" --user"),
         (true, false, true) => Some(""),
         _ => None,
     }
 }
 
-/// How an ordinary account gets to use the machine's server, if that runs.
-pub fn how_to_share_machine() -> Option<&'static str> {
-    let is_account = has_service() && !rustix::process::geteuid().is_root();
-    (is_account && crate::context::is_listening_locally("127.0.0.1:8008")).then_some(
+/// Explains how a non-root user connects to the system server, if that is running.
+pub fn system_server_hint() -> Option<&'static str> {
+    let is_regular_user = has_service() && !rustix::process::geteuid().is_root();
+    (is_regular_user && crate::context::is_listening_locally("127.0.0.1:8008")).then_some(
         "connect to this machine's server with a token: `sudo prismctl token create NAME`, then `prismctl context add machine --api http://127.0.0.1:8008 --token-file FILE`",
     )
 }
 
-/// What to do about the server that was at an address. To an account that is the machine's, unless it has one of its own,
-/// whose service takes any port.
-pub fn how_to_start_again(address: &str) -> String {
-    let is_worker_now = |own: std::path::PathBuf| is_worker(&own) && prism_daemon::is_running(&own);
+/// Returns advice for an unreachable server at `address`. Assumes the system service, unless the
+/// account has its own server and the port is not the default.
+pub fn restart_hint(address: &str) -> String {
+    let is_worker_now =
+        |data_dir: std::path::PathBuf| is_worker(&data_dir) && prism_daemon::is_running(&data_dir);
     if crate::context::loopback_address(address).is_some()
-        && server_data().is_some_and(is_worker_now)
+        && server_data_dir().is_some_and(is_worker_now)
     {
         return "this machine is a worker: run the command on its server, or select a server with --api or --context".to_owned();
     }
-    let has_own = server_data().is_some_and(|data| data.exists());
-    let start = how_to_start("prismd --bootstrap", has_own && !address.ends_with(":8008"));
-    let why = match has_service() {
+    let has_own = server_data_dir().is_some_and(|data| data.exists());
+    let start = start_command("prismd --bootstrap", has_own && !address.ends_with(":8008"));
+    let doctor_hint = match has_service() {
         true => "; if it does not start, run `prismctl doctor`",
         false => "",
     };
     format!(
-        "restart the server, for example with `{start}`, or select another with --api or --context{why}"
+        "restart the server, for example with `{start}`, or select another with --api or --context{doctor_hint}"
     )
 }
 
 fn is_worker(data: &std::path::Path) -> bool {
-    prism_daemon::started_as(data) == Some(prism_daemon::StartedAs::Worker)
+    prism_daemon::saved_role(data) == Some(prism_daemon::SavedRole::Worker)
 }

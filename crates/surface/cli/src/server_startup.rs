@@ -10,72 +10,77 @@ use crate::exit::Failure;
 use crate::settings::{Globals, Target};
 use crate::{context, dirs};
 
-/// A process that is older was started long ago, and told nobody.
-const YOUNG: f64 = 30.0;
-/// Longest wait.
-const LONGEST: Duration = Duration::from_secs(15);
-const LOOK: Duration = Duration::from_millis(50);
-/// Parts of a second in which the kernel tells times.
-const TICKS: f64 = 100.0;
+/// A server older than this is not expected to write a context any more.
+const STARTUP_WINDOW_SECONDS: f64 = 30.0;
+/// Maximum time to wait for the context.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Clock ticks per second in `/proc` timestamps.
+const TICKS_PER_SECOND: f64 = 100.0;
 
-/// The server to ask; one that is about to be is waited for.
+/// Returns the server to contact, waiting for one that is starting.
 ///
 /// # Errors
-/// Those of [`Globals::target`].
+/// See [`Globals::target`].
 pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let target = globals.target()?;
-        let is_awaited = match &target {
+        let should_wait = match &target {
             None => age_of_starting_server().is_some(),
-            Some(known) => is_starting_again(known),
+            Some(known) => is_restarting(known),
         };
-        if !is_awaited || began.elapsed() > LONGEST {
-            // It may have told just before it was looked for.
+        if !should_wait || started.elapsed() > WAIT_TIMEOUT {
+            // The server may have written its context just after the last read.
             return globals.target();
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// As after `docker restart`, a boot or an account's first login.
-fn is_starting_again(known: &Target) -> bool {
-    let is_untold = |age| !context::was_saved_within(age);
+/// Whether a known local server is restarting, as after `docker restart`, a boot or the account's first login.
+fn is_restarting(known: &Target) -> bool {
+    let is_context_stale = |age| !context::was_saved_within(age);
     if context::loopback_address(&known.api).is_none() {
         return false;
     }
     if prism_sandbox::in_container() {
-        return age_of_starting_server().is_some_and(is_untold);
+        return age_of_starting_server().is_some_and(is_context_stale);
     }
-    // A machine's processes may be too many to look at each time.
+    // Check systemd's state instead, because a host may have too many processes to scan each time.
     let is_down = || !context::is_listening_locally(&known.api);
-    let of_machine = age_of_starting_service("/run").is_some_and(is_untold);
-    let own = match rustix::process::geteuid().as_raw() {
-        0 => of_machine,
-        id => age_of_starting_service(&format!("/run/user/{id}")).is_some_and(is_untold),
+    let system_starting = age_of_starting_service("/run").is_some_and(is_context_stale);
+    let own_starting = match rustix::process::geteuid().as_raw() {
+        0 => system_starting,
+        id => age_of_starting_service(&format!("/run/user/{id}")).is_some_and(is_context_stale),
     };
-    // It listens before it knows what became of its work. A worker tells nothing, nor does another account's server.
-    (own && crate::server_hints::server_runs()) || ((own || of_machine) && is_down())
+    // A server listens before it has recovered its work. Workers and other accounts' servers write no context here.
+    (own_starting && crate::server_hints::is_server_running())
+        || ((own_starting || system_starting) && is_down())
 }
 
-/// How long ago a systemd began its `prismd.service`, if that was a moment ago. It keeps a link for each unit that is starting or active.
+/// Returns how long ago systemd started `prismd.service`, if that was recent. systemd keeps a
+/// symlink for each starting or active unit.
 fn age_of_starting_service(runtime: &str) -> Option<Duration> {
-    let age = |(unit, young): (&str, f64)| {
+    let age = |(unit, max_age): (&str, f64)| {
         let link = format!("{runtime}/systemd/units/invocation:{unit}.service");
-        let began = std::fs::symlink_metadata(link).ok()?.modified().ok()?;
-        began.elapsed().ok().filter(|age| age.as_secs_f64() < young)
+        let started = std::fs::symlink_metadata(link).ok()?.modified().ok()?;
+        started
+            .elapsed()
+            .ok()
+            .filter(|age| age.as_secs_f64() < max_age)
     };
-    // The server is begun once the second has started.
-    age(("prismd", YOUNG)).or_else(|| age(("prism-work", 2.0)))
+    // `prismd` starts only after `prism-work` has.
+    age(("prismd", STARTUP_WINDOW_SECONDS)).or_else(|| age(("prism-work", 2.0)))
 }
 
-/// The age of the server that began last, if that was a moment ago.
+/// Returns the age of the newest server process, if it started recently.
 fn age_of_starting_server() -> Option<Duration> {
     // Not /proc/uptime, which may be the container's.
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let now = Duration::try_from(now).ok()?.as_secs_f64();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    // With one call for each of the kernel's threads, since every command in a container looks.
+    // Skip kernel threads with one system call each, because every command in a container runs this scan.
     let has_program = |process: PathBuf| {
         !process
             .join("exe")
@@ -90,17 +95,17 @@ fn age_of_starting_server() -> Option<Duration> {
         .min()
 }
 
-/// The age of a process that is a server of this account and began a moment before `now`, in seconds since the start of the machine.
+/// Returns a process's age if it is a recently started server of this account. `now` is in seconds since boot.
 fn age_if_starting_server(process: &Path, now: f64) -> Option<Duration> {
-    let own = rustix::process::geteuid().as_raw();
-    if !process.metadata().is_ok_and(|meta| meta.uid() == own) {
+    let uid = rustix::process::geteuid().as_raw();
+    if !process.metadata().is_ok_and(|meta| meta.uid() == uid) {
         return None;
     }
     let stat = std::fs::read_to_string(process.join("stat")).unwrap_or_default();
     let (name, rest) = stat.rsplit_once(')')?;
-    // The twenty-second field, of which the first two are before the bracket.
-    let began = rest.split_whitespace().nth(19);
-    let age = (now - began?.parse::<f64>().ok()? / TICKS).max(0.0);
+    // `starttime` is field 22, and the first two fields precede the closing parenthesis.
+    let started = rest.split_whitespace().nth(19);
+    let age = (now - started?.parse::<f64>().ok()? / TICKS_PER_SECOND).max(0.0);
     let is_worker = || {
         let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
         let variables = std::fs::read(process.join("environ")).unwrap_or_default();
@@ -109,28 +114,31 @@ fn age_if_starting_server(process: &Path, now: f64) -> Option<Duration> {
             || has(&line, "--role\0worker\0")
             || has(&variables, "PRISM_ROLE=worker\0")
     };
-    let is_server = name.ends_with("(prismd") && age < YOUNG && !is_worker() && tells_us(process);
+    let is_server = name.ends_with("(prismd")
+        && age < STARTUP_WINDOW_SECONDS
+        && !is_worker()
+        && shares_config_dir(process);
     is_server.then(|| Duration::from_secs_f64(age))
 }
 
-/// Whether it will write the contexts that are read here.
-fn tells_us(process: &Path) -> bool {
+/// Whether `process` writes its context to the directory that this process reads.
+fn shares_config_dir(process: &Path) -> bool {
     let Ok(variables) = std::fs::read(process.join("environ")) else {
         return true;
     };
-    let place = |name: &str| {
+    let env_path = |name: &str| {
         let mut pairs = variables.split(|byte| *byte == 0);
         let value = pairs.find_map(|pair| pair.strip_prefix(name.as_bytes()))?;
         Some(Path::new(OsStr::from_bytes(value))).filter(|path| path.is_absolute())
     };
-    let is_read = |config: PathBuf| {
+    let is_our_config = |config: PathBuf| {
         [dirs::config(), dirs::default_config()].contains(&Some(config.join("prism")))
     };
-    match (place("XDG_CONFIG_HOME="), place("HOME=")) {
-        (Some(config), _) => is_read(config.to_owned()),
-        // Where that cannot be written, both take the same other place.
+    match (env_path("XDG_CONFIG_HOME="), env_path("HOME=")) {
+        (Some(config), _) => is_our_config(config.to_owned()),
+        // If that directory is not writable, both processes use the same fallback.
         (None, Some(home)) if std::env::var_os("XDG_CONFIG_HOME").is_some() => {
-            is_read(home.join(".config"))
+            is_our_config(home.join(".config"))
         }
         (None, _) => true,
     }

@@ -8,7 +8,7 @@ use prism_types::{Fault, Millis, Name, nearest, parse_duration};
 use crate::context::{self, Contexts, TlsSettings};
 use crate::exit::{Exit, Failure};
 use crate::output::Format;
-use crate::server_hints::{how_to_share_machine, how_to_start, node_of_machine};
+use crate::server_hints::{local_node_hint, start_command, system_server_hint};
 
 /// Flags accepted by every subcommand.
 #[derive(Args, Clone, Debug, Default)]
@@ -268,9 +268,9 @@ pub fn no_server(job: Option<&str>) -> Failure {
         ))
         .next("list local runs with `prismctl job ls`, or select a server with --api");
     }
-    let start = how_to_start("prismd dev", true);
-    let first = node_of_machine().unwrap_or_else(|| format!("start one here with `{start}`"));
-    let other = how_to_share_machine().unwrap_or("select one with --api or `prismctl context add`");
+    let start = start_command("prismd dev", true);
+    let first = local_node_hint().unwrap_or_else(|| format!("start one here with `{start}`"));
+    let other = system_server_hint().unwrap_or("select one with --api or `prismctl context add`");
     failure("no server is configured".to_owned()).next(format!("{first}, or {other}"))
 }
 

@@ -1,6 +1,6 @@
 //! Waits for termination signals, and honours an inherited ignored SIGHUP (as under `nohup`).
 
-/// Whether it is to outlive its terminal: started by `nohup`.
+/// Whether SIGHUP is ignored, as under `nohup`.
 pub fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -10,14 +10,14 @@ pub fn is_hangup_ignored() -> bool {
         .is_some_and(|mask| mask & 1 == 1)
 }
 
-/// Waits until this process is asked to end: by Ctrl-C, `kill`, or a window that is closed.
-pub async fn ending() {
+/// Waits for SIGINT, SIGTERM, or SIGHUP unless that is ignored.
+pub async fn termination() {
     use tokio::signal::unix::{SignalKind, signal};
-    let comes = async |kind| signal(kind).ok()?.recv().await;
+    let receive = async |kind| signal(kind).ok()?.recv().await;
     tokio::select! {
-        Some(()) = comes(SignalKind::interrupt()) => {}
-        Some(()) = comes(SignalKind::terminate()) => {}
-        Some(()) = comes(SignalKind::hangup()), if !is_hangup_ignored() => {}
+        Some(()) = receive(SignalKind::interrupt()) => {}
+        Some(()) = receive(SignalKind::terminate()) => {}
+        Some(()) = receive(SignalKind::hangup()), if !is_hangup_ignored() => {}
         else => std::future::pending().await,
     }
 }

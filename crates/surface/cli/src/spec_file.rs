@@ -13,7 +13,7 @@ use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
 use crate::output::text::quoted;
-use crate::upload_filter::SentFolder;
+use crate::upload_filter::UploadDir;
 use crate::{script_file, volumes};
 
 /// Display name of the path `-`.
@@ -196,7 +196,7 @@ fn non_job_advice(name: &str, bytes: &[u8]) -> Option<String> {
     let is_spec = ["job", "sweep", "sandbox", "workload", "agent", "command"]
         .iter()
         .any(has_key)
-        || script_file::has_job_ending(Path::new(name))
+        || script_file::has_job_extension(Path::new(name))
         || text.trim().is_empty()
         || text.contains('\0');
     if ["workload", "agent"].iter().any(has_key) {
@@ -248,12 +248,12 @@ fn resolve(
         contents.insert(required.path, read);
     }
     let mut submission = document.resolve(contents).map_err(ResolveError::Spec)?;
-    volumes::locate(&mut submission, volumes).map_err(ResolveError::File)?;
+    volumes::resolve_paths(&mut submission, volumes).map_err(ResolveError::File)?;
     crate::project::read(&mut submission, directory, &large, spec_path)
         .map_err(ResolveError::File)?;
     let needs_mtimes = !dirs.is_empty() || submission.spec.files.len() > 1;
     for dir in dirs {
-        dir.note_unsent(&submission.spec);
+        dir.note_skipped(&submission.spec);
     }
     if transfer == FileTransfer::Upload {
         crate::project::move_files_to_tree(&mut submission, directory, &large)
@@ -269,10 +269,7 @@ fn resolve(
 }
 
 /// Expands glob patterns and directories into lists of files.
-fn expand_paths(
-    document: &mut Document,
-    directory: &Path,
-) -> Result<Vec<SentFolder>, ResolveError> {
+fn expand_paths(document: &mut Document, directory: &Path) -> Result<Vec<UploadDir>, ResolveError> {
     let root = directory.canonicalize().unwrap_or_default();
     for RequiredFile { path, field, .. } in document
         .required_files()
@@ -318,7 +315,7 @@ fn expand_paths(
         if !directory.join(&dir.path).is_dir() {
             continue;
         }
-        let sent = SentFolder::read(directory, &dir.path, &named).map_err(|e| {
+        let sent = UploadDir::read(directory, &dir.path, &named).map_err(|e| {
             ResolveError::File(format!("{}: cannot read {}: {e}", dir.field, dir.path))
         })?;
         document.expand_dir(&dir.path, &sent.files);

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 
 use rustix::event::{PollFd, PollFlags, poll};
 
-/// A stream that never says "try again".
+/// A stream that waits instead of returning `WouldBlock`.
 #[derive(Debug)]
 pub struct BlockingIo<T>(pub T);
 
@@ -22,7 +22,7 @@ pub fn stderr() -> BlockingIo<StderrLock<'static>> {
 }
 
 impl<T: AsFd> BlockingIo<T> {
-    fn when<R>(
+    fn retry_when_ready<R>(
         &mut self,
         ready: PollFlags,
         mut call: impl FnMut(&mut T) -> io::Result<R>,
@@ -32,24 +32,24 @@ impl<T: AsFd> BlockingIo<T> {
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                     rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&self.0, ready)], None))?;
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
 }
 
 impl<T: AsFd + Read> Read for BlockingIo<T> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.when(PollFlags::IN, |stream| stream.read(into))
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        self.retry_when_ready(PollFlags::IN, |stream| stream.read(buf))
     }
 }
 
 impl<T: AsFd + Write> Write for BlockingIo<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.when(PollFlags::OUT, |stream| stream.write(bytes))
+        self.retry_when_ready(PollFlags::OUT, |stream| stream.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.when(PollFlags::OUT, T::flush)
+        self.retry_when_ready(PollFlags::OUT, T::flush)
     }
 }

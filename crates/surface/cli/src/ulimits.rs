@@ -4,7 +4,7 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::output::human;
 
-/// What each limits, and the letter of `ulimit` for it.
+/// The reported limits, each with its description and `ulimit` flag.
 const LIMITS: [(Resource, &str, char); 4] = [
     (Resource::As, "of address space", 'v'),
     (Resource::Data, "of memory", 'd'),
@@ -12,18 +12,18 @@ const LIMITS: [(Resource, &str, char); 4] = [
     (Resource::Cpu, "of CPU time", 't'),
 ];
 
-/// Those that are set, for people. Within a task or a sandbox they are Prism's own.
-pub fn told() -> Option<String> {
+/// Describes the limits that are set. Returns `None` in a task or sandbox, where Prism set them.
+pub fn describe() -> Option<String> {
     if std::env::var_os("PRISM_JOB_ID").is_some() || is_in_sandbox() {
         return None;
     }
-    let set = LIMITS.iter().filter_map(|(resource, of, letter)| {
-        let most = getrlimit(*resource).current?;
-        let most = match resource {
-            Resource::Cpu => format!("{most} s"),
-            _ => human::size(most),
+    let set = LIMITS.iter().filter_map(|(resource, description, letter)| {
+        let max = getrlimit(*resource).current?;
+        let max = match resource {
+            Resource::Cpu => format!("{max} s"),
+            _ => human::size(max),
         };
-        Some(format!("{most} {of} (ulimit -{letter})"))
+        Some(format!("{max} {description} (ulimit -{letter})"))
     });
     let set = set.collect::<Vec<_>>().join(", ");
     (!set.is_empty()).then(|| {
@@ -35,11 +35,9 @@ fn is_in_sandbox() -> bool {
     std::fs::read("/proc/1/cmdline").is_ok_and(|line| line.starts_with(b"prism-init"))
 }
 
-/// Whether a process that is started from here cannot have so much memory.
-pub fn allow_less_than(memory: u64) -> bool {
-    [Resource::As, Resource::Data].into_iter().any(|resource| {
-        getrlimit(resource)
-            .current
-            .is_some_and(|most| most < memory)
-    })
+/// Whether the inherited limits allow a process less than `memory` bytes.
+pub fn limit_memory_below(memory: u64) -> bool {
+    [Resource::As, Resource::Data]
+        .into_iter()
+        .any(|resource| getrlimit(resource).current.is_some_and(|max| max < memory))
 }

@@ -7,111 +7,116 @@ use std::path::Path;
 use prism_spec::{JobSpec, limits};
 
 use crate::output::text::quoted;
-use crate::volumes::{in_place, is_kubelets};
+use crate::volumes::{is_kubelet_data_dir, same_path_mount};
 
-/// What tools keep beside a project and can make again, and a file system in its top folder.
-const LEFT_OUT: &[&str] = &[".git", ".venv", "__pycache__", "lost+found", "node_modules"];
-/// Most folders that a note names.
-const NAMED: usize = 10;
+/// Directories that tools or the file system manage. They are skipped by default.
+const SKIPPED_DIRS: &[&str] = &[".git", ".venv", "__pycache__", "lost+found", "node_modules"];
+/// Maximum number of directories listed in a note.
+const LISTED_MAX: usize = 10;
 
-/// What is in one, by paths from the job's directory.
+/// The contents of a directory to upload, with paths relative to the job's directory.
 #[derive(Default)]
-pub struct SentFolder {
+pub struct UploadDir {
     name: String,
-    /// What is sent, in order.
+    /// The files to upload, sorted.
     pub files: Vec<String>,
-    left_out: Vec<String>,
+    skipped: Vec<String>,
     empty: Vec<String>,
 }
 
-impl SentFolder {
-    /// Lists it. A folder in it that is `named` comes by its own name.
+impl UploadDir {
+    /// Lists a directory recursively. Skips subdirectories in `named`, which are uploaded separately.
     ///
     /// # Errors
-    /// When it cannot be read, or has no files or too many.
-    pub fn read(directory: &Path, folder: &str, named: &BTreeSet<String>) -> Result<Self, String> {
+    /// Fails if the directory cannot be read, or has no files or too many.
+    pub fn read(directory: &Path, dir: &str, named: &BTreeSet<String>) -> Result<Self, String> {
         let mut found = Self {
-            name: folder.to_owned(),
+            name: dir.to_owned(),
             ..Self::default()
         };
-        let mut folders = vec![folder.to_owned()];
-        while let Some(folder) = folders.pop() {
-            let unread = |e: std::io::Error| match folder == found.name {
+        let mut pending = vec![dir.to_owned()];
+        while let Some(dir) = pending.pop() {
+            let read_error = |e: std::io::Error| match dir == found.name {
                 true => e.to_string(),
-                false => format!("{folder}: {e}"),
+                false => format!("{dir}: {e}"),
             };
-            for entry in std::fs::read_dir(directory.join(&folder)).map_err(unread)? {
-                let name = entry.map_err(unread)?.file_name();
+            for entry in std::fs::read_dir(directory.join(&dir)).map_err(read_error)? {
+                let name = entry.map_err(read_error)?.file_name();
                 let name = name
                     .to_str()
                     .ok_or_else(|| format!("the name {} is not UTF-8", name.display()))?;
-                let path = format!("{folder}/{name}");
-                let at = directory.join(&path);
-                // A link that leads nowhere is an editor's lock, or of no use elsewhere either.
-                let Ok(meta) = at.metadata() else { continue };
+                let path = format!("{dir}/{name}");
+                let full_path = directory.join(&path);
+                // Skip dangling symlinks. They are editor locks, or would be useless on the node too.
+                let Ok(meta) = full_path.metadata() else {
+                    continue;
+                };
                 let is_loop = || {
-                    let (real, above) = (at.canonicalize(), directory.join(&folder).canonicalize());
-                    real.is_ok_and(|real| above.is_ok_and(|above| above.starts_with(real)))
+                    let (real, parent) = (
+                        full_path.canonicalize(),
+                        directory.join(&dir).canonicalize(),
+                    );
+                    real.is_ok_and(|real| parent.is_ok_and(|parent| parent.starts_with(real)))
                 };
                 if !meta.is_dir() {
                     found.files.push(path);
-                } else if named.contains(&path) || is_loop() || is_kubelets(&at) {
-                    // It comes by its own name, or is there already.
-                } else if LEFT_OUT.contains(&name) {
-                    found.left_out.push(path);
-                } else if std::fs::read_dir(&at).is_ok_and(|mut all| all.next().is_none()) {
+                } else if named.contains(&path) || is_loop() || is_kubelet_data_dir(&full_path) {
+                    // The directory is uploaded separately, or its files are already included.
+                } else if SKIPPED_DIRS.contains(&name) {
+                    found.skipped.push(path);
+                } else if std::fs::read_dir(&full_path).is_ok_and(|mut all| all.next().is_none()) {
                     found.empty.push(path);
                 } else {
-                    folders.push(path);
+                    pending.push(path);
                 }
                 if found.files.len() > limits::TREE_FILES_MAX {
-                    let most = limits::TREE_FILES_MAX;
+                    let max = limits::TREE_FILES_MAX;
                     return Err(format!(
-                        "it has more than {most} files: list only those the job needs, mount the directory with `volumes`, or put it in an image"
+                        "it has more than {max} files: list only those the job needs, mount the directory with `volumes`, or put it in an image"
                     ));
                 }
             }
         }
-        for paths in [&mut found.files, &mut found.left_out, &mut found.empty] {
+        for paths in [&mut found.files, &mut found.skipped, &mut found.empty] {
             paths.sort();
         }
         match found.files.is_empty() {
             true => Err(format!(
                 "it has no files; to let tasks write there, mount it with --volume {} (`volumes` in a job file)",
-                quoted(&in_place(folder))
+                quoted(&same_path_mount(dir))
             )),
             false => Ok(found),
         }
     }
 
-    /// Says what of it the job's tasks will not find.
-    pub fn note_unsent(mut self, spec: &JobSpec) {
-        for paths in [&mut self.left_out, &mut self.empty] {
+    /// Reports the skipped subdirectories, which tasks will not find.
+    pub fn note_skipped(mut self, spec: &JobSpec) {
+        for paths in [&mut self.skipped, &mut self.empty] {
             paths.retain(|path| !spec.provides_path(path));
         }
-        if !self.left_out.is_empty() {
-            self.note(&self.left_out, "list them in `files` to upload them");
+        if !self.skipped.is_empty() {
+            self.note(&self.skipped, "list them in `files` to upload them");
         }
         if let Some(first) = self.empty.first() {
-            let volume = quoted(&in_place(first));
-            let why = format!(
+            let volume = quoted(&same_path_mount(first));
+            let advice = format!(
                 "empty directories are skipped: create them in the task, or keep the files written there with --volume {volume}"
             );
-            self.note(&self.empty, &why);
+            self.note(&self.empty, &advice);
         }
     }
 
-    fn note(&self, paths: &[String], why: &str) {
-        let (named, others) = paths.split_at(paths.len().min(NAMED));
+    fn note(&self, paths: &[String], advice: &str) {
+        let (named, others) = paths.split_at(paths.len().min(LISTED_MAX));
         let more = match others.len() {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let (folder, named) = (&self.name, named.join(", "));
-        // Whoever reads nothing there has lost nothing by it.
+        let (dir, named) = (&self.name, named.join(", "));
+        // The note is only informational, so ignore write errors.
         let _ = writeln!(
             crate::stdio::stderr(),
-            "not uploaded with {folder}: {named}{more}; {why}"
+            "not uploaded with {dir}: {named}{more}; {advice}"
         );
     }
 }

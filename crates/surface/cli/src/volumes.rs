@@ -8,46 +8,48 @@ use prism_spec::{IsolationSpec, JobSpec, Submission, TASK_DIR, VolumeSpec, limit
 
 use crate::output::text::quoted;
 
-/// Makes their paths absolute; those in a file begin at its `directory`.
+/// Makes the host paths of volumes absolute, resolving relative paths against `directory`.
 ///
 /// # Errors
-/// When there is nothing at a relative one.
-pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), String> {
-    let by_link = match submission.spec.isolation {
-        IsolationSpec::Sandbox | IsolationSpec::MicroVm => again_by_link(submission, directory),
+/// Fails if a relative path does not exist.
+pub fn resolve_paths(submission: &mut Submission, directory: &Path) -> Result<(), String> {
+    let link_mounts = match submission.spec.isolation {
+        IsolationSpec::Sandbox | IsolationSpec::MicroVm => symlink_aliases(submission, directory),
         IsolationSpec::None => Vec::new(),
     };
     let spec = &mut submission.spec;
-    for again in again_in_place(&spec.volumes, directory) {
-        // Its name alone is not to hide what was sent under that name.
-        let hides = |first: &VolumeSpec| first.path == again.path && covered(spec, first).is_some();
+    for alias in relative_path_aliases(&spec.volumes, directory) {
+        // Replace the mount at the base name if it would hide uploaded files.
+        let hides =
+            |first: &VolumeSpec| first.path == alias.path && hidden_upload(spec, first).is_some();
         match spec.volumes.iter().position(hides) {
-            Some(first) => spec.volumes[first] = again,
-            None => spec.volumes.push(again),
+            Some(first) => spec.volumes[first] = alias,
+            None => spec.volumes.push(alias),
         }
     }
     let mut links = BTreeMap::new();
     for (n, volume) in spec.volumes.iter_mut().enumerate() {
-        let found = find(volume, directory);
+        let found = resolve_host_path(volume, directory);
         let found = found.map_err(|why| format!("volumes[{n}]: {}: {why}", volume.path))?;
         let typed = std::mem::replace(&mut volume.path, found);
-        let path = directory.join(with_home(typed.trim_end_matches('/')));
+        let path = directory.join(expand_home(typed.trim_end_matches('/')));
         if path.is_symlink() && path != Path::new(&volume.path) {
             links.insert(typed, volume.path.clone());
         }
     }
-    for again in by_link {
-        let is_there = spec.volumes.iter().any(|other| {
-            Path::new(&again.at).starts_with(&other.at)
-                || Path::new(&other.at).starts_with(&again.at)
+    for alias in link_mounts {
+        let overlaps = spec.volumes.iter().any(|other| {
+            Path::new(&alias.at).starts_with(&other.at)
+                || Path::new(&other.at).starts_with(&alias.at)
         });
-        if !is_there && spec.volumes.len() < limits::VOLUMES_MAX {
-            spec.volumes.push(again);
+        if !overlaps && spec.volumes.len() < limits::VOLUMES_MAX {
+            spec.volumes.push(alias);
         }
     }
-    // Such as `latest`, which a job before this one may move.
+    // Report the resolved targets, because an earlier job may still repoint a link such as `latest`.
     for (link, real) in links {
-        let _nobody_reads_it = writeln!(
+        // Standard error may be closed.
+        let _ = writeln!(
             crate::stdio::stderr(),
             "the volume {link} is a link; using its current target {real}"
         );
@@ -55,15 +57,16 @@ pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), Strin
     Ok(())
 }
 
-/// Volumes such as `results/one`, which tasks see as `one`, once more at that path: programs name it as they do by hand, and what they wrote
-/// there would be lost.
-fn again_in_place(volumes: &[VolumeSpec], directory: &Path) -> Vec<VolumeSpec> {
-    let tops = [std::path::absolute(directory), directory.canonicalize()];
-    let again = |volume: &VolumeSpec| {
-        let path = with_home(&volume.path);
-        let mut tops = tops.iter().flatten();
-        let path = tops
-            .find_map(|top| path.strip_prefix(top).ok())
+/// Returns extra mounts so that a volume such as `results/one`, which tasks see as `one`, also
+/// appears at its relative path. Programs use that path as they do outside Prism, and their writes
+/// would otherwise be lost.
+fn relative_path_aliases(volumes: &[VolumeSpec], directory: &Path) -> Vec<VolumeSpec> {
+    let roots = [std::path::absolute(directory), directory.canonicalize()];
+    let alias = |volume: &VolumeSpec| {
+        let path = expand_home(&volume.path);
+        let mut roots = roots.iter().flatten();
+        let path = roots
+            .find_map(|root| path.strip_prefix(root).ok())
             .unwrap_or(&path);
         let parts = path.components().filter(|part| *part != Component::CurDir);
         let mut at = PathBuf::from(TASK_DIR);
@@ -73,35 +76,39 @@ fn again_in_place(volumes: &[VolumeSpec], directory: &Path) -> Vec<VolumeSpec> {
             };
             at.push(name);
         }
-        let is_by_name = Path::new(&volume.at) == Path::new(TASK_DIR).join(at.file_name()?);
-        let is_met =
+        let is_at_base_name = Path::new(&volume.at) == Path::new(TASK_DIR).join(at.file_name()?);
+        let overlaps =
             |other: &VolumeSpec| at.starts_with(&other.at) || Path::new(&other.at).starts_with(&at);
-        let is_wanted = is_by_name && !volumes.iter().any(is_met);
+        let is_wanted = is_at_base_name && !volumes.iter().any(overlaps);
         let at = at.into_os_string().into_string().ok()?;
         (is_wanted && !at.contains(':')).then(|| VolumeSpec {
             at,
             ..volume.clone()
         })
     };
-    let mut more: Vec<VolumeSpec> = volumes.iter().filter_map(again).collect();
-    // What lies in another of them is there already.
-    let places: Vec<PathBuf> = more.iter().map(|volume| (&volume.at).into()).collect();
-    more.retain(|volume| {
+    let mut extra: Vec<VolumeSpec> = volumes.iter().filter_map(alias).collect();
+    // Skip mounts that another extra mount already contains.
+    let mount_points: Vec<PathBuf> = extra.iter().map(|volume| (&volume.at).into()).collect();
+    extra.retain(|volume| {
         let at = Path::new(&volume.at);
-        !places
+        !mount_points
             .iter()
-            .any(|above| at != above && at.starts_with(above))
+            .any(|ancestor| at != ancestor && at.starts_with(ancestor))
     });
-    more.truncate(limits::VOLUMES_MAX.saturating_sub(volumes.len()));
-    more
+    extra.truncate(limits::VOLUMES_MAX.saturating_sub(volumes.len()));
+    extra
 }
 
-/// Volumes once more at a path that leads to them through a link, as `$PWD/out` may. Only where the job names that link: any other need not differ by how its folder was reached.
-fn again_by_link(submission: &Submission, directory: &Path) -> Vec<VolumeSpec> {
-    let is_here = |pwd: &PathBuf| pwd.canonicalize().ok() == std::env::current_dir().ok();
-    let pwd = std::env::var_os("PWD").map(PathBuf::from).filter(is_here);
-    let top = pwd.unwrap_or_default().join(directory);
-    let is_named = |link: &str| {
+/// Returns extra mounts at paths that reach a volume through a symlink, as `$PWD/out` may. Applies
+/// only if the job mentions the link, so that other specs do not depend on how their directory was
+/// reached.
+fn symlink_aliases(submission: &Submission, directory: &Path) -> Vec<VolumeSpec> {
+    let is_current_dir = |pwd: &PathBuf| pwd.canonicalize().ok() == std::env::current_dir().ok();
+    let pwd = std::env::var_os("PWD")
+        .map(PathBuf::from)
+        .filter(is_current_dir);
+    let root = pwd.unwrap_or_default().join(directory);
+    let is_mentioned = |link: &str| {
         let mut scripts = submission
             .blobs
             .values()
@@ -111,194 +118,195 @@ fn again_by_link(submission: &Submission, directory: &Path) -> Vec<VolumeSpec> {
             .contains(link)
             || scripts.any(|text| text.contains(link))
     };
-    let again = |volume: &VolumeSpec| {
-        let typed: PathBuf = top.join(with_home(&volume.path)).components().collect();
+    let alias = |volume: &VolumeSpec| {
+        let typed: PathBuf = root.join(expand_home(&volume.path)).components().collect();
         let link = typed.ancestors().filter(|at| at.is_symlink()).last()?;
-        let is_free = typed.is_absolute()
+        let is_mountable = typed.is_absolute()
             && !typed.starts_with(TASK_DIR)
-            && !crate::symlinks::is_of_system(&typed);
+            && !crate::symlinks::is_system_path(&typed);
         let at = typed
             .to_str()
             .filter(|at| !at.contains(':') && !at.contains("/.."))?;
-        let is_wanted = is_free
+        let is_wanted = is_mountable
             && Path::new(&volume.at).starts_with(TASK_DIR)
-            && (volume.path.starts_with('/') || is_named(link.to_str()?));
-        let path = find(volume, directory).ok()?;
+            && (volume.path.starts_with('/') || is_mentioned(link.to_str()?));
+        let path = resolve_host_path(volume, directory).ok()?;
         is_wanted.then(|| VolumeSpec {
             path,
             at: at.to_owned(),
             ..volume.clone()
         })
     };
-    submission.spec.volumes.iter().filter_map(again).collect()
+    submission.spec.volumes.iter().filter_map(alias).collect()
 }
 
-/// A file that is sent, in whose place tasks see a volume.
-fn covered<'a>(spec: &'a JobSpec, volume: &VolumeSpec) -> Option<&'a str> {
-    let is_it = |path: &&str| Path::new(TASK_DIR).join(path).starts_with(&volume.at);
-    spec.files.iter().map(|file| &*file.path).find(is_it)
+/// Returns an uploaded file that the volume's mount would hide.
+fn hidden_upload<'a>(spec: &'a JobSpec, volume: &VolumeSpec) -> Option<&'a str> {
+    let is_hidden = |path: &&str| Path::new(TASK_DIR).join(path).starts_with(&volume.at);
+    spec.files.iter().map(|file| &*file.path).find(is_hidden)
 }
 
-/// What tasks will not find or write as they do by hand; of volumes that were located.
-pub fn doubts(spec: &JobSpec) -> Vec<String> {
+/// Warns about files that tasks cannot read or write as they would outside Prism. The volume paths
+/// must already be resolved.
+pub fn warnings(spec: &JobSpec) -> Vec<String> {
     let hidden = |volume: &VolumeSpec| {
-        let file = covered(spec, volume)?;
+        let file = hidden_upload(spec, volume)?;
         let within = Path::new(TASK_DIR).join(file);
         let within = within.strip_prefix(&volume.at).ok()?.to_owned();
-        let is_there =
-            within.as_os_str().is_empty() || Path::new(&volume.path).join(within).exists();
-        (!is_there).then(|| {
+        let exists = within.as_os_str().is_empty() || Path::new(&volume.path).join(within).exists();
+        (!exists).then(|| {
             format!(
                 "{file} is hidden by the volume {}; choose another mount point, as in PATH:other",
                 volume.path
             )
         })
     };
-    let closed = |volume: &VolumeSpec| {
-        let is_above = |other: &&VolumeSpec| {
+    let read_only_overlap = |volume: &VolumeSpec| {
+        let is_read_only_ancestor = |other: &&VolumeSpec| {
             other.read_only && Path::new(&volume.path).starts_with(&other.path)
         };
-        let above = spec
+        let ancestor = spec
             .volumes
             .iter()
-            .find(is_above)
+            .find(is_read_only_ancestor)
             .filter(|_| !volume.read_only)?;
         Some(format!(
             "{} is read-only through {}; tasks write to it as {}",
-            volume.path, above.at, volume.at
+            volume.path, ancestor.at, volume.at
         ))
     };
     let database = |VolumeSpec { path, .. }: &VolumeSpec| {
-        let has_log = Path::new(&format!("{path}-wal")).exists() && spec.isolation.is_isolated();
-        has_log.then(|| format!("SQLite keeps the newest rows of {path} in separate files: mount its directory instead"))
+        let has_wal = Path::new(&format!("{path}-wal")).exists() && spec.isolation.is_isolated();
+        has_wal.then(|| format!("SQLite keeps the newest rows of {path} in separate files: mount its directory instead"))
     };
     let volumes = spec.volumes.iter();
     volumes
-        .flat_map(|volume| [hidden(volume), closed(volume), database(volume)])
+        .flat_map(|volume| [hidden(volume), read_only_overlap(volume), database(volume)])
         .flatten()
         .collect()
 }
 
-pub fn with_home(path: &str) -> PathBuf {
+pub fn expand_home(path: &str) -> PathBuf {
     match (path.strip_prefix("~/"), std::env::home_dir()) {
         (Some(rest), Some(home)) => home.join(rest),
         _ => PathBuf::from(path),
     }
 }
 
-pub fn find(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
-    let real = directory.join(with_home(&volume.path)).canonicalize();
-    // It may be one that only the nodes have.
+pub fn resolve_host_path(volume: &VolumeSpec, directory: &Path) -> Result<String, String> {
+    let real = directory.join(expand_home(&volume.path)).canonicalize();
+    // The path may exist only on the nodes.
     if real.is_err() && volume.path.starts_with('/') {
         return Ok(volume.path.clone());
     }
-    // Tasks know it by this name, wherever its links lead.
+    // Tasks use this exact path, so do not resolve its symlinks.
     if Path::new(&volume.path) == Path::new(&volume.at) {
         return Ok(volume.at.clone());
     }
     let real = real.map_err(|e| match e.kind() {
-        std::io::ErrorKind::NotFound if goes_on_with_colon(&directory.join(with_home(&volume.path))) => {
+        std::io::ErrorKind::NotFound if has_colon_sibling(&directory.join(expand_home(&volume.path))) => {
             format!("{e}; the last `:` starts the mount point, so add one if the path contains a colon: 'PATH:data'")
         }
         std::io::ErrorKind::NotFound if !volume.read_only => format!("{e}; create the directory first, or for a named volume use `volumes: [{{name: NAME, at: PATH}}]` in a file"),
         _ => e.to_string(),
     })?;
-    let text = lasting(&real).into_os_string().into_string();
+    let text = stable_path(&real).into_os_string().into_string();
     text.map_err(|name| format!("the name {} is not UTF-8", name.display()))
 }
 
-/// Whether something is there whose name is this one, a colon and more.
-fn goes_on_with_colon(path: &Path) -> bool {
-    let begin = format!("{}:", path.file_name().unwrap_or_default().display());
-    let mut beside = path
+/// Whether a sibling's name starts with this path's file name followed by a colon.
+fn has_colon_sibling(path: &Path) -> bool {
+    let prefix = format!("{}:", path.file_name().unwrap_or_default().display());
+    let mut siblings = path
         .parent()
         .into_iter()
         .flat_map(std::fs::read_dir)
         .flatten()
         .flatten();
-    beside.any(|entry| entry.file_name().to_string_lossy().starts_with(&begin))
+    siblings.any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
 }
 
-/// The link by which Kubernetes names the present files of a ConfigMap or secret.
-const KUBELETS_LINK: &str = "..data";
+/// The symlink through which Kubernetes exposes the current files of a ConfigMap or Secret.
+const KUBELET_DATA_LINK: &str = "..data";
 
-/// Whether it is a folder in which Kubernetes keeps such files until they change. Links beside it lead to them.
-pub fn is_kubelets(folder: &Path) -> bool {
-    let name = folder.file_name().and_then(|name| name.to_str());
+/// Whether this directory holds one version of a ConfigMap's or Secret's files. Kubernetes links to
+/// them from the parent directory, and replaces the directory on update.
+pub fn is_kubelet_data_dir(dir: &Path) -> bool {
+    let name = dir.file_name().and_then(|name| name.to_str());
     name.is_some_and(|name| name.starts_with(".."))
-        && folder.with_file_name(KUBELETS_LINK).is_symlink()
+        && dir.with_file_name(KUBELET_DATA_LINK).is_symlink()
 }
 
-/// The same path by a name that holds after such a change.
-fn lasting(real: &Path) -> PathBuf {
+/// Rewrites a canonical path so that it stays valid after Kubernetes updates a ConfigMap or Secret.
+fn stable_path(real: &Path) -> PathBuf {
     let mut path = PathBuf::new();
     for part in real {
         path.push(part);
-        if is_kubelets(&path) {
-            path.set_file_name(KUBELETS_LINK);
+        if is_kubelet_data_dir(&path) {
+            path.set_file_name(KUBELET_DATA_LINK);
         }
     }
     path
 }
 
-/// The volume that a path without links lies in, and the rest of that path.
-fn showing<'a>(spec: &'a JobSpec, real: &'a Path) -> Option<(&'a VolumeSpec, &'a Path)> {
+/// Returns the volume that contains a canonical path, and the path relative to that volume.
+fn containing_volume<'a>(spec: &'a JobSpec, real: &'a Path) -> Option<(&'a VolumeSpec, &'a Path)> {
     spec.volumes.iter().find_map(|volume| {
-        let top = Path::new(&volume.path).canonicalize().ok()?;
-        Some((volume, real.strip_prefix(top).ok()?))
+        let root = Path::new(&volume.path).canonicalize().ok()?;
+        Some((volume, real.strip_prefix(root).ok()?))
     })
 }
 
-/// How a volume is written that tasks find by the same relative path.
-pub fn in_place(folder: &str) -> String {
-    match folder.contains('/') {
-        true => format!("{folder}:{folder}"),
-        false => folder.to_owned(),
+/// Returns the volume syntax that mounts a directory at the same relative path.
+pub fn same_path_mount(dir: &str) -> String {
+    match dir.contains('/') {
+        true => format!("{dir}:{dir}"),
+        false => dir.to_owned(),
     }
 }
 
-/// Refuses volumes that this machine lacks, for a job that is to run on it.
+/// Checks that every volume exists on this machine, for a job that will run here.
 ///
 /// # Errors
-/// The first that is missing.
-pub fn are_here(spec: &JobSpec) -> Result<(), String> {
+/// Names the first missing volume.
+pub fn check_exist(spec: &JobSpec) -> Result<(), String> {
     spec.volumes.iter().enumerate().try_for_each(|(n, volume)| {
         let found = std::fs::metadata(&volume.path).map(drop);
         found.map_err(|why| format!("volumes[{n}]: {}: {why}", volume.path))
     })
 }
 
-/// Whether a job shows its tasks the folder that a file lies in.
-pub fn shows(spec: &JobSpec, file: &Path) -> bool {
-    let folder = file.parent().filter(|f| !f.as_os_str().is_empty());
-    let real = folder.unwrap_or(Path::new(".")).canonicalize();
+/// Whether a file is inside one of the job's volumes.
+pub fn is_mounted(spec: &JobSpec, file: &Path) -> bool {
+    let dir = file.parent().filter(|f| !f.as_os_str().is_empty());
+    let real = dir.unwrap_or(Path::new(".")).canonicalize();
     let name = file.file_name().unwrap_or_default();
-    real.is_ok_and(|real| showing(spec, &real.join(name)).is_some())
+    real.is_ok_and(|real| containing_volume(spec, &real.join(name)).is_some())
 }
 
-/// Why tasks do not find `path` of this folder under that name, though it is in a folder that they are shown.
-pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
-    let mut real = folder.canonicalize().ok()?;
+/// Explains why tasks cannot find `path`, relative to `dir`, although it is inside a volume.
+pub fn explain_missing_path(spec: &JobSpec, dir: &Path, path: &str) -> Option<String> {
+    let mut real = dir.canonicalize().ok()?;
     for part in Path::new(path) {
         real.push(part);
         let next = real.canonicalize().ok()?;
-        let leads = std::fs::read_link(&real).ok();
-        if let Some(to) = leads.filter(|_| showing(spec, &real).is_some()) {
+        let target = std::fs::read_link(&real).ok();
+        if let Some(to) = target.filter(|_| containing_volume(spec, &real).is_some()) {
             let link = format!("{} is a link to {}", real.display(), to.display());
-            if showing(spec, &next).is_none() {
-                // Its neighbours are most likely linked to as well.
-                let folder = next
+            if containing_volume(spec, &next).is_none() {
+                // Suggest the whole directory, because sibling files are probably link targets too.
+                let dir = next
                     .parent()
                     .filter(|up| next.is_file() && up.parent().is_some());
-                let folder = folder.unwrap_or(&next).display();
-                let volume = quoted(&format!("{folder}:{folder}:ro"));
-                let more = if to.is_absolute() {
+                let dir = dir.unwrap_or(&next).display();
+                let volume = quoted(&format!("{dir}:{dir}:ro"));
+                let extra = if to.is_absolute() {
                     ""
                 } else {
                     ", and refer to the link by its absolute path"
                 };
                 return Some(format!(
-                    "{link}, which is outside all volumes: add the target to `volumes`, or use --volume {volume}{more}"
+                    "{link}, which is outside all volumes: add the target to `volumes`, or use --volume {volume}{extra}"
                 ));
             }
             if to.is_absolute() {
@@ -309,12 +317,12 @@ pub fn missed(spec: &JobSpec, folder: &Path, path: &str) -> Option<String> {
         }
         real = next;
     }
-    let seen = match showing(spec, &real)? {
+    let task_path = match containing_volume(spec, &real)? {
         (volume, whole) if whole.as_os_str().is_empty() => PathBuf::from(&volume.at),
         (volume, within) => Path::new(&volume.at).join(within),
     };
-    (seen != Path::new(TASK_DIR).join(path))
-        .then(|| format!("tasks see {path} as {}", seen.display()))
+    (task_path != Path::new(TASK_DIR).join(path))
+        .then(|| format!("tasks see {path} as {}", task_path.display()))
 }
 
 #[cfg(test)]
@@ -322,28 +330,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_of_a_config_map_keeps_its_name_when_it_changes() {
+    fn config_map_paths_survive_updates() {
         let dir = tempfile::tempdir().unwrap();
-        let top = dir.path().canonicalize().unwrap();
-        std::fs::create_dir(top.join("..2026_1")).unwrap();
-        std::fs::write(top.join("..2026_1/a"), "").unwrap();
-        std::os::unix::fs::symlink("..2026_1", top.join("..data")).unwrap();
-        std::os::unix::fs::symlink("..data/a", top.join("a")).unwrap();
-        let own = top.join("a").display().to_string();
+        let root = dir.path().canonicalize().unwrap();
+        std::fs::create_dir(root.join("..2026_1")).unwrap();
+        std::fs::write(root.join("..2026_1/a"), "").unwrap();
+        std::os::unix::fs::symlink("..2026_1", root.join("..data")).unwrap();
+        std::os::unix::fs::symlink("..data/a", root.join("a")).unwrap();
+        let own = root.join("a").display().to_string();
         let found = |at: &str| {
             let volume = VolumeSpec {
                 path: own.clone(),
                 at: at.to_owned(),
                 read_only: true,
             };
-            PathBuf::from(find(&volume, &top).unwrap())
+            PathBuf::from(resolve_host_path(&volume, &root).unwrap())
         };
-        assert_eq!(found("/work/a"), top.join("..data/a"));
-        assert_eq!(found(&own), top.join("a"));
+        assert_eq!(found("/work/a"), root.join("..data/a"));
+        assert_eq!(found(&own), root.join("a"));
     }
 
     #[test]
-    fn what_tasks_see_under_another_name_is_told() {
+    fn explains_paths_that_differ_inside_tasks() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         std::fs::create_dir_all(at("data/day")).unwrap();
@@ -352,13 +360,16 @@ mod tests {
         let text = b"job: a\ncommand: [x]\nvolumes: ['data:/d']\n";
         let document = prism_spec::parse_file("a.yaml", text).unwrap();
         let mut job = document.resolve(Default::default()).unwrap();
-        locate(&mut job, dir.path()).unwrap();
-        let told = |path: &str| missed(&job.spec, dir.path(), path).unwrap_or_default();
-        assert!(told("data/day/n.csv").ends_with("as /d/day/n.csv"));
-        assert!(told("data/today/n.csv").contains("relative link"));
+        resolve_paths(&mut job, dir.path()).unwrap();
+        let explain =
+            |path: &str| explain_missing_path(&job.spec, dir.path(), path).unwrap_or_default();
+        assert!(explain("data/day/n.csv").ends_with("as /d/day/n.csv"));
+        assert!(explain("data/today/n.csv").contains("relative link"));
         std::fs::create_dir(at("far")).unwrap();
         std::os::unix::fs::symlink(at("far"), at("data/far")).unwrap();
-        assert!(told("data/far").ends_with("/far:ro"));
-        assert!(shows(&job.spec, &at("data/day/n.csv")) && !shows(&job.spec, &at("n.csv")));
+        assert!(explain("data/far").ends_with("/far:ro"));
+        assert!(
+            is_mounted(&job.spec, &at("data/day/n.csv")) && !is_mounted(&job.spec, &at("n.csv"))
+        );
     }
 }

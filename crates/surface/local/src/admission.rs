@@ -13,27 +13,27 @@ use crate::directory::RunDir;
 use crate::node::LocalNode;
 use crate::single_instance::RunTicket;
 
-/// How often it is looked for more memory: more seldom than a run that waits for any does.
-const GROW: Duration = Duration::from_secs(1);
+/// Interval between checks for more memory. Runs that have no memory yet poll more often.
+const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A run on its way to its share of the machine.
+/// Acquires a local run's share of the machine's resources.
 #[derive(Debug)]
 pub struct Admission<'a> {
-    home: &'a RunDir,
+    run_dir: &'a RunDir,
     spec: &'a JobSpec,
     machine: Resources,
-    turn: RunTicket,
-    /// What its node begins with, unless it has to wait.
+    ticket: RunTicket,
+    /// The capacity granted to the run's node, or `None` while the run must wait.
     pub share: Option<Resources>,
 }
 
 impl<'a> Admission<'a> {
-    /// Takes the share, if that can be now.
+    /// Joins the queue and reserves a share if one is available immediately.
     ///
     /// # Errors
-    /// If the job needs the service network, or its place in the queue cannot be written.
-    pub async fn ask(
-        home: &'a RunDir,
+    /// Fails if the job uses `inputs` or `services`, or its queue ticket cannot be written.
+    pub async fn request(
+        run_dir: &'a RunDir,
         spec: &'a JobSpec,
         machine: Resources,
         out: &impl RunObserver,
@@ -51,49 +51,54 @@ impl<'a> Admission<'a> {
                 "submit the job to the server that runs those workloads, such as `prismd dev`",
             ));
         }
-        let mut own = Self {
-            home,
+        let mut admission = Self {
+            run_dir,
             spec,
             machine,
-            turn: home.enqueue(spec)?,
+            ticket: run_dir.enqueue(spec)?,
             share: None,
         };
-        // A node that offers nothing would end what a killed run has left running.
-        if prism_daemon::still_runs(&home.data()) {
-            own.share = Some(own.take_share(out).await);
-        } else if own.turn.has_come() {
-            own.share = home.try_share(spec, spec.task_count(), &machine).ok();
+        // A node without capacity would stop the tasks that a killed run left running.
+        if prism_daemon::still_runs(&run_dir.data()) {
+            admission.share = Some(admission.take_share(out).await);
+        } else if admission.ticket.is_first() {
+            admission.share = run_dir
+                .try_reserve_share(spec, spec.task_count(), &machine)
+                .ok();
         }
-        Ok(own)
+        Ok(admission)
     }
 
     async fn take_share(&mut self, out: &impl RunObserver) -> Resources {
-        let tell = |why: &str| {
-            self.home.note_wait(Some(why));
+        let report = |why: &str| {
+            self.run_dir.set_wait_reason(Some(why));
             out.note(why);
         };
-        self.turn.wait(tell).await;
-        let share = self.home.take_share(self.spec, self.machine, tell).await;
-        self.home.note_wait(None);
+        self.ticket.wait(report).await;
+        let share = self
+            .run_dir
+            .reserve_share(self.spec, self.machine, report)
+            .await;
+        self.run_dir.set_wait_reason(None);
         share
     }
 
-    /// Once the job is there: returns when its node has the share, or the job is over.
+    /// Waits until the node is granted its share or the job finishes. Call this after submitting the job.
     ///
     /// # Errors
-    /// Those of `is_over`.
+    /// Propagates errors from `finished`.
     pub async fn wait<E>(
         &mut self,
         node: &LocalNode,
-        is_over: impl Future<Output = Result<(), E>>,
+        finished: impl Future<Output = Result<(), E>>,
         out: &impl RunObserver,
     ) -> Result<(), E> {
-        self.turn.let_others_in();
+        self.ticket.unlock_queue();
         if self.share.is_some() {
             return Ok(());
         }
         tokio::select! {
-            over = is_over => over,
+            result = finished => result,
             share = self.take_share(out) => {
                 node.grant(share);
                 self.share = Some(share);
@@ -102,37 +107,42 @@ impl<'a> Admission<'a> {
         }
     }
 
-    /// Gives its node the memory that other runs give back, and others what its last tasks cannot use. Never ends.
-    pub async fn adjust(&mut self, node: &LocalNode) {
-        let all = self.spec.task_count();
-        let mut wanted = capacity::wanted(self.spec, all, &self.machine);
-        while let Some(has) = self.share {
-            tokio::time::sleep(GROW).await;
+    /// Grants the node memory that other runs release, and releases memory that the remaining tasks
+    /// cannot use. Never returns.
+    pub async fn rebalance(&mut self, node: &LocalNode) {
+        let total = self.spec.task_count();
+        let mut wanted = capacity::peak_memory(self.spec, total, &self.machine);
+        while let Some(current) = self.share {
+            tokio::time::sleep(REBALANCE_INTERVAL).await;
             // A sweep may get more beams at any time.
             let left = self
                 .tasks_left()
                 .filter(|_| self.spec.sweep().is_none())
-                .unwrap_or(all);
+                .unwrap_or(total);
             let before = std::mem::replace(
                 &mut wanted,
-                capacity::wanted(self.spec, left, &self.machine),
+                capacity::peak_memory(self.spec, left, &self.machine),
             );
-            if wanted == before && has.memory >= self.machine.memory {
+            if wanted == before && current.memory >= self.machine.memory {
                 continue;
             }
-            let more = self.home.try_share(self.spec, left, &self.machine).ok();
-            if let Some(more) = more.filter(|more| more.memory > has.memory) {
-                node.grant(more);
-                self.share = Some(more);
+            let new_share = self
+                .run_dir
+                .try_reserve_share(self.spec, left, &self.machine)
+                .ok();
+            if let Some(new_share) = new_share.filter(|new_share| new_share.memory > current.memory)
+            {
+                node.grant(new_share);
+                self.share = Some(new_share);
             }
         }
         std::future::pending().await
     }
 
-    /// With those that failed or were cancelled, which `job retry` may begin at any moment.
+    /// Counts incomplete tasks, including failed and cancelled ones, which `job retry` may restart at any time.
     fn tasks_left(&self) -> Option<u32> {
         let counts: prism_api::TaskCounts =
-            crate::directory::typed(&self.home.view()?["counts"]).ok()?;
+            crate::directory::typed(&self.run_dir.view()?["counts"]).ok()?;
         counts
             .total
             .saturating_sub(counts.completed)
@@ -141,19 +151,20 @@ impl<'a> Admission<'a> {
     }
 }
 
-/// Has what a run waits for, which its node does not know.
-const WAITS: &str = "waits";
+/// File that records why a run is waiting. The run's node does not have this information.
+const WAIT_REASON_FILE: &str = "waits";
 
 impl RunDir {
-    pub(crate) fn note_wait(&self, why: Option<&str>) {
-        let _then_only_its_terminal_says_why = match why {
+    pub(crate) fn set_wait_reason(&self, why: Option<&str>) {
+        // On failure, the reason still appears on the run's own terminal.
+        let _ = match why {
             Some(why) => std::fs::write(self.wait_file(), why),
             None => std::fs::remove_file(self.wait_file()),
         };
     }
 
-    /// The file that says what the run is waiting for.
+    /// Path of the file that records why the run is waiting.
     pub fn wait_file(&self) -> std::path::PathBuf {
-        self.dir.join(WAITS)
+        self.dir.join(WAIT_REASON_FILE)
     }
 }

@@ -12,11 +12,11 @@ pub fn cache_dir() -> Option<PathBuf> {
     Some(dirs::state()?.join("cache"))
 }
 
-/// Those of an embedded node, by the variables that `prismd` reads.
+/// Builds an embedded node's image and egress settings from the environment variables that `prismd` reads.
 ///
 /// # Errors
-/// When a mirror is none.
-pub(crate) fn offers() -> Result<prism_daemon::OfferConfig, LocalError> {
+/// Fails if a registry, mirror, proxy or size is invalid.
+pub(crate) fn offer_config() -> Result<prism_daemon::OfferConfig, LocalError> {
     let list = |name| {
         Vec::from_iter(
             std::env::var(name)
@@ -25,7 +25,7 @@ pub(crate) fn offers() -> Result<prism_daemon::OfferConfig, LocalError> {
                 .map(str::to_owned),
         )
     };
-    let (usual, registries) = (
+    let (defaults, registries) = (
         prism_daemon::OfferConfig::default()
             .with_egress_proxy(&std::env::var("PRISM_EGRESS_PROXY").unwrap_or_default())
             .map_err(|why| LocalError::usage(format!("PRISM_EGRESS_PROXY: {why}")))?,
@@ -41,8 +41,8 @@ pub(crate) fn offers() -> Result<prism_daemon::OfferConfig, LocalError> {
     };
     Ok(prism_daemon::OfferConfig {
         registries,
-        image_cache: size("PRISM_IMAGE_CACHE")?.unwrap_or(usual.image_cache),
-        max_image_size: size("PRISM_MAX_IMAGE_SIZE")?.unwrap_or(usual.max_image_size),
-        ..usual
+        image_cache: size("PRISM_IMAGE_CACHE")?.unwrap_or(defaults.image_cache),
+        max_image_size: size("PRISM_MAX_IMAGE_SIZE")?.unwrap_or(defaults.max_image_size),
+        ..defaults
     })
 }

@@ -11,32 +11,38 @@ use prism_types::{Bytes, Resources};
 use crate::directory::RunDir;
 use crate::units;
 
-/// Has what a run may use, and where.
-pub(crate) const TAKEN: &str = "memory";
-/// Has what a run that waits needs for one task, and where.
-pub(crate) const NEEDS: &str = "needs";
-/// How often it is looked whether another run is over.
-const LOOK: Duration = Duration::from_millis(300);
+/// File that records a run's reserved memory and its host.
+pub(crate) const RESERVED_FILE: &str = "memory";
+/// File that records the memory that a waiting run needs for one task, and its host.
+pub(crate) const NEEDED_FILE: &str = "needs";
+/// Interval between checks for memory released by other runs.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// What a run may use at most: what as many ask for as can run at once of the tasks that are `left`.
-pub(crate) fn wanted(spec: &JobSpec, left: u32, machine: &Resources) -> Bytes {
-    let most = left.min(spec.concurrency.unwrap_or(u32::MAX));
-    let each = spec.reserves();
-    let at_once = each.times_in(machine, most.max(1));
-    Bytes(each.memory.0.saturating_mul(u64::from(at_once.max(1)))).max(largest(spec))
+/// Peak memory of a run: the total requested by as many of its `remaining` tasks as can run concurrently.
+pub(crate) fn peak_memory(spec: &JobSpec, remaining: u32, machine: &Resources) -> Bytes {
+    let max_tasks = remaining.min(spec.concurrency.unwrap_or(u32::MAX));
+    let per_task = spec.reserves();
+    let concurrent = per_task.times_in(machine, max_tasks.max(1));
+    Bytes(
+        per_task
+            .memory
+            .0
+            .saturating_mul(u64::from(concurrent.max(1))),
+    )
+    .max(largest_task_memory(spec))
 }
 
-/// The memory of its largest task.
-fn largest(spec: &JobSpec) -> Bytes {
+/// Memory reserved by the job's largest task.
+fn largest_task_memory(spec: &JobSpec) -> Bytes {
     let aggregate = spec.aggregate_reserves().unwrap_or(spec.reserves());
     aggregate.memory.max(spec.reserves().memory)
 }
 
-/// Which machine or container this is. Others may have the same home, and have memory of their own.
-fn place() -> String {
+/// Identifies this machine or container. Others may share the home directory but have their own memory.
+fn host_identity() -> String {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let container = std::fs::read_link("/proc/self/ns/pid").unwrap_or_default();
-    // Containers that share their processes still have a control group each, which they see as the root.
+    // Containers that share a PID namespace still have separate cgroups, which each sees as its root.
     let group = ["/sys/fs/cgroup/memory", "/sys/fs/cgroup"]
         .into_iter()
         .find_map(|dir| std::fs::metadata(dir).ok())
@@ -44,135 +50,145 @@ fn place() -> String {
     format!("{} {} {group}", boot.trim(), container.display())
 }
 
-/// Another run that goes on or waits.
+/// Another local run that is active or waiting.
 struct ConcurrentRun {
     name: String,
-    came: Option<SystemTime>,
-    taken: u64,
-    needs: u64,
+    arrived_at: Option<SystemTime>,
+    reserved: u64,
+    needed: u64,
 }
 
 impl RunDir {
-    /// Waits until what other runs leave is enough for a task of this one, and takes of it what its tasks can use. Answers what the
-    /// machine has for it then. What it has taken is free when it no longer runs.
-    pub async fn take_share(
+    /// Waits until other runs leave enough memory for one task, then reserves as much as this run
+    /// can use. Returns the capacity available to the run. The reservation ends when the run stops.
+    pub async fn reserve_share(
         &self,
         spec: &JobSpec,
         machine: Resources,
-        tell: impl Fn(&str),
+        report: impl Fn(&str),
     ) -> Resources {
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         loop {
-            let (free, others) = match self.try_share(spec, spec.task_count(), &machine) {
+            let (free, others) = match self.try_reserve_share(spec, spec.task_count(), &machine) {
                 Ok(share) => return share,
                 Err(why) => why,
             };
-            if told.is_empty() {
-                let _else_it_is_passed = std::fs::write(
-                    self.dir.join(NEEDS),
-                    format!("{} {}", largest(spec).0, place()),
+            if reported.is_empty() {
+                // On failure, later runs may overtake this one.
+                let _ = std::fs::write(
+                    self.dir.join(NEEDED_FILE),
+                    format!("{} {}", largest_task_memory(spec).0, host_identity()),
                 );
             }
-            if std::mem::replace(&mut told, others.clone()) != others {
-                tell(&format!(
+            if std::mem::replace(&mut reported, others.clone()) != others {
+                report(&format!(
                     "waiting for memory: a task requests {}, and other runs leave {} of this machine's memory ({})",
-                    units::size(largest(spec).0),
+                    units::size(largest_task_memory(spec).0),
                     units::size(free.0),
                     others.join(", "),
                 ));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// One look; what is free and who has the rest, if that is too little.
-    pub(crate) fn try_share(
+    /// Tries once to reserve memory. On failure, returns the free memory and the names of the blocking runs.
+    pub(crate) fn try_reserve_share(
         &self,
         spec: &JobSpec,
-        left: u32,
+        remaining: u32,
         machine: &Resources,
     ) -> Result<Resources, (Bytes, Vec<String>)> {
-        // Two that begin at once look one after the other. Where that cannot be, they share nothing.
-        let turn = File::create(self.root.join("memory.lock"));
-        let _held = turn.and_then(|turn| turn.lock().map(|()| turn));
-        let (here, above) = (place(), std::env::var("PRISM_JOB_ID").ok());
-        let others = self.neighbours(&here, above.as_deref());
-        let taken_since = |when| {
+        // Serialize concurrent reservations. If locking fails, proceed without coordination.
+        let lock_file = File::create(self.root.join("memory.lock"));
+        let _lock = lock_file.and_then(|lock_file| lock_file.lock().map(|()| lock_file));
+        let (host, parent_job) = (host_identity(), std::env::var("PRISM_JOB_ID").ok());
+        let others = self.concurrent_runs(&host, parent_job.as_deref());
+        let reserved_since = |when| {
             others
                 .iter()
-                .filter(|other| other.came >= when)
-                .fold(0u64, |sum, other| sum.saturating_add(other.taken))
+                .filter(|other| other.arrived_at >= when)
+                .fold(0u64, |sum, other| sum.saturating_add(other.reserved))
         };
-        // Those that came after one that waits leave it its room. A task's own run cannot wait for that: the task holds some.
-        let is_ahead =
-            |other: &&ConcurrentRun| other.needs > 0 && other.came < self.came() && above.is_none();
-        let kept = others
-            .iter()
-            .filter(is_ahead)
-            .map(|other| other.needs.saturating_add(taken_since(other.came)));
-        let taken = kept.fold(taken_since(None), u64::max);
-        let free = Bytes(machine.memory.0.saturating_sub(taken));
-        if free < largest(spec) && taken > 0 {
-            let in_the_way = others
+        // Later arrivals must leave room for a waiting run. A run started from a task is exempt,
+        // because that task already holds memory.
+        let is_ahead = |other: &&ConcurrentRun| {
+            other.needed > 0 && other.arrived_at < self.arrived_at() && parent_job.is_none()
+        };
+        let set_aside = others.iter().filter(is_ahead).map(|other| {
+            other
+                .needed
+                .saturating_add(reserved_since(other.arrived_at))
+        });
+        let reserved = set_aside.fold(reserved_since(None), u64::max);
+        let free = Bytes(machine.memory.0.saturating_sub(reserved));
+        if free < largest_task_memory(spec) && reserved > 0 {
+            let blockers = others
                 .iter()
-                .filter(|other| other.taken > 0 || is_ahead(other));
-            return Err((free, in_the_way.map(|other| other.name.clone()).collect()));
+                .filter(|other| other.reserved > 0 || is_ahead(other));
+            return Err((free, blockers.map(|other| other.name.clone()).collect()));
         }
-        let _mostly_not_there = std::fs::remove_file(self.dir.join(NEEDS));
-        let share = wanted(
+        // The file exists only if this run had to wait.
+        let _ = std::fs::remove_file(self.dir.join(NEEDED_FILE));
+        let share = peak_memory(
             spec,
-            left,
+            remaining,
             &Resources {
                 memory: free,
                 ..*machine
             },
         )
         .min(free);
-        let _ = std::fs::write(self.dir.join(TAKEN), format!("{} {here}", share.0));
+        let _ = std::fs::write(self.dir.join(RESERVED_FILE), format!("{} {host}", share.0));
         Ok(Resources {
             memory: free,
             ..*machine
         })
     }
 
-    fn came(&self) -> Option<SystemTime> {
+    fn arrived_at(&self) -> Option<SystemTime> {
         self.dir
-            .join(crate::claim::RUNNING)
+            .join(crate::claim::RUNNING_FILE)
             .metadata()
             .ok()?
             .modified()
             .ok()
     }
 
-    /// The bytes that one of its files has for this machine.
-    fn noted(&self, file: &str, here: &str) -> u64 {
+    /// Reads the byte count from a reservation file. Returns 0 if the file belongs to another host.
+    fn recorded_bytes(&self, file: &str, host: &str) -> u64 {
         let text = std::fs::read_to_string(self.dir.join(file)).unwrap_or_default();
-        let (bytes, there) = text.trim().split_once(' ').unwrap_or((text.trim(), here));
-        bytes.parse().ok().filter(|_| there == here).unwrap_or(0)
+        let (bytes, recorded_host) = text.trim().split_once(' ').unwrap_or((text.trim(), host));
+        bytes
+            .parse()
+            .ok()
+            .filter(|_| recorded_host == host)
+            .unwrap_or(0)
     }
 
-    /// Without the run that this one is a task of, which would wait for it.
-    fn neighbours(&self, here: &str, above: Option<&str>) -> Vec<ConcurrentRun> {
-        let beside = std::fs::read_dir(&self.root)
+    /// Lists the other active runs. Excludes the parent run whose task started this one, because
+    /// waiting for it would deadlock.
+    fn concurrent_runs(&self, host: &str, parent_job: Option<&str>) -> Vec<ConcurrentRun> {
+        let entries = std::fs::read_dir(&self.root)
             .into_iter()
             .flatten()
             .flatten();
-        beside
+        entries
             .map(|entry| Self {
                 root: self.root.clone(),
                 dir: entry.path(),
             })
             .filter(|other| other.dir != self.dir && other.is_running())
-            .filter(|other| other.job().is_none_or(|(id, _)| Some(&*id) != above))
+            .filter(|other| other.job().is_none_or(|(id, _)| Some(&*id) != parent_job))
             .map(|other| ConcurrentRun {
                 name: other
                     .job()
                     .map_or("a run that is starting".to_owned(), |(_, name)| name),
-                came: other.came(),
-                taken: other.noted(TAKEN, here),
-                needs: other
+                arrived_at: other.arrived_at(),
+                reserved: other.recorded_bytes(RESERVED_FILE, host),
+                needed: other
                     .suspended_holder()
-                    .map_or(other.noted(NEEDS, here), |_| 0),
+                    .map_or(other.recorded_bytes(NEEDED_FILE, host), |_| 0),
             })
             .collect()
     }
@@ -197,18 +213,22 @@ mod tests {
     }
 
     fn locked(root: &std::path::Path, digest: &str) -> (RunDir, File) {
-        let home = RunDir::under(root.to_owned(), digest);
-        let lock = home.mark_running().unwrap().unwrap();
-        (home, lock)
+        let run_dir = RunDir::under(root.to_owned(), digest);
+        let lock = run_dir.mark_running().unwrap().unwrap();
+        (run_dir, lock)
     }
 
     #[test]
-    fn a_run_takes_what_its_tasks_can_use_at_once() {
-        let of = |text: &str| wanted(&spec(text), spec(text).task_count(), &machine()).0 >> 20;
-        assert_eq!(of("job: a\ncommand: [x]\narray: 9\n"), 512);
-        assert_eq!(of("job: a\ncommand: [x]\narray: 9\nconcurrency: 1\n"), 256);
+    fn a_run_reserves_memory_for_its_concurrent_tasks() {
+        let peak_mib =
+            |text: &str| peak_memory(&spec(text), spec(text).task_count(), &machine()).0 >> 20;
+        assert_eq!(peak_mib("job: a\ncommand: [x]\narray: 9\n"), 512);
         assert_eq!(
-            of("job: a\ncommand: [x]\nresources: {memory: 900Mi}\narray: 2\n"),
+            peak_mib("job: a\ncommand: [x]\narray: 9\nconcurrency: 1\n"),
+            256
+        );
+        assert_eq!(
+            peak_mib("job: a\ncommand: [x]\nresources: {memory: 900Mi}\narray: 2\n"),
             900
         );
     }
@@ -219,50 +239,77 @@ mod tests {
         let (first, _first) = locked(root.path(), "aaaa");
         let (second, _second) = locked(root.path(), "bbbb");
         let list = spec("job: a\ncommand: [x]\nresources: {memory: 400Mi}\narray: 4\n");
-        first.try_share(&list, 4, &machine()).unwrap();
-        assert!(second.try_share(&list, 4, &machine()).is_err());
-        first.try_share(&list, 1, &machine()).unwrap();
-        assert!(second.try_share(&list, 4, &machine()).is_ok());
-        assert_eq!(second.noted(TAKEN, &place()), 400 << 20, "whole tasks");
+        first.try_reserve_share(&list, 4, &machine()).unwrap();
+        assert!(second.try_reserve_share(&list, 4, &machine()).is_err());
+        first.try_reserve_share(&list, 1, &machine()).unwrap();
+        assert!(second.try_reserve_share(&list, 4, &machine()).is_ok());
+        assert_eq!(
+            second.recorded_bytes(RESERVED_FILE, &host_identity()),
+            400 << 20,
+            "whole tasks"
+        );
     }
 
     #[tokio::test]
-    async fn a_run_that_waits_is_passed_only_by_what_cannot_delay_it() {
+    async fn a_waiting_run_is_overtaken_only_by_runs_that_cannot_delay_it() {
         let root = tempfile::tempdir().unwrap();
         let runs = [1, 2, 3, 4].map(|n| {
-            let (home, lock) = locked(root.path(), &n.to_string());
+            let (run_dir, lock) = locked(root.path(), &n.to_string());
             lock.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(n))
                 .unwrap();
-            (home, lock)
+            (run_dir, lock)
         });
         let [first, large, small, late] = runs;
-        let of = |mib: u32| {
+        let job_with_mib = |mib: u32| {
             spec(&format!(
                 "job: a\ncommand: [x]\nresources: {{memory: {mib}Mi}}\n"
             ))
         };
-        first.0.try_share(&of(400), 1, &machine()).unwrap();
-        let waited =
-            futures::FutureExt::now_or_never(large.0.take_share(&of(700), machine(), |_| ()));
+        first
+            .0
+            .try_reserve_share(&job_with_mib(400), 1, &machine())
+            .unwrap();
+        let waited = futures::FutureExt::now_or_never(large.0.reserve_share(
+            &job_with_mib(700),
+            machine(),
+            |_| (),
+        ));
         assert_eq!(waited, None);
-        assert!(small.0.try_share(&of(200), 1, &machine()).is_ok());
-        assert!(late.0.try_share(&of(200), 1, &machine()).is_err());
+        assert!(
+            small
+                .0
+                .try_reserve_share(&job_with_mib(200), 1, &machine())
+                .is_ok()
+        );
+        assert!(
+            late.0
+                .try_reserve_share(&job_with_mib(200), 1, &machine())
+                .is_err()
+        );
         first.1.unlock().unwrap();
-        assert!(large.0.try_share(&of(700), 1, &machine()).is_ok());
+        assert!(
+            large
+                .0
+                .try_reserve_share(&job_with_mib(700), 1, &machine())
+                .is_ok()
+        );
     }
 
     #[test]
-    fn what_another_run_may_use_is_not_free_until_it_is_over() {
+    fn a_reservation_lasts_until_its_run_finishes() {
         let root = tempfile::tempdir().unwrap();
-        let (first, held) = locked(root.path(), "aaaa");
-        let (second, _held) = locked(root.path(), "bbbb");
+        let (first, lock) = locked(root.path(), "aaaa");
+        let (second, _lock) = locked(root.path(), "bbbb");
         let large = spec("job: a\ncommand: [x]\nresources: {memory: 600Mi}\narray: 2\n");
         let small = spec("job: a\ncommand: [x]\n");
-        assert_eq!(first.try_share(&large, 2, &machine()).unwrap(), machine());
-        let left = second.try_share(&small, 1, &machine()).unwrap();
-        assert_eq!(left.memory, Bytes::mib(400));
-        assert!(second.try_share(&large, 2, &machine()).is_err());
-        drop(held);
-        assert!(second.try_share(&large, 2, &machine()).is_ok());
+        assert_eq!(
+            first.try_reserve_share(&large, 2, &machine()).unwrap(),
+            machine()
+        );
+        let remaining = second.try_reserve_share(&small, 1, &machine()).unwrap();
+        assert_eq!(remaining.memory, Bytes::mib(400));
+        assert!(second.try_reserve_share(&large, 2, &machine()).is_err());
+        drop(lock);
+        assert!(second.try_reserve_share(&large, 2, &machine()).is_ok());
     }
 }

@@ -11,38 +11,39 @@ use crate::RunObserver;
 use crate::directory::{Lock, RunDir};
 use crate::units;
 
-/// Locked by the process that runs the job. `lock` is held by whoever only reads a finished run too.
-pub(crate) const RUNNING: &str = "running";
-/// How often it is looked whether a reader is gone.
-const LOOK: Duration = Duration::from_millis(200);
+/// File locked by the process that runs the job. In contrast, `lock` is also held by readers of a finished run.
+pub(crate) const RUNNING_FILE: &str = "running";
+/// Interval between checks for a reader releasing the directory.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A directory that this process runs in.
+/// A run directory that this process has locked for its run.
 #[derive(Debug)]
 pub struct RunClaim {
-    /// The directory.
-    pub home: RunDir,
-    /// Whether it is another than that of the last run, so that nothing in it is to be gone on with.
+    /// The claimed directory.
+    pub run_dir: RunDir,
+    /// Whether this is a different directory from the last run's, in which case nothing in it may be resumed.
     pub is_spare: bool,
     _locks: (Lock, Vec<File>),
 }
 
 impl RunDir {
-    /// That of the run of this content which goes on, or was interrupted, or was the last.
+    /// Finds the directory for a content digest, preferring an active run, then a resumable one, then the latest.
     ///
     /// # Errors
-    /// As [`RunDir::of`].
-    pub fn last_of(digest: &str) -> Result<Self, LocalError> {
+    /// See [`RunDir::of`].
+    pub fn latest_for_digest(digest: &str) -> Result<Self, LocalError> {
         let first = Self::of(digest)?;
-        let all = first.of_same_content();
+        let all = first.with_same_content();
         let newest = all.iter().filter_map(Self::job).max();
-        let last = all.into_iter().max_by_key(|home| {
-            let ran = home
+        let last = all.into_iter().max_by_key(|run_dir| {
+            let ran_at = run_dir
                 .dir
                 .join("job")
                 .metadata()
                 .and_then(|job| job.modified());
-            let is_open = home.is_unfinished() || home.job() == newest && home.has_work_to_keep();
-            (home.is_running(), is_open, ran.ok())
+            let is_resumable =
+                run_dir.is_unfinished() || run_dir.job() == newest && run_dir.has_resumable_work();
+            (run_dir.is_running(), is_resumable, ran_at.ok())
         });
         Ok(last.unwrap_or(first))
     }
@@ -52,27 +53,28 @@ impl RunDir {
         name.split('-').next().unwrap_or_default().to_owned()
     }
 
-    fn of_same_content(&self) -> Vec<Self> {
+    fn with_same_content(&self) -> Vec<Self> {
         let (mut all, own) = (Self::all(), self.content_name());
-        all.retain(|home| home.content_name() == own);
+        all.retain(|run_dir| run_dir.content_name() == own);
         all
     }
 
-    /// Whether a process runs it, or waits to.
+    /// Whether a process is executing this run or waiting to start it.
     pub fn is_running(&self) -> bool {
-        self.is_held(RUNNING)
+        self.is_held(RUNNING_FILE)
     }
 
-    /// Says that this process runs it, as long as the file is open; `None` when another does.
+    /// Marks the run as active for as long as the returned file is open. Returns `None` if another
+    /// process is running it.
     ///
     /// # Errors
-    /// When the directory cannot be written.
+    /// Fails if the directory is not writable.
     pub fn mark_running(&self) -> Result<Option<File>, LocalError> {
         let file = crate::dirs::create_private(&self.dir)
-            .and_then(|()| File::create(self.dir.join(RUNNING)))
+            .and_then(|()| File::create(self.dir.join(RUNNING_FILE)))
             .map_err(|e| self.fail("prepare", &e))?;
         if file.try_lock().is_err() {
-            // Whoever only looks has it for a moment.
+            // Retry once, because a status check holds the lock briefly.
             std::thread::sleep(Duration::from_millis(20));
             match file.try_lock() {
                 Ok(()) => {}
@@ -80,22 +82,22 @@ impl RunDir {
                 Err(TryLockError::Error(e)) => return Err(self.fail("prepare", &e)),
             }
         }
-        // What an earlier run here took is not this one's.
+        // Clear the reservation and ticket of the previous run in this directory.
         for name in [
-            crate::capacity::TAKEN,
-            crate::capacity::NEEDS,
-            crate::single_instance::TICKET,
+            crate::capacity::RESERVED_FILE,
+            crate::capacity::NEEDED_FILE,
+            crate::single_instance::TICKET_FILE,
         ] {
             let _ = std::fs::remove_file(self.dir.join(name));
         }
-        self.note_wait(None);
+        self.set_wait_reason(None);
         Ok(Some(file))
     }
 
-    /// Takes this directory or another for a run.
+    /// Claims this directory, or a spare one, for a run.
     ///
     /// # Errors
-    /// When the same runs already and none is to run beside it, or a directory cannot be made.
+    /// Fails if the same run is active and a concurrent one is not allowed, or a directory cannot be created.
     pub async fn claim(
         &self,
         new: bool,
@@ -108,40 +110,40 @@ impl RunDir {
                 false => Err(self.already_running()),
             };
         };
-        if self.sweep().is_none() && (new || !self.has_work_to_keep()) && self.is_full() {
+        if self.sweep().is_none() && (new || !self.has_resumable_work()) && self.is_full() {
             return self.claim_spare(vec![running]);
         }
-        let mut looks = 0;
+        let mut polls = 0;
         loop {
             if let Some(lock) = self.try_lock()? {
                 return Ok(RunClaim {
-                    home: self.clone(),
+                    run_dir: self.clone(),
                     is_spare: false,
                     _locks: (lock, vec![running]),
                 });
             }
-            looks += 1;
-            if looks > 1 && (new || !self.has_work_to_keep()) {
+            polls += 1;
+            if polls > 1 && (new || !self.has_resumable_work()) {
                 return self.claim_spare(vec![running]);
             }
-            if looks == 2 {
+            if polls == 2 {
                 let pid = self
                     .holder()
                     .map_or(String::new(), |pid| format!(" (pid {pid})"));
                 out.note(&format!("waiting for a command that is reading the previous run{pid}; use --new to start a separate run"));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn has_work_to_keep(&self) -> bool {
+    fn has_resumable_work(&self) -> bool {
         let is_partial = |view: serde_json::Value| {
             view["status"] != JobState::Completed.as_str() && view["counts"]["completed"] != 0
         };
         self.is_unfinished() || self.view().is_some_and(is_partial)
     }
 
-    /// A further directory for the same content; not made yet.
+    /// Names an additional directory for the same content, without creating it.
     pub(crate) fn spare(&self) -> Self {
         let (now, pid) = (units::now().0, std::process::id());
         Self {
@@ -152,21 +154,24 @@ impl RunDir {
         }
     }
 
-    fn claim_spare(&self, mut held: Vec<File>) -> Result<RunClaim, LocalError> {
-        let mut free = self.of_same_content();
-        free.retain(|home| {
-            home.dir != self.dir && !home.is_unfinished() && !home.is_locked() && !home.is_full()
+    fn claim_spare(&self, mut locks: Vec<File>) -> Result<RunClaim, LocalError> {
+        let mut free = self.with_same_content();
+        free.retain(|run_dir| {
+            run_dir.dir != self.dir
+                && !run_dir.is_unfinished()
+                && !run_dir.is_locked()
+                && !run_dir.is_full()
         });
         free.push(self.spare());
-        for home in free {
-            if let Some(running) = home.mark_running()?
-                && let Some(lock) = home.try_lock()?
+        for run_dir in free {
+            if let Some(running) = run_dir.mark_running()?
+                && let Some(lock) = run_dir.try_lock()?
             {
-                held.push(running);
+                locks.push(running);
                 return Ok(RunClaim {
-                    home,
+                    run_dir,
                     is_spare: true,
-                    _locks: (lock, held),
+                    _locks: (lock, locks),
                 });
             }
         }

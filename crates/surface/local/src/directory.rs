@@ -254,8 +254,11 @@ impl RunDir {
         let pid = self
             .holder()
             .map_or(String::new(), |p| format!(" (pid {p})"));
-        let (place, there) = match self.offered_elsewhere() {
-            Some(host) => (format!(" {}", crate::endpoint::elsewhere(&host)), " there"),
+        let (place, there) = match self.remote_host() {
+            Some(host) => (
+                format!(" {}", crate::endpoint::describe_remote_host(&host)),
+                " there",
+            ),
             None => (pid, ""),
         };
         let text = format!("this file is already running{place}; nothing was started");

@@ -10,25 +10,25 @@ use crate::directory::RunDir;
 use crate::directory::typed;
 use crate::units::now;
 
-fn home_of(spec: &JobSpec) -> Result<RunDir, LocalError> {
+fn record_dir(spec: &JobSpec) -> Result<RunDir, LocalError> {
     RunDir::of(&crate::digest::hex_digest(&format!(
         "refused {}/{}",
         spec.namespace, spec.name
     )))
 }
 
-/// Removes the last refusal of its name.
-pub fn forget(spec: &JobSpec) -> Result<(), LocalError> {
-    let home = home_of(spec)?;
-    match std::fs::remove_dir_all(&home.dir) {
-        Err(e) if home.job().is_some() => Err(home.fail("remove", &e)),
+/// Removes the recorded dependency failure for this job name, if any.
+pub fn clear(spec: &JobSpec) -> Result<(), LocalError> {
+    let run_dir = record_dir(spec)?;
+    match std::fs::remove_dir_all(&run_dir.dir) {
+        Err(e) if run_dir.job().is_some() => Err(run_dir.fail("remove", &e)),
         _ => Ok(()),
     }
 }
 
-/// Keeps one.
-pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalError> {
-    let (home, now, total) = (home_of(spec)?, now(), u64::from(spec.task_count()));
+/// Records a dependency failure as a cancelled job.
+pub fn record(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalError> {
+    let (run_dir, now, total) = (record_dir(spec)?, now(), u64::from(spec.task_count()));
     let view = JobView {
         id: JobId::new(now.0, std::process::id().into()),
         name: spec.name.to_string(),
@@ -69,24 +69,24 @@ pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalEr
         finished: Some(now),
         spec: None,
     };
-    // Who else has the lock keeps the same.
-    if let Some(_lock) = home.try_lock()? {
-        home.save_view(&serde_json::json!(view));
-        home.record_job(&spec.name, &view.id.to_string());
+    // Any other holder of the lock is recording the same failure.
+    if let Some(_lock) = run_dir.try_lock()? {
+        run_dir.save_view(&serde_json::json!(view));
+        run_dir.record_job(&spec.name, &view.id.to_string());
     }
     Ok(())
 }
 
-/// The job of this name or id, if it is such a one.
-pub fn refused_view(job: &str) -> Option<serde_json::Value> {
+/// Returns the view of the job with this name or ID, if it is a recorded dependency failure.
+pub fn rejected_view(job: &str) -> Option<serde_json::Value> {
     RunDir::of_job(job)
-        .filter(|home| home.refusal().is_some())?
+        .filter(|run_dir| run_dir.dependency_error().is_some())?
         .view()
 }
 
 impl RunDir {
-    /// What is told to whoever asks for more of its job, if that is such a one.
-    pub fn refusal(&self) -> Option<LocalError> {
+    /// Returns the error for commands that need the job's data, if this directory holds only a dependency failure.
+    pub fn dependency_error(&self) -> Option<LocalError> {
         let job: JobView = typed(&self.view().filter(|_| !self.data().exists())?).ok()?;
         let why = job
             .message

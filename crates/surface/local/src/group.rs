@@ -14,71 +14,71 @@ use crate::directory::RunDir;
 use crate::directory::typed;
 use crate::units::now;
 
-/// Of the files that keep it.
+/// File extension of group histories.
 pub(crate) const EXTENSION: &str = "after";
 
-/// A group that a run is to follow.
+/// A group that a run depends on.
 #[derive(Debug)]
 pub struct Group {
-    /// Those of its jobs that count, each with its directory.
+    /// The group's jobs that count as dependencies, each with its run directory.
     pub counted: Vec<(Value, RunDir)>,
     history: GroupHistory,
-    /// Later than all of the group, whatever the clock says.
-    this_try: JobId,
+    /// An ID for this attempt that sorts after every job in the group, even if the clock moved back.
+    attempt_id: JobId,
     file: PathBuf,
 }
 
 impl Group {
-    /// `None` if no job of it ran here.
-    pub fn followed_by(spec: &JobSpec, name: &str) -> Option<Self> {
+    /// Loads the group `name` as a dependency of `spec`. Returns `None` if none of its jobs ran locally.
+    pub fn load(spec: &JobSpec, name: &str) -> Option<Self> {
         let mut jobs: Vec<(JobView, Value, RunDir)> = Vec::new();
-        for home in RunDir::of_namespace() {
-            let views = home.earlier_views().into_iter().chain(home.view());
+        for run_dir in RunDir::of_namespace() {
+            let views = run_dir.earlier_views().into_iter().chain(run_dir.view());
             let views = views
                 .filter(|view| view["group"] == name)
-                .map(|view| home.interrupted_as_cancelled(view));
-            jobs.extend(views.filter_map(|view| Some((typed(&view).ok()?, view, home.clone()))));
+                .map(|view| run_dir.interrupted_as_cancelled(view));
+            jobs.extend(views.filter_map(|view| Some((typed(&view).ok()?, view, run_dir.clone()))));
         }
         jobs.sort_by_key(|(job, ..)| job.id);
-        let this_try = JobId::new(now().0.max(jobs.last()?.0.id.0.unix_ms()), u128::MAX);
-        jobs.retain(|(job, ..)| !spec.is_own_in(name, &job.name));
+        let attempt_id = JobId::new(now().0.max(jobs.last()?.0.id.0.unix_ms()), u128::MAX);
+        jobs.retain(|(job, ..)| !spec.has_group_and_name(name, &job.name));
 
         let digest = crate::digest::hex_digest(&format!("{}/{}/{name}", spec.namespace, spec.name));
         let file = RunDir::of(&digest).ok()?.dir.with_extension(EXTENSION);
-        // Without it all of the group counts.
-        let kept = std::fs::read(&file).unwrap_or_default();
-        let history: GroupHistory = serde_json::from_slice(&kept).unwrap_or_default();
+        // Without a history, every job in the group counts.
+        let saved = std::fs::read(&file).unwrap_or_default();
+        let history: GroupHistory = serde_json::from_slice(&saved).unwrap_or_default();
         let members = jobs.iter().map(|(job, ..)| GroupMember {
             id: job.id,
             name: &job.name,
-            is_later_step: job
+            is_downstream: job
                 .after
                 .iter()
                 .any(|entry| required_target(entry) == Some(spec.name.as_str())),
             state: job.status,
         });
-        let ids = history.counted(&members.collect::<Vec<_>>());
+        let ids = history.select_dependencies(&members.collect::<Vec<_>>());
         jobs.retain(|(job, ..)| ids.binary_search(&job.id).is_ok());
         Some(Self {
             counted: jobs.into_iter().map(|(_, view, at)| (view, at)).collect(),
             history,
-            this_try,
+            attempt_id,
             file,
         })
     }
 
-    /// Keeps that the run was refused for a failure.
-    pub fn note_refused(mut self) -> Result<(), LocalError> {
-        self.history.tries.insert(0, self.this_try);
+    /// Records that the run was rejected because a dependency failed.
+    pub fn record_rejected(mut self) -> Result<(), LocalError> {
+        self.history.tries.insert(0, self.attempt_id);
         self.save()
     }
 
-    /// Keeps that it runs.
-    pub fn note_followed(mut self) -> Result<(), LocalError> {
-        // `followed_by` has already parsed each of these views.
+    /// Records that the run started after the group's jobs.
+    pub fn record_started(mut self) -> Result<(), LocalError> {
+        // `load` has already parsed each of these views.
         let ids = self.counted.iter().map(|(view, _)| typed(&view["id"]));
         self.history = GroupHistory {
-            ran: Some(self.this_try),
+            ran: Some(self.attempt_id),
             after: ids.flatten().collect(),
             tries: Vec::new(),
         };
@@ -96,11 +96,11 @@ impl Group {
     }
 }
 
-/// The field of an interrupted run's view that has the words after `prismctl run`.
+/// The field in an interrupted run's view that holds its `prismctl run` arguments.
 pub const INTERRUPTED: &str = "interrupted";
 
 impl RunDir {
-    /// A view of a job here. One that was interrupted counts as cancelled: nothing may ever go on with it.
+    /// Marks a job's view as cancelled if the run was interrupted, because it may never be resumed.
     pub fn interrupted_as_cancelled(&self, mut view: Value) -> Value {
         if view["finished"].is_null()
             && !self.is_running()

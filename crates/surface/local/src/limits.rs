@@ -6,10 +6,11 @@ use prism_types::{JobState, Resources};
 
 use crate::labels::RUN_LABEL;
 
-/// What the runs of a file are recognised by, whatever its limits. Only a job of several tasks has something to keep.
+/// Computes a digest that identifies a file's runs regardless of their limits. Only jobs with
+/// several tasks get one, because only they can have partial results to reuse.
 pub fn work_digest(file: &Submission) -> Option<String> {
-    let has_room = file.spec.labels.len() + 2 <= prism_spec::limits::LABELS_MAX;
-    (file.spec.sweep().is_none() && file.spec.task_count() > 1 && has_room).then(|| {
+    let labels_fit = file.spec.labels.len() + 2 <= prism_spec::limits::LABELS_MAX;
+    (file.spec.sweep().is_none() && file.spec.task_count() > 1 && labels_fit).then(|| {
         let mut work = file.clone();
         (work.spec.resources, work.spec.timeout) = (Resources::default(), None);
         (work.spec.concurrency, work.spec.retries, work.spec.priority) = (None, 0, 0);
@@ -17,18 +18,24 @@ pub fn work_digest(file: &Submission) -> Option<String> {
     })
 }
 
-/// Whether a run has tasks to keep and others to run.
+/// Whether a run has both completed and incomplete tasks.
 pub fn is_partial(run: &JobView) -> bool {
     run.status != JobState::Completed && run.counts.completed > 0
 }
 
-/// Asks for the rest of a run. That of another digest gets the file's limits, and is the file's from then on.
+/// Builds the request that retries a run's incomplete tasks. A run with a different digest adopts
+/// the file's limits and digest.
 pub fn retry(run: &JobView, file: &JobSpec, digest: &str) -> ApiRequest<(), JobView> {
-    let ask = routes::JobRetry.at(run.id.to_string());
-    if run.labels.get(RUN_LABEL).is_some_and(|its| its == digest) {
-        return ask;
+    let request = routes::JobRetry.at(run.id.to_string());
+    if run
+        .labels
+        .get(RUN_LABEL)
+        .is_some_and(|label| label == digest)
+    {
+        return request;
     }
-    ask.query("cpu", file.resources.cpu)
+    request
+        .query("cpu", file.resources.cpu)
         .query("memory", file.resources.memory.0)
         .query("disk", file.resources.disk.0)
         .query(

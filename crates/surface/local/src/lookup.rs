@@ -6,29 +6,29 @@ use prism_types::Name;
 
 use crate::directory::RunDir;
 
-/// The one that this command works in. Without it a name means a run of any, as on a server.
+/// This command's namespace. If unset, a name matches runs in any namespace, as on a server.
 static NAMESPACE: OnceLock<Name> = OnceLock::new();
 
-/// Has names, groups and lists mean the runs of one namespace for the rest of the command.
-pub fn work_in(namespace: &Name) {
+/// Restricts names, groups and listings to one namespace for the rest of the command.
+pub fn set_namespace(namespace: &Name) {
     NAMESPACE.get_or_init(|| namespace.clone());
 }
 
 impl RunDir {
-    /// Those of the runs of the command's namespace.
+    /// Returns the run directories in the command's namespace.
     pub fn of_namespace() -> impl Iterator<Item = Self> {
         Self::all().into_iter().filter(Self::is_in_namespace)
     }
 
     fn is_in_namespace(&self) -> bool {
-        let is_in = |own: &Name| {
+        let is_in = |namespace: &Name| {
             self.view()
-                .is_none_or(|view| view["namespace"] == own.as_str())
+                .is_none_or(|view| view["namespace"] == namespace.as_str())
         };
         NAMESPACE.get().is_none_or(is_in)
     }
 
-    /// That of the job of this id, or of the newest of this name, as a server takes names.
+    /// Finds the directory of the job with this ID, or of the newest job with this name, as a server resolves names.
     pub fn of_job(job: &str) -> Option<Self> {
         let all = Self::all_of_job(job);
         // A sweep that is extended counts as new.
@@ -36,23 +36,28 @@ impl RunDir {
         sweep.or_else(|| all.into_iter().max_by_key(Self::job))
     }
 
-    /// Those of all, the one that ran last first.
+    /// Finds the directories of all jobs with this name or ID, most recently run first.
     pub fn all_of_job(job: &str) -> Vec<Self> {
-        let named = Self::all().into_iter().filter_map(|home| {
-            let (id, name) = match home.has_earlier_job(job) {
+        let matching = Self::all().into_iter().filter_map(|run_dir| {
+            let (id, name) = match run_dir.has_earlier_job(job) {
                 true => (job.to_owned(), String::new()),
-                false => home.job()?,
+                false => run_dir.job()?,
             };
-            // One that failed is gone on with under its first id, so ids do not say which ran last.
-            let ran = home
+            // A failed run resumes under its original ID, so IDs do not show which job ran last.
+            let ran_at = run_dir
                 .dir
                 .join("job")
                 .metadata()
                 .and_then(|job| job.modified());
-            (job == id || job == name && home.is_in_namespace()).then_some((ran.ok(), home))
+            (job == id || job == name && run_dir.is_in_namespace())
+                .then_some((ran_at.ok(), run_dir))
         });
-        let mut named: Vec<_> = named.collect();
-        named.sort_by_key(|(ran, _)| *ran);
-        named.into_iter().rev().map(|(_, home)| home).collect()
+        let mut matching: Vec<_> = matching.collect();
+        matching.sort_by_key(|(ran_at, _)| *ran_at);
+        matching
+            .into_iter()
+            .rev()
+            .map(|(_, run_dir)| run_dir)
+            .collect()
     }
 }

@@ -46,7 +46,7 @@ impl LocalNode {
             cache_dir: crate::cache::cache_dir()
                 .filter(|dir| crate::dirs::create_private(dir).is_ok())
                 .unwrap_or_else(|| data.clone()),
-            offers: crate::cache::offers()?,
+            offers: crate::cache::offer_config()?,
             guests,
         })
         .await
@@ -65,7 +65,7 @@ impl LocalNode {
 
     /// Publishes the node's endpoint to other processes of this account.
     pub fn publish(&self, run_dir: &RunDir) -> PublishedEndpoint {
-        run_dir.offer(&self.embedded.api_url, &self.embedded.token)
+        run_dir.publish_endpoint(&self.embedded.api_url, &self.embedded.token)
     }
 
     /// Shuts down gracefully. Running work is saved, or resumed by the next start.

@@ -7,31 +7,32 @@ use crate::LocalError;
 use crate::RunObserver;
 use crate::directory::RunDir;
 
-/// The words after `prismctl run` and the spec of the sweep that ran there.
-const SWEEP: &str = "sweep.json";
+/// File that stores a sweep's `prismctl run` arguments and spec.
+const SWEEP_FILE: &str = "sweep.json";
 
-/// So many of the last sweeps of its name a file may extend.
-pub const TRIED: u32 = 50;
+/// Number of recent runs with the same name that are considered for reuse.
+pub const REUSE_CANDIDATES_MAX: u32 = 50;
 
 impl RunDir {
-    /// Keeps which sweep runs here. Without it a file with more in it is another run.
-    pub fn note_sweep(&self, words: &str, spec: &JobSpec) {
+    /// Saves the sweep's arguments and spec. Without this record, a file that adds points starts a new run.
+    pub fn save_sweep(&self, run_args: &str, spec: &JobSpec) {
         if spec.sweep().is_some()
-            && let Ok(text) = serde_json::to_vec(&(words, spec))
+            && let Ok(text) = serde_json::to_vec(&(run_args, spec))
         {
-            let _ = std::fs::write(self.dir.join(SWEEP), text);
+            let _ = std::fs::write(self.dir.join(SWEEP_FILE), text);
         }
     }
 
-    /// What was kept so.
+    /// Loads the sweep's saved arguments and spec.
     pub fn sweep(&self) -> Option<(String, JobSpec)> {
-        serde_json::from_slice(&std::fs::read(self.dir.join(SWEEP)).ok()?).ok()
+        serde_json::from_slice(&std::fs::read(self.dir.join(SWEEP_FILE)).ok()?).ok()
     }
 
-    /// Takes over the directory of the last sweep of its name that this one extends, or of a job with other limits. Answers where to run.
+    /// Takes over the directory of the latest same-named sweep that `file` extends, or of a job
+    /// that differs only in its limits. Returns the directory to run in.
     ///
     /// # Errors
-    /// When that one still runs, so that its beams would be computed twice.
+    /// Fails if that sweep is still running, because its beams would be computed twice.
     pub fn inherit(self, file: &Submission, out: &impl RunObserver) -> Result<Self, LocalError> {
         let spec = &file.spec;
         let name = &spec.name;
@@ -52,11 +53,14 @@ impl RunDir {
                 .filter(|last| !last.is_locked())
                 .and_then(Self::view);
             let work = crate::limits::work_digest(file);
-            let same = earlier.iter().take(TRIED as usize).find_map(|home| {
-                let run: prism_api::JobView = crate::directory::typed(&home.view()?).ok()?;
-                (run.labels.get(crate::labels::WORK_LABEL)? == work.as_ref()?)
-                    .then_some((home, run))
-            });
+            let same = earlier
+                .iter()
+                .take(REUSE_CANDIDATES_MAX as usize)
+                .find_map(|run_dir| {
+                    let run: prism_api::JobView = crate::directory::typed(&run_dir.view()?).ok()?;
+                    (run.labels.get(crate::labels::WORK_LABEL)? == work.as_ref()?)
+                        .then_some((run_dir, run))
+                });
             if let Some((last, run)) = same
                 && crate::limits::is_partial(&run)
                 && let Some(_lock) = last.try_lock()?
@@ -64,13 +68,14 @@ impl RunDir {
             {
                 return self.take_over(last);
             }
-            // A list from which the bad lines were taken, or that has grown.
-            let is_alike = |total: u64| total.abs_diff(u64::from(spec.task_count())) <= total / 2;
+            // A similar task count suggests the same input list, with bad lines removed or new ones added.
+            let is_similar_size =
+                |total: u64| total.abs_diff(u64::from(spec.task_count())) <= total / 2;
             if is_new
                 && view.is_some_and(|v| {
                     v["status"] != JobState::Completed.as_str()
                         && v["counts"]["completed"].as_u64() > Some(0)
-                        && v["counts"]["total"].as_u64().is_some_and(is_alike)
+                        && v["counts"]["total"].as_u64().is_some_and(is_similar_size)
                 })
             {
                 out.note("this job differs from the last run with its name, so previously completed tasks run again too");
@@ -87,22 +92,26 @@ impl RunDir {
         out: &impl RunObserver,
     ) -> Result<Self, LocalError> {
         let (spec, name) = (&file.spec, &file.spec.name);
-        let mut refused = Vec::new();
-        let extends = |home: &&Self| {
-            let old = home
+        let mut rejections = Vec::new();
+        let extends = |run_dir: &&Self| {
+            let old = run_dir
                 .sweep()
                 .filter(|(_, old)| old.namespace == spec.namespace);
             old.is_some_and(|(_, mut old)| {
-                // The file's environments are no volumes yet.
+                // The file's environments have not been converted to volumes yet.
                 old.volumes
                     .retain(|volume| !file.local.environments.contains(&volume.at));
-                old.extended(spec, ExtendPolicy::OnlyItsOwn)
-                    .map_err(|why| refused.push(why))
+                old.extended(spec, ExtendPolicy::RequireSuperset)
+                    .map_err(|why| rejections.push(why))
                     .is_ok()
             })
         };
-        let Some(last) = earlier.iter().take(TRIED as usize).find(extends) else {
-            if let Some(why) = refused.first() {
+        let Some(last) = earlier
+            .iter()
+            .take(REUSE_CANDIDATES_MAX as usize)
+            .find(extends)
+        else {
+            if let Some(why) = rejections.first() {
                 out.note(&format!(
                     "starting a new run, separate from the earlier {name}: {why}"
                 ));
@@ -124,13 +133,13 @@ impl RunDir {
     }
 
     fn take_over(self, last: &Self) -> Result<Self, LocalError> {
-        let own = match self.data().exists() {
+        let target = match self.data().exists() {
             true => self.spare(),
             false => self,
         };
-        // What is there has no data.
-        let _ = std::fs::remove_dir_all(&own.dir);
-        std::fs::rename(&last.dir, &own.dir).map_err(|e| own.fail("take over", &e))?;
-        Ok(own)
+        // The target directory holds no node data, so it is safe to remove.
+        let _ = std::fs::remove_dir_all(&target.dir);
+        std::fs::rename(&last.dir, &target.dir).map_err(|e| target.fail("take over", &e))?;
+        Ok(target)
     }
 }

@@ -10,13 +10,13 @@ use prism_types::TimeMs;
 
 use crate::dirs;
 
-/// Sealed in the state directory, with a key in that of the settings.
+/// Secrets stored encrypted in the state directory. The key is in the configuration directory.
 #[derive(Debug)]
 pub struct Secrets(PathBuf);
 
 impl Secrets {
     /// The current user's secrets.
-    pub fn here() -> io::Result<Self> {
+    pub fn for_current_user() -> io::Result<Self> {
         Ok(Self(
             dirs::state()
                 .ok_or(io::ErrorKind::NotFound)?
@@ -29,8 +29,8 @@ impl Secrets {
             .ok_or(io::ErrorKind::NotFound)?
             .join("secrets.key");
         prism_fs::private_dir(&self.0)?;
-        let turn = std::fs::File::open(&self.0)?;
-        turn.lock()?;
+        let lock_file = std::fs::File::open(&self.0)?;
+        lock_file.lock()?;
         if !path.exists() {
             replace(&path, &SealingKey::generate().0)?;
         }

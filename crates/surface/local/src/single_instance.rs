@@ -9,78 +9,80 @@ use prism_spec::JobSpec;
 use crate::LocalError;
 use crate::directory::RunDir;
 
-/// Has the number of a run in the queue, and whose queue that is.
-pub(crate) const TICKET: &str = "ticket";
-/// How often it is looked whether the earlier ones are over.
-const LOOK: Duration = Duration::from_millis(200);
+/// File that holds a run's ticket number and the name of its queue.
+pub(crate) const TICKET_FILE: &str = "ticket";
+/// Interval between checks for earlier runs finishing.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The place of a run among those of its name. One that may run beside others has nobody ahead.
+/// A run's position in the queue for its name. A run without `single_instance` has no predecessors.
 #[derive(Debug, Default)]
 pub struct RunTicket {
     queue: String,
     ahead: Vec<(u64, RunDir)>,
-    /// Held until the job has its id: fences are made of ids, and have to be in the order of the queue.
-    entrance: Option<File>,
+    /// Held until the job has an ID. Fencing tokens derive from IDs and must follow queue order.
+    queue_lock: Option<File>,
 }
 
 impl RunTicket {
-    /// Whether no earlier run goes on.
-    pub fn has_come(&mut self) -> bool {
-        // The tasks of one that was killed go on until their lease ends. One that begins again has a later number.
+    /// Whether all earlier runs have finished.
+    pub fn is_first(&mut self) -> bool {
+        // A killed run's tasks continue until their lease expires. A restarted run gets a later number.
         self.ahead.retain(|(number, other)| {
-            other.number_in(&self.queue) == Some(*number)
+            other.ticket_number(&self.queue) == Some(*number)
                 && (other.is_running() || prism_daemon::still_runs(&other.data()))
         });
         self.ahead.is_empty()
     }
 
-    /// Lets later runs into the queue.
-    pub fn let_others_in(&mut self) {
-        self.entrance = None;
+    /// Releases the queue lock so that later runs can enqueue.
+    pub fn unlock_queue(&mut self) {
+        self.queue_lock = None;
     }
 
-    /// Returns when it has come.
-    pub async fn wait(&mut self, tell: impl Fn(&str)) {
-        self.let_others_in();
-        if !self.has_come() {
-            tell("waiting for an earlier run with the same name (single_instance)");
+    /// Waits until all earlier runs have finished.
+    pub async fn wait(&mut self, report: impl Fn(&str)) {
+        self.unlock_queue();
+        if !self.is_first() {
+            report("waiting for an earlier run with the same name (single_instance)");
         }
-        while !self.has_come() {
-            tokio::time::sleep(LOOK).await;
+        while !self.is_first() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 impl RunDir {
-    /// Takes the last place in the queue of its name, if the job asks for that.
+    /// Joins the end of the queue for the job's name, if the job sets `single_instance`.
     ///
     /// # Errors
-    /// When that cannot be written.
+    /// Fails if the ticket cannot be written.
     pub fn enqueue(&self, spec: &JobSpec) -> Result<RunTicket, LocalError> {
         if !spec.single_instance {
             return Ok(RunTicket::default());
         }
         let fail = |e| self.fail("mark", &e);
-        let entrance = File::create(self.root.join("ticket.lock")).map_err(fail)?;
-        entrance.lock().map_err(fail)?;
+        let queue_lock = File::create(self.root.join("ticket.lock")).map_err(fail)?;
+        queue_lock.lock().map_err(fail)?;
         let queue = format!("{}/{}", spec.namespace, spec.name);
-        let others = Self::all().into_iter().filter(|home| home.dir != self.dir);
+        let others = Self::all()
+            .into_iter()
+            .filter(|run_dir| run_dir.dir != self.dir);
         let ahead: Vec<(u64, Self)> = others
-            .filter_map(|home| Some((home.number_in(&queue)?, home)))
+            .filter_map(|run_dir| Some((run_dir.ticket_number(&queue)?, run_dir)))
             .collect();
-        let own = ahead.iter().map(|(number, _)| number + 1).max();
-        let text = format!("{} {queue}", own.unwrap_or(0));
-        std::fs::write(self.dir.join(TICKET), text).map_err(fail)?;
+        let next_number = ahead.iter().map(|(number, _)| number + 1).max();
+        let text = format!("{} {queue}", next_number.unwrap_or(0));
+        std::fs::write(self.dir.join(TICKET_FILE), text).map_err(fail)?;
         Ok(RunTicket {
             queue,
             ahead,
-            entrance: Some(entrance),
+            queue_lock: Some(queue_lock),
         })
     }
 
-    fn number_in(&self, queue: &str) -> Option<u64> {
-        let text = std::fs::read_to_string(self.dir.join(TICKET)).ok()?;
-        let (number, of) = text.split_once(' ')?;
-        number.parse().ok().filter(|_| of == queue)
+    fn ticket_number(&self, queue: &str) -> Option<u64> {
+        let text = std::fs::read_to_string(self.dir.join(TICKET_FILE)).ok()?;
+        let (number, ticket_queue) = text.split_once(' ')?;
+        number.parse().ok().filter(|_| ticket_queue == queue)
     }
 }

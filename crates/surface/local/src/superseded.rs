@@ -9,62 +9,69 @@ use crate::directory::RunDir;
 use crate::directory::typed;
 use crate::labels::{RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 
-/// The label by which earlier runs see whether this one may have written over their files, if it has room beside so many `others`. A run
-/// without it may have written anywhere.
-pub fn label(spec: &JobSpec, others: usize) -> Option<(String, String)> {
-    if !spec.isolation.is_isolated() || others >= limits::LABELS_MAX {
+/// Returns the label that records where this run can write, if it fits beside `label_count` other
+/// labels. Earlier runs use it to detect overwritten files. A run without the label may have
+/// written anywhere.
+pub fn writes_label(spec: &JobSpec, label_count: usize) -> Option<(String, String)> {
+    if !spec.isolation.is_isolated() || label_count >= limits::LABELS_MAX {
         return None;
     }
-    let fits = |top: &&str| top.len() <= limits::LABEL_VALUE_MAX && !top.contains(char::is_control);
-    let holds_all = |top: &&str| written(spec).all(|path| path.starts_with(top));
-    let top = match written(spec).next() {
+    let fits =
+        |root: &&str| root.len() <= limits::LABEL_VALUE_MAX && !root.contains(char::is_control);
+    let contains_all = |root: &&str| writable_paths(spec).all(|path| path.starts_with(root));
+    let root = match writable_paths(spec).next() {
         Some(first) => {
-            let above = first.ancestors().filter_map(Path::to_str);
-            above.filter(fits).find(holds_all)?
+            let ancestors = first.ancestors().filter_map(Path::to_str);
+            ancestors.filter(fits).find(contains_all)?
         }
         None => "nowhere",
     };
-    Some((WRITES_LABEL.to_owned(), top.to_owned()))
+    Some((WRITES_LABEL.to_owned(), root.to_owned()))
 }
 
-fn written(spec: &JobSpec) -> impl Iterator<Item = &Path> {
-    let open = spec.volumes.iter().filter(|volume| !volume.read_only);
-    open.map(|volume| Path::new(&volume.path))
+fn writable_paths(spec: &JobSpec) -> impl Iterator<Item = &Path> {
+    let writable = spec.volumes.iter().filter(|volume| !volume.read_only);
+    writable.map(|volume| Path::new(&volume.path))
 }
 
-/// The one among the runs of its name that did the same work since, or may have written over its files.
-pub fn by<'a>(run: &JobView, file: &JobSpec, others: &'a [JobView]) -> Option<&'a JobView> {
-    // What a sweep has found is kept with it.
+/// Finds a later run of the same name that repeated the work of `run` or may have overwritten its files.
+pub fn find_superseding<'a>(
+    run: &JobView,
+    file: &JobSpec,
+    others: &'a [JobView],
+) -> Option<&'a JobView> {
+    // A sweep's results are stored with the sweep itself.
     if file.sweep().is_some() {
         return None;
     }
     let work = run.labels.get(WORK_LABEL);
-    let here = others.iter().find(|other| other.id == run.id);
-    let end = run.finished.or(here.and_then(|run| run.finished));
+    let recorded = others.iter().find(|other| other.id == run.id);
+    let end = run.finished.or(recorded.and_then(|run| run.finished));
     others.iter().find(|other| {
-        // Those that ran side by side were meant to.
+        // Overlapping runs were intentionally concurrent.
         let is_later = other.id > run.id && end.is_none_or(|end| other.created >= end);
         let is_same = work.is_some() && other.labels.get(WORK_LABEL) == work;
-        // What `job submit` made has no label, and is told by its shape.
-        let is_alike = !other.labels.contains_key(RUN_LABEL)
+        // Jobs from `job submit` have no run label, so match them by kind and task count.
+        let is_similar = !other.labels.contains_key(RUN_LABEL)
             && (other.kind, other.counts.completed) == (run.kind, run.counts.total);
-        let top = other.labels.get(WRITES_LABEL);
-        let top = Path::new(top.map_or("/", String::as_str));
+        let root = other.labels.get(WRITES_LABEL);
+        let root = Path::new(root.map_or("/", String::as_str));
         let same_size = (other.kind, other.counts.total) == (run.kind, run.counts.total);
-        // A plain process may have written anywhere.
-        let writes = written(file).any(|path| path.starts_with(top) || top.starts_with(path))
-            || !file.isolation.is_isolated() && top.is_absolute() && same_size;
-        // Commands without a name have one in common, and may have nothing else.
+        // An unsandboxed process may have written anywhere.
+        let may_overwrite = writable_paths(file)
+            .any(|path| path.starts_with(root) || root.starts_with(path))
+            || !file.isolation.is_isolated() && root.is_absolute() && same_size;
+        // Unnamed commands share a default name but may be unrelated.
         let is_related = run.name != UNNAMED || same_size;
         is_later
             && is_related
             && other.namespace == run.namespace
             && other.counts.completed > 0
-            && (writes || is_same || is_alike)
+            && (may_overwrite || is_same || is_similar)
     })
 }
 
-fn file_of_server(file: &JobSpec) -> Option<std::path::PathBuf> {
+fn server_run_path(file: &JobSpec) -> Option<std::path::PathBuf> {
     let digest =
         crate::digest::hex_digest(&format!("on a server {}/{}", file.namespace, file.name));
     Some(
@@ -75,8 +82,12 @@ fn file_of_server(file: &JobSpec) -> Option<std::path::PathBuf> {
     )
 }
 
-/// Keeps a run on a server for the runs of its name without one, if there are any.
-pub async fn keep_of_server(client: &prism_client::Client, file: &JobSpec, id: &str) -> Option<()> {
+/// Saves the view of a server run for local runs of the same name to check, if there are any.
+pub async fn record_server_run(
+    client: &prism_client::Client,
+    file: &JobSpec,
+    id: &str,
+) -> Option<()> {
     RunDir::of_job(file.name.as_str())?;
     let run = client
         .call(routes::JobGet.at(id))
@@ -84,26 +95,26 @@ pub async fn keep_of_server(client: &prism_client::Client, file: &JobSpec, id: &
         .ok()
         .filter(|run| run.counts.completed > 0)?;
     let text = serde_json::to_vec(&JobView { spec: None, ..run }).ok()?;
-    std::fs::write(file_of_server(file)?, text).ok()
+    std::fs::write(server_run_path(file)?, text).ok()
 }
 
-/// The runs of a name that were made without a server, and the last that was watched on one.
-pub fn runs_here(file: &JobSpec) -> Vec<JobView> {
-    let homes = RunDir::all_of_job(file.name.as_str());
-    let last = |home: &RunDir| {
-        let mut view = home.view()?;
-        // One that was interrupted ended when it was last seen.
+/// Returns the local runs with this name, and the last one that was watched on a server.
+pub fn known_runs(file: &JobSpec) -> Vec<JobView> {
+    let run_dirs = RunDir::all_of_job(file.name.as_str());
+    let last = |run_dir: &RunDir| {
+        let mut view = run_dir.view()?;
+        // Treat an interrupted run as finished when its view was last saved.
         if view["finished"].is_null() {
-            view["finished"] = serde_json::json!(home.view_modified());
+            view["finished"] = serde_json::json!(run_dir.view_modified());
         }
         Some(view)
     };
-    let views = homes
+    let views = run_dirs
         .iter()
-        .flat_map(|home| last(home).into_iter().chain(home.earlier_views()));
-    let of_server = file_of_server(file).and_then(|path| crate::directory::read_view(&path));
+        .flat_map(|run_dir| last(run_dir).into_iter().chain(run_dir.earlier_views()));
+    let server_view = server_run_path(file).and_then(|path| crate::directory::read_view(&path));
     views
-        .chain(of_server)
+        .chain(server_view)
         .filter_map(|view| typed(&view).ok())
         .collect()
 }

@@ -1,6 +1,6 @@
 //! Decides whether the node creates a cluster, joins one or runs as a worker.
 
-use prism_daemon::StartedAs;
+use prism_daemon::SavedRole;
 
 use super::file::File;
 use super::values::{one_of, token};
@@ -65,7 +65,7 @@ impl Args {
             None => data_dir(None, Mode::Worker).ok().filter(|_| worker),
             explicit => Some(data_dir(explicit, Mode::Worker)?),
         };
-        let previous_role = data.as_deref().and_then(prism_daemon::started_as);
+        let previous_role = data.as_deref().and_then(prism_daemon::saved_role);
         let creates_cluster = self.command.is_some() || bootstrap;
         // A replacement for a founding server has the same settings, but a join token for the existing cluster.
         let token_file = self.token_file.as_ref().or(file.token_file.as_ref());
@@ -80,8 +80,8 @@ impl Args {
             .filter(|_| !has_join_token());
         let mode = match (expected, previous_role) {
             (Some(n), _) => expect_mode(n, creates_cluster || worker, join.is_some())?,
-            (None, Some(StartedAs::Worker)) if !creates_cluster && role.is_none() => Mode::Worker,
-            (None, Some(StartedAs::Server)) if !creates_cluster && !worker && join.is_none() => {
+            (None, Some(SavedRole::Worker)) if !creates_cluster && role.is_none() => Mode::Worker,
+            (None, Some(SavedRole::Server)) if !creates_cluster && !worker && join.is_none() => {
                 Mode::Bootstrap
             }
             (None, None)
@@ -99,15 +99,15 @@ impl Args {
         };
         let is_fresh = || {
             let data = data_dir(self.data_dir.clone().or(file.data_dir.clone()), mode);
-            data.is_ok_and(|data| prism_daemon::started_as(&data).is_none())
+            data.is_ok_and(|data| prism_daemon::saved_role(&data).is_none())
         };
         if mode == Mode::Bootstrap && join.is_none() && has_join_token() && is_fresh() {
             return Err("these settings would create a new cluster, but --token-file contains a join token for an existing one; to join it, set --join (PRISM_JOIN), plus --role=worker (PRISM_ROLE) for a worker".to_owned());
         }
         match (join, previous_role) {
-            (None, Some(StartedAs::Worker)) => Ok((mode, Vec::new())),
+            (None, Some(SavedRole::Worker)) => Ok((mode, Vec::new())),
             // The first server may be given `--join` while its unit file still has `--bootstrap`.
-            (Some(_), Some(StartedAs::Server)) if mode == Mode::Bootstrap => {
+            (Some(_), Some(SavedRole::Server)) if mode == Mode::Bootstrap => {
                 Ok((Mode::Join, servers(join, Mode::Join)?))
             }
             _ => Ok((mode, servers(join, mode)?)),

@@ -9,11 +9,11 @@ use clap::Parser;
 use super::file::{File, known_keys};
 use super::*;
 
-/// The file that packages install.
+/// The configuration file that packages install.
 const SHIPPED: &str = include_str!("../../../../packaging/prism.toml");
 
 #[test]
-fn data_is_at_the_same_place_wherever_it_is_started() {
+fn data_dir_does_not_depend_on_the_working_directory() {
     let home = std::env::home_dir().unwrap();
     for line in ["dev --data-dir=~/mine", "dev --data-dir ~/mine"] {
         assert_eq!(read("", line).unwrap().data_dir, home.join("mine"));
@@ -24,8 +24,8 @@ fn data_is_at_the_same_place_wherever_it_is_started() {
     std::fs::create_dir(dir.path().join("server")).unwrap();
     std::fs::write(dir.path().join("server/format"), "1").unwrap();
     let line = |at: &Path| format!("--bootstrap --data-dir={}", at.display());
-    let refused = read("", &line(dir.path())).err().unwrap();
-    assert!(refused.contains("has no Prism data"), "{refused}");
+    let error = read("", &line(dir.path())).err().unwrap();
+    assert!(error.contains("has no Prism data"), "{error}");
     assert!(read("", &line(&dir.path().join("server"))).is_ok());
 }
 
@@ -34,19 +34,22 @@ fn read(file: &str, line: &str) -> Result<Settings, String> {
     let path = dir.path().join("prism.toml");
     std::fs::write(&path, file).unwrap();
     let config = format!("--config={}", path.display());
-    let words = std::iter::once("prismd").chain(line.split_whitespace());
-    Settings::read(Args::try_parse_from(words.chain([&*config])).unwrap())
+    let argv = std::iter::once("prismd").chain(line.split_whitespace());
+    Settings::read(Args::try_parse_from(argv.chain([&*config])).unwrap())
 }
 
 #[test]
 fn the_installed_file_starts_a_server_and_shows_every_key() {
     assert_eq!(read(SHIPPED, "").unwrap().mode, Mode::Bootstrap);
-    // What is shown is right as well: taken in, it is refused for what does not go together, not for a key or its value.
-    let shown = SHIPPED.lines().map(|line| match line.strip_prefix('#') {
-        Some(shown) if shown.starts_with(|c: char| c.is_ascii_lowercase()) => shown,
+    // Uncomment the examples to check that every key is present and parses. They conflict with each
+    // other, so they are not validated together.
+    let uncommented = SHIPPED.lines().map(|line| match line.strip_prefix('#') {
+        Some(uncommented) if uncommented.starts_with(|c: char| c.is_ascii_lowercase()) => {
+            uncommented
+        }
         _ => line,
     });
-    let all = shown.collect::<Vec<_>>().join("\n");
+    let all = uncommented.collect::<Vec<_>>().join("\n");
     let keys: toml::Table = toml::from_str(&all).unwrap();
     for key in known_keys() {
         assert!(keys.contains_key(key), "{key}");
@@ -63,10 +66,10 @@ fn a_syntax_error_does_not_quote_a_password() {
 
 #[test]
 fn docker_is_off_unless_a_setting_enables_it() {
-    let usual = prism_server::DockerConfig::DEFAULT_HOST;
+    let default_host = prism_server::DockerConfig::DEFAULT_HOST;
     for (file, line, host) in [
         ("", "dev", None),
-        ("", "--docker-driver dev", Some(usual)),
+        ("", "--docker-driver dev", Some(default_host)),
         ("docker_host = '/a'", "dev", Some("/a")),
         ("docker_host = '/a'", "dev --docker-driver=false", None),
         ("docker_driver = false", "dev --docker-host=/b", Some("/b")),
@@ -96,7 +99,7 @@ fn unusable_workload_settings_are_refused_by_name() {
 }
 
 #[test]
-fn the_command_line_says_above_the_file_how_to_begin() {
+fn flags_override_the_startup_mode_in_the_file() {
     let file = "bootstrap = true\n";
     for (line, mode) in [
         ("", Mode::Bootstrap),

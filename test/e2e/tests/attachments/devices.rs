@@ -1,6 +1,6 @@
 //! Tests access to GPUs and other devices, using mock device files that read as zeros.
 
-use super::{AS_ACCOUNT, on_machine, on_machine_as};
+use super::{AS_USER, on_machine, on_machine_as};
 
 const NVIDIA: &str =
     "for name in nvidia{0,1,ctl,-uvm} ttyUSB0; do mknod -m 666 /dev/$name c 1 5; done";
@@ -9,7 +9,7 @@ const AMD: &str =
 mount -t tmpfs none /sys/class; mkdir -p /sys/class/drm/renderD129/device; echo 0x1002 > $_/vendor";
 
 #[test]
-fn a_gpu_is_one_runs_unless_it_is_shared() {
+fn a_gpu_is_exclusive_unless_shared() {
     on_machine(
         NVIDIA,
         r#"server
@@ -32,7 +32,7 @@ prismctl run --gpu 1 -- 'echo cuda > /proc/$$/task/$$/comm'; fails Read-only pri
 }
 
 #[test]
-fn those_of_amd_are_found_beside_other_graphics() {
+fn amd_gpus_are_detected_among_other_graphics_devices() {
     on_machine(
         AMD,
         r#"same "$(prismctl run --gpu 1 -- 'echo /dev/kfd* /dev/dri/* $ROCR_VISIBLE_DEVICES')" '/dev/kfd /dev/dri/renderD129 0'"#,
@@ -40,7 +40,7 @@ fn those_of_amd_are_found_beside_other_graphics() {
 }
 
 #[test]
-fn an_offered_device_is_there_for_who_names_it() {
+fn a_device_is_visible_only_to_tasks_that_request_it() {
     on_machine(
         NVIDIA,
         r#"server --device scope=/dev/ttyUSB0
@@ -50,7 +50,7 @@ ends 1 prismctl run -- test -e /dev/ttyUSB0"#,
 }
 
 #[test]
-fn a_run_without_the_server_waits_for_its_gpus_also_while_it_is_stopped() {
+fn a_local_run_waits_for_gpus_held_by_a_stopped_server() {
     on_machine(
         NVIDIA,
         r#"server; sb create --name box --gpu 2; kill $!; wait
@@ -78,7 +78,7 @@ fn exec_keeps_the_group_that_may_open_the_gpu() {
     let restricted = "chgrp 4242 /dev/kfd /dev/dri/*; chmod 660 /dev/kfd /dev/dri/*
 echo prism-test:300000:65536 > ranges; for file in /etc/sub{u,g}id; do mount --bind ranges $file; done";
     on_machine_as(
-        &AS_ACCOUNT.replace("--clear-groups", "--groups 4242"),
+        &AS_USER.replace("--clear-groups", "--groups 4242"),
         &format!("{AMD}\n{restricted}"),
         r#"server; sb create --name box --gpu 1
 same "$(inside 'cat /proc/self/setgroups')" allow

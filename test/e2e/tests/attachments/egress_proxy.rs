@@ -1,10 +1,10 @@
 //! Tests a run's traffic through the node's proxy, which is a mock in `world.py`.
 
-use super::network::in_world;
+use super::network::with_mock_network;
 
 #[test]
 fn allowed_public_traffic_goes_through_the_proxy() {
-    in_world(
+    with_mock_network(
         r#"no_proxy= NO_PROXY=other.test server --egress-proxy http://me:word@10.0.0.2:3128; : > proxied
 get() { prismctl run --network "$1" -- curl -fksS "${@:2}"; }
 same "$(get unresolved.test https://unresolved.test unresolved.test/a)" helloforwarded
@@ -18,7 +18,7 @@ same "$(xargs < proxied)" 'CONNECT unresolved.test:443 GET http://unresolved.tes
 
 #[test]
 fn a_local_run_uses_the_proxy_variables_only_when_asked() {
-    in_world(
+    with_mock_network(
         r#"export HTTPS_PROXY=http://10.0.0.2:3128
 same "$(prismctl run --network good.test -- curl -ksS https://good.test)" hello
 export PRISM_EGRESS_PROXY=env
@@ -28,7 +28,7 @@ fails 'status 407' prismctl run --network twin.test -- curl -ksS https://twin.te
 
 #[test]
 fn a_credential_is_added_behind_the_proxy() {
-    in_world(
+    with_mock_network(
         r#"export PRISM_EGRESS_PROXY=http://me:word@10.0.0.2:3128
 echo open-sesame | prismctl secret set key; : > served; : > proxied
 job 'secrets: [{name: key, host: good.test, env: KEY}]' 'command: curl -fsS https://good.test'

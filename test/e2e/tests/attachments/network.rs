@@ -1,12 +1,12 @@
 //! Tests sandbox network access against a web server, a malicious DNS server and a mock metadata service.
 
-pub(super) fn in_world(lines: &str) {
-    super::on_machine(include_str!("world.sh"), lines);
+pub(super) fn with_mock_network(script: &str) {
+    super::on_machine(include_str!("world.sh"), script);
 }
 
 #[test]
-fn a_sandbox_reaches_what_it_was_allowed_and_nothing_else() {
-    in_world(
+fn a_sandbox_reaches_only_allowed_hosts() {
+    with_mock_network(
         r#"server --allow-plain
 all='good.test good.test:81 https://good.test twin.test other.test six.test 11.0.0.2 lan.test 10.0.0.2 metadata.test 169.254.169.254
     [::ffff:a9fe:a9fe] [fd00:ec2::254] node.test loop.test good.test/to/other.test good.test/to/169.254.169.254'
@@ -21,8 +21,8 @@ same "$(reached 10.0.0.0/8:80,lan.test)" 'lan.test 10.0.0.2'"#,
 }
 
 #[test]
-fn another_name_at_an_allowed_address_is_closed() {
-    in_world(
+fn another_host_name_at_an_allowed_address_is_blocked() {
+    with_mock_network(
         r#": > served; : > resolved
 get() { prismctl run --network good.test -- curl -fksS "$@"; }
 fails twin.test get -H 'Host: twin.test' good.test
@@ -35,8 +35,8 @@ same "$(prismctl run --network good.test -- 'curl -ks https://good.test/large go
 }
 
 #[test]
-fn datagrams_go_out_and_a_published_port_leads_in() {
-    in_world(
+fn outbound_udp_and_published_ports_work() {
+    with_mock_network(
         r#"echo 'import socket; s = socket.socket(type=2); s.sendto(b"a", ("11.0.0.2", 7)); print(s.recv(9))' > echo.py
 same "$(prismctl run --time-limit 1m --network 11.0.0.2:7 echo.py)" "b'a'"
 prismctl run --publish 8080 --file echo.py -- python3 -m http.server 8080 &
@@ -49,8 +49,8 @@ fails 'in use' prismctl run --publish 8080 -- true"#,
 }
 
 #[test]
-fn a_credential_is_added_for_its_host_and_never_inside() {
-    in_world(
+fn a_credential_is_injected_for_its_host_and_hidden_from_the_task() {
+    with_mock_network(
         r#"echo open-sesame | prismctl secret set key; : > served
 job 'network: internet' 'secrets: [{name: key, host: good.test, env: KEY}]' \
     'command: env -i curl -fsS https://good.test/unsized http://good.test https://twin.test && env | rev' > said
@@ -61,7 +61,7 @@ ends 1 grep emases said"#,
 
 #[test]
 fn a_workload_reports_a_busy_published_port_until_it_is_free() {
-    in_world(
+    with_mock_network(
         r#"server --allow-plain
 apply() { echo "--- {workload: $1, command: exec sleep 600, resources: {memory: 32Mi}, grace: 1s, publish: ['8080']}" | prismctl workload apply -; }
 is_busy() { prismctl workload get web -o json | grep 'in use'; }

@@ -4,7 +4,7 @@ use prism_e2e::{Server, until};
 use serde_json::Value;
 
 #[test]
-fn a_wait_for_a_job_is_answered_by_its_end_or_its_time() {
+fn a_long_poll_returns_on_job_end_or_timeout() {
     let server = Server::start();
     server.place.bash(
         r#"prismctl job submit --name long --cpu 100m --memory 32Mi -- sleep 600
@@ -18,7 +18,7 @@ prismctl job cancel long; wait $waits; grep '"status":"CANCELLED"' over"#,
 }
 
 #[test]
-fn a_cordoned_node_keeps_only_what_runs_also_after_very_short_tasks() {
+fn a_cordoned_node_returns_tasks_dispatched_in_advance() {
     let server = Server::start();
     let line = "[ {index} -lt 600 ] || sleep 600";
     let submit = "job submit --name mixed --array 800 --concurrency 2 --cpu 100m --memory 32Mi --";
@@ -42,7 +42,7 @@ fn a_cordoned_node_keeps_only_what_runs_also_after_very_short_tasks() {
 }
 
 #[test]
-fn one_at_a_time_keeps_the_order_behind_a_slow_task() {
+fn concurrency_one_preserves_order_behind_a_slow_task() {
     prism_e2e::TestEnv::new().bash(r#"mkdir out
 prismctl run --array 80 --concurrency 1 --volume out -- '[ {index} != 30 ] || sleep 1; echo {index} >> out/all'
 same "$(cat out/all)" "$(seq 0 79)""#);

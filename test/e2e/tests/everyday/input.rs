@@ -4,23 +4,23 @@ use std::process::{Command, Stdio};
 
 use prism_e2e::{Output, Server, TIMEOUT, TestEnv};
 
-/// A line for the shell in the place's working directory; `$0` is `prismctl`.
-fn shell(place: &TestEnv, line: &str) -> Output {
-    let prismctl = place.command("prismctl");
+/// Runs a shell command in the test's working directory, with `$0` set to `prismctl`.
+fn shell(env: &TestEnv, line: &str) -> Output {
+    let prismctl = env.command("prismctl");
     let mut command = Command::new("sh");
     command.args(["-c", line]).arg(prismctl.get_program());
     for (name, value) in prismctl.get_envs() {
         command.env(name, value.unwrap_or_default());
     }
-    command.current_dir(place.work()).stdin(Stdio::null());
-    place.launch(command).wait(TIMEOUT)
+    command.current_dir(env.work()).stdin(Stdio::null());
+    env.launch(command).wait(TIMEOUT)
 }
 
 #[test]
-fn a_command_gets_what_is_handed_to_it() {
-    let place = TestEnv::new();
-    place.write("data.csv", "1\n3\n2\n");
-    place.write(
+fn stdin_reaches_the_command() {
+    let env = TestEnv::new();
+    env.write("data.csv", "1\n3\n2\n");
+    env.write(
         "sum.py",
         "import sys\nprint(sum(int(n) for n in sys.stdin))\n",
     );
@@ -43,19 +43,19 @@ fn a_command_gets_what_is_handed_to_it() {
             "1\n1\n1\n",
         ),
     ] {
-        shell(&place, &format!("{line} >/dev/null")).expect(0);
+        shell(&env, &format!("{line} >/dev/null")).expect(0);
         let name = if line.contains("sum") {
             "sum"
         } else {
             "command"
         };
-        let logs = place.ctl(&["job", "logs", name, "--all"]).expect(0);
+        let logs = env.ctl(&["job", "logs", name, "--all"]).expect(0);
         assert_eq!(logs.stdout, printed, "{line}");
     }
 }
 
 #[test]
-fn input_of_any_size_is_taken_without_a_server() {
+fn local_runs_accept_input_of_any_size() {
     Server::start().bash(
         r#"seq 2500000 > long; sum=$(cksum < long)
 fails 'standard input is too large' prismctl run -- cksum < long
@@ -70,7 +70,7 @@ same "$(ls "$XDG_STATE_HOME/prism/input" 2>&1)" ''"#,
 }
 
 #[test]
-fn a_byte_order_mark_hides_no_first_line() {
+fn a_byte_order_mark_does_not_hide_the_shebang() {
     TestEnv::new().bash(
         r#"printf '\xef\xbb\xbf#!/bin/bash\r\necho {1..2}\r\n' > a.slurm
 same "$(prismctl run a.slurm)" '1 2'"#,
@@ -78,113 +78,114 @@ same "$(prismctl run a.slurm)" '1 2'"#,
 }
 
 #[test]
-fn a_loop_around_a_command_keeps_its_list() {
+fn submit_does_not_consume_the_stdin_of_a_shell_loop() {
     let server = Server::start();
-    let place = &server.place;
-    place.write("list", "a\nb\nc\n");
+    let env = &server.place;
+    env.write("list", "a\nb\nc\n");
     let submit = "\"$0\" job submit --cpu 100m --memory 32Mi --wait";
     for list in ["done <list", "done"] {
         let from = if list == "done" { "cat list | " } else { "" };
         let line = format!("{from}while read x; do {submit} -- echo $x; {list}");
-        let said = shell(place, &line).expect(0);
-        assert_eq!(said.stdout.matches("COMPLETED").count(), 3, "{line}");
+        let output = shell(env, &line).expect(0);
+        assert_eq!(output.stdout.matches("COMPLETED").count(), 3, "{line}");
         assert!(
-            said.stderr.contains("use --stdin to send it"),
+            output.stderr.contains("use --stdin to send it"),
             "{}",
-            said.stderr
+            output.stderr
         );
     }
     let line = format!("{{ read first; {submit} --name rest --stdin -- cat; }} <list");
-    shell(place, &line).expect(0);
+    shell(env, &line).expect(0);
     let rest = server.ctl(&["job", "logs", "rest"]).expect(0).stdout;
     assert_eq!(rest, "b\nc\n");
 }
 
 #[test]
-fn what_lies_beside_a_script_is_named_as_it_is_sent() {
-    let place = TestEnv::new();
-    place.write("data.csv", "1\n");
-    place.write("helpers.py", "mean = 1\n");
-    place.write("read.py", "open('data.csv')\n");
-    place.write("fit.py", "from helpers import mean\n");
+fn a_missing_sibling_file_suggests_the_file_flag() {
+    let env = TestEnv::new();
+    env.write("data.csv", "1\n");
+    env.write("helpers.py", "mean = 1\n");
+    env.write("read.py", "open('data.csv')\n");
+    env.write("fit.py", "from helpers import mean\n");
     for (script, flag) in [
         ("read.py", "--file data.csv"),
         ("fit.py", "--file helpers.py"),
     ] {
-        let said = place.ctl(&["run", script]).expect(1).stderr;
+        let stderr = env.ctl(&["run", script]).expect(1).stderr;
         assert!(
-            said.contains("exists locally but was not uploaded"),
-            "{said}"
+            stderr.contains("exists locally but was not uploaded"),
+            "{stderr}"
         );
-        assert!(said.contains(flag), "{said}");
+        assert!(stderr.contains(flag), "{stderr}");
         let name = script.trim_end_matches(".py");
-        let said = place.ctl(&["explain", name]).expect(0).stderr;
-        assert!(said.contains(flag), "{said}");
+        let stderr = env.ctl(&["explain", name]).expect(0).stderr;
+        assert!(stderr.contains(flag), "{stderr}");
         let flags = flag.split(' ').chain([script]);
-        place
-            .ctl(&["run"].into_iter().chain(flags).collect::<Vec<_>>())
+        env.ctl(&["run"].into_iter().chain(flags).collect::<Vec<_>>())
             .expect(0);
     }
 }
 
 #[test]
-fn a_folder_that_is_a_link_is_sent_where_it_was_typed() {
-    let place = TestEnv::new();
-    let disk = place.path().join("disk");
+fn a_symlinked_directory_is_uploaded_only_from_the_command_line() {
+    let env = TestEnv::new();
+    let disk = env.path().join("disk");
     std::fs::create_dir(&disk).expect("a folder");
     std::fs::write(disk.join("one.csv"), "1\n").expect("a file");
-    std::os::unix::fs::symlink(&disk, place.work().join("data")).expect("a link");
+    std::os::unix::fs::symlink(&disk, env.work().join("data")).expect("a link");
     let run = ["run", "--file", "data", "--", "cat", "data/one.csv"];
-    place.ctl(&run).expect(0);
+    env.ctl(&run).expect(0);
     let text = "job: a\ncommand: cat data/one.csv\nfiles: [data]\n";
-    let said = place.ctl(&["run", &place.write("a.yaml", text)]).expect(2);
+    let output = env.ctl(&["run", &env.write("a.yaml", text)]).expect(2);
     let target = disk.join("one.csv").display().to_string();
-    assert!(said.stderr.contains(&target), "{}", said.stderr);
+    assert!(output.stderr.contains(&target), "{}", output.stderr);
 }
 
 #[test]
-fn a_run_that_never_was_is_not_there() {
-    let place = TestEnv::new();
-    let said = place.ctl(&["job", "logs", "gone"]).expect(4).stderr;
-    assert!(said.contains("there is no local run of gone"), "{said}");
-    let said = place.ctl(&["run", "--", "true"]).expect(0).stderr;
-    assert!(said.contains("files that tasks write"), "{said}");
-    let said = place.ctl(&["run", "--", "true"]).expect(0).stderr;
-    assert!(!said.contains("files that tasks write"), "{said}");
+fn an_unknown_run_is_reported_and_the_files_hint_appears_once() {
+    let env = TestEnv::new();
+    let stderr = env.ctl(&["job", "logs", "gone"]).expect(4).stderr;
+    assert!(stderr.contains("there is no local run of gone"), "{stderr}");
+    let stderr = env.ctl(&["run", "--", "true"]).expect(0).stderr;
+    assert!(stderr.contains("files that tasks write"), "{stderr}");
+    let stderr = env.ctl(&["run", "--", "true"]).expect(0).stderr;
+    assert!(!stderr.contains("files that tasks write"), "{stderr}");
 }
 
 #[test]
-fn what_runs_once_prints_as_it_does_by_hand() {
-    let place = TestEnv::new();
-    let ran = place.ctl(&[
+fn a_single_task_prints_its_output_unchanged() {
+    let env = TestEnv::new();
+    let output = env.ctl(&[
         "run",
         "--",
         "sh",
         "-c",
         "printf 'a\\nb'; echo no >&2; exit 4",
     ]);
-    assert_eq!((ran.expect(1).stdout.as_str()), "a\nb");
-    let ran = place.ctl(&["run", "--new", "--", "sh", "-c", "seq 70000; echo said >&2"]);
-    let ran = ran.expect(0);
+    assert_eq!((output.expect(1).stdout.as_str()), "a\nb");
+    let output = env.ctl(&["run", "--new", "--", "sh", "-c", "seq 70000; echo said >&2"]);
+    let output = output.expect(0);
     let numbers: Vec<String> = (1..=70_000).map(|n| n.to_string()).collect();
-    assert_eq!(ran.stdout.lines().collect::<Vec<_>>(), numbers);
-    assert!(ran.stderr.contains("said\n"), "{}", ran.stderr);
+    assert_eq!(output.stdout.lines().collect::<Vec<_>>(), numbers);
+    assert!(output.stderr.contains("said\n"), "{}", output.stderr);
 }
 
-/// As Node gives its children one, into which it may write later.
+/// Node.js gives child processes a socket as standard input, and may write to it later.
 #[test]
-fn a_silent_socket_is_said_not_to_be_sent() {
-    let place = TestEnv::new();
-    let (_kept, given) = std::os::unix::net::UnixStream::pair().expect("sockets");
-    let mut command = place.command("prismctl");
+fn an_idle_stdin_socket_suggests_the_stdin_flag() {
+    let env = TestEnv::new();
+    let (_parent_end, child_end) = std::os::unix::net::UnixStream::pair().expect("sockets");
+    let mut command = env.command("prismctl");
     command.args(["run", "--", "wc", "-l"]);
-    let ran = command.stdin(std::os::fd::OwnedFd::from(given)).output();
-    let said = String::from_utf8_lossy(&ran.expect("prismctl runs").stderr).into_owned();
-    assert!(said.contains("use --stdin to send it"), "{said}");
+    let output = command
+        .stdin(std::os::fd::OwnedFd::from(child_end))
+        .output();
+    let stderr = String::from_utf8_lossy(&output.expect("prismctl runs").stderr).into_owned();
+    assert!(stderr.contains("use --stdin to send it"), "{stderr}");
 }
 
 #[test]
-fn with_input_too_a_missing_interpreter_is_named() {
+fn a_missing_interpreter_is_reported_with_redirected_stdin() {
     TestEnv::new().bash(
         r#"printf '#!/bin/nowhere -f\ncat\n' > a.csh
 fails 'program not found: /bin/nowhere, which' prismctl run a.csh < a.csh"#,
@@ -192,7 +193,7 @@ fails 'program not found: /bin/nowhere, which' prismctl run a.csh < a.csh"#,
 }
 
 #[test]
-fn filters_with_equal_input_run_side_by_side() {
+fn filters_with_identical_input_run_concurrently() {
     TestEnv::new().bash(
         r#"echo a | tee 1 > 2; touch 3 4
 for n in 1 2 3 4; do prismctl run -- wc -l < $n > $n.out & done; wait
@@ -201,7 +202,7 @@ same "$(cat ?.out | xargs)" '1 1 0 0'"#,
 }
 
 #[test]
-fn large_input_stays_the_same_when_its_file_is_written_over() {
+fn large_input_is_unaffected_by_overwriting_its_file() {
     TestEnv::new().bash(
         r#"mkdir v; seq 2500000 > v/log
 prismctl run --array 2 --concurrency 1 --volume v -- 'echo > v/log; wc -l' < v/log
@@ -210,6 +211,6 @@ same "$(prismctl job logs command --all | xargs)" '2500000 2500000'"#,
 }
 
 #[test]
-fn line_ends_of_windows_in_a_command_do_not_matter() {
+fn a_command_may_have_crlf_line_endings() {
     TestEnv::new().bash(r#"same "$(prismctl run -- $'a=1\r\necho "$a"2\r\n')" 12"#);
 }

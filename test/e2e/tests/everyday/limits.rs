@@ -8,7 +8,7 @@ tries() { cut -d, -f3 | xargs; }
 "#;
 
 #[test]
-fn a_file_with_more_memory_runs_only_what_lacked_it() {
+fn raising_memory_reruns_only_out_of_memory_tasks() {
     Server::start().bash(&format!(
         r#"{FILE}
 for where in --local ''; do
@@ -21,7 +21,7 @@ done"#
 }
 
 #[test]
-fn a_retry_takes_other_limits_and_they_outlast_a_restart() {
+fn limits_changed_by_a_retry_survive_a_restart() {
     let mut server = Server::start();
     server.bash(&format!(
         r#"{FILE}
@@ -36,7 +36,7 @@ same "$(prismctl job results fit -o csv | tries)" 'attempt 1 1 2'"#
 }
 
 #[test]
-fn a_file_goes_on_after_a_retry_by_hand_and_another_job_of_its_name() {
+fn a_run_resumes_after_a_manual_retry_and_a_same_named_job() {
     Server::start().bash(&format!(
         r#"{FILE}
 file 64Mi; ends 3 prismctl run fit.yaml
@@ -48,15 +48,13 @@ same "$(prismctl run fit.yaml -o csv | tries)" 'attempt 1 1 2'"#
 }
 
 #[test]
-fn the_memory_of_a_task_is_without_the_files_that_the_one_before_has_written() {
-    let place = prism_e2e::TestEnv::new();
-    std::fs::create_dir(place.work().join("out")).expect("a folder is made");
+fn peak_memory_excludes_files_written_by_the_previous_task() {
+    let env = prism_e2e::TestEnv::new();
+    std::fs::create_dir(env.work().join("out")).expect("a folder is made");
     let job = "job: peak\narray: 4\nconcurrency: 1\nvolumes: [out]\n\
         command: '[ {index} != 0 ] || head -c 40M /dev/zero >out/large'\n";
-    place
-        .ctl(&["run", &place.write("peak.yaml", job)])
-        .expect(0);
-    let results = place
+    env.ctl(&["run", &env.write("peak.yaml", job)]).expect(0);
+    let results = env
         .ctl(&["job", "results", "peak", "-o", "ndjson"])
         .expect(0);
     let peaks = results.stdout.lines().skip(1).map(|line| {
@@ -64,7 +62,7 @@ fn the_memory_of_a_task_is_without_the_files_that_the_one_before_has_written() {
         task["memory_peak"].as_u64().expect("its memory")
     });
     assert!(
-        peaks.max().is_some_and(|most| most < 20 << 20),
+        peaks.max().is_some_and(|peak| peak < 20 << 20),
         "{results:?}"
     );
 }
@@ -75,10 +73,10 @@ run() { prismctl run $where --name s$where --map list --volume v "$@" -- 'echo $
 "#;
 
 #[test]
-fn fewer_at_once_and_more_retries_keep_what_completed() {
-    for place in ["--local", ""] {
+fn changing_concurrency_and_retries_keeps_completed_tasks() {
+    for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
-            r#"where={place}{SAMPLES}
+            r#"where={local_flag}{SAMPLES}
 ends 3 run -e Q=1; touch v/b
 run -e Q=1 --concurrency 1 --retries 1
 same "$(cat v/*.out | xargs)" '1 1 1 1'"#
@@ -87,10 +85,10 @@ same "$(cat v/*.out | xargs)" '1 1 1 1'"#
 }
 
 #[test]
-fn a_failed_run_is_not_taken_up_after_another_has_written_its_files() {
-    for place in ["--local", ""] {
+fn a_failed_run_is_not_resumed_after_another_wrote_to_its_volume() {
+    for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
-            r#"where={place}{SAMPLES}
+            r#"where={local_flag}{SAMPLES}
 ends 3 run -e Q=20; touch v/b; run -e Q=99
 run -e Q=20 2>&1 | grep 'has run since'
 same "$(tail -qn1 v/*.out | xargs)" '20 20 20'"#
@@ -99,10 +97,10 @@ same "$(tail -qn1 v/*.out | xargs)" '20 20 20'"#
 }
 
 #[test]
-fn a_failed_run_is_taken_up_after_others_that_write_elsewhere() {
-    for place in ["--local", ""] {
+fn a_failed_run_is_resumed_after_runs_that_write_elsewhere() {
+    for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
-            r#"where={place}{SAMPLES}
+            r#"where={local_flag}{SAMPLES}
 ends 3 run -e Q=1; touch v/b; mkdir other
 for volume in v:ro other; do prismctl run $where --name s$where --volume $volume -- true; done
 run -e Q=1
@@ -112,7 +110,7 @@ same "$(cat v/*.out | xargs)" '1 1 1 1'"#
 }
 
 #[test]
-fn a_volume_that_is_a_link_is_said_to_be_where_that_leads_now() {
+fn a_symlinked_volume_reports_its_current_target() {
     Server::start_with(&["--allow-plain"]).bash(
         r#"mkdir monday; ln -s monday latest
 prismctl job submit --volume latest -- true 2>&1 | grep "latest is a link; using its current target .*/monday""#,
@@ -125,19 +123,19 @@ printf 'job: report\nafter: ["any:load"]\nvolumes: ["o:/o:ro"]\ntasks: [{command
 "#;
 
 #[test]
-fn a_run_starts_anew_once_the_job_before_it_was_mended() {
-    for place in ["--local", ""] {
+fn a_run_restarts_after_its_dependency_was_retried() {
+    for local_flag in ["--local", ""] {
         Server::start_with(&["--allow-plain"]).bash(&format!(
             r#"{CHAIN}
-ends 3 prismctl run {place} load.yaml; ends 3 prismctl run {place} report.yaml
-touch o/ok; prismctl run {place} load.yaml; prismctl run {place} report.yaml
+ends 3 prismctl run {local_flag} load.yaml; ends 3 prismctl run {local_flag} report.yaml
+touch o/ok; prismctl run {local_flag} load.yaml; prismctl run {local_flag} report.yaml
 same "$(prismctl job logs report --task 0)" 2"#
         ));
     }
 }
 
 #[test]
-fn without_a_server_a_name_means_its_newest_job_too() {
+fn a_name_resolves_to_the_newest_local_job() {
     prism_e2e::TestEnv::new().bash(
         r#"
 mkdir o; day() { prismctl run --name load --array 2 --volume o:/o:ro -e DAY=$1 -- 'test {index} = 0 -o -e /o/$DAY'; }
@@ -147,7 +145,7 @@ ends 3 prismctl job wait load"#,
 }
 
 #[test]
-fn a_truth_value_arrives_as_it_is_spelled() {
+fn a_boolean_env_value_keeps_its_spelling() {
     prism_e2e::TestEnv::new().bash(
         r#"
 printf 'job: a\nenv: {DRY: True}\ncommand: test $DRY = True\n' > a.yaml; prismctl run a.yaml"#,
@@ -155,7 +153,7 @@ printf 'job: a\nenv: {DRY: True}\ncommand: test $DRY = True\n' > a.yaml; prismct
 }
 
 #[test]
-fn a_task_is_asked_once_to_end_and_a_kill_after_its_grace_is_told() {
+fn a_task_gets_one_sigterm_and_a_kill_after_grace_is_reported() {
     Server::start().place.bash(r#"prismctl job submit --name sim --cpu 100m --time-limit 3s -- 'trap "echo asked" TERM; for i in $(seq 99); do sleep 1 & wait; done'
 prismctl job logs sim --follow | grep -m 1 asked
 prismctl job cancel sim; ends 1 prismctl job wait sim
@@ -163,7 +161,7 @@ same "$(prismctl job logs sim)" asked; prismctl explain sim.0 | grep 'end of its
 }
 
 #[test]
-fn another_command_without_a_name_leaves_a_list_its_finished_tasks() {
+fn an_unrelated_unnamed_command_does_not_prevent_resuming() {
     Server::start_with(&["--allow-plain"]).bash(
         r#"for where in --local ''; do
 rm -rf v; mkdir v; touch v/0 v/2
@@ -176,7 +174,7 @@ done"#,
 }
 
 #[test]
-fn plain_runs_with_two_values_do_not_mix_their_files() {
+fn unsandboxed_runs_with_different_env_do_not_mix_outputs() {
     TestEnv::new().bash(
         r#"run() { prismctl run --isolation none --array 2 -e T=$1 -- "cd $PWD; echo \$T > {index}.out; test -e {index}"; }
 touch 0; ends 3 run 300; touch 1; run 350; run 300

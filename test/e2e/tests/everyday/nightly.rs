@@ -2,16 +2,16 @@
 
 use prism_e2e::TestEnv;
 
-const NIGHT: &str = r#"mkdir v; night=(--name n --array 2 --volume v -- 'touch v/{index}; [ {index} = 0 ] || [ ! -e v/slow ] || sleep 100; echo $PRISM_JOB_ID')
+const NIGHTLY_SETUP: &str = r#"mkdir v; night=(--name n --array 2 --volume v -- 'touch v/{index}; [ {index} = 0 ] || [ ! -e v/slow ] || sleep 100; echo $PRISM_JOB_ID')
 last() { prismctl job logs n.0; }
 cut_short() { rm v/1; prismctl run --concurrency 1 "$@" "${night[@]}" & soon test -e v/1; kill $!; wait $! || true; }
 prismctl run --concurrency 1 "${night[@]}"; first=$(last)
 "#;
 
 #[test]
-fn last_nights_success_is_not_taken_for_tonights() {
+fn an_earlier_success_does_not_complete_an_interrupted_run() {
     TestEnv::new().bash(
-        &(NIGHT.to_owned()
+        &(NIGHTLY_SETUP.to_owned()
             + r#"touch v/slow; cut_short; prismctl job wait $first
 cut_short --retries 1; rm v/slow v/1
 prismctl run --concurrency 1 "${night[@]}"; test -e v/1"#),
@@ -19,9 +19,9 @@ prismctl run --concurrency 1 "${night[@]}"; test -e v/1"#),
 }
 
 #[test]
-fn one_night_is_removed_alone() {
+fn removing_one_run_keeps_the_others() {
     TestEnv::new().bash(
-        &(NIGHT.to_owned()
+        &(NIGHTLY_SETUP.to_owned()
             + r#"again() { prismctl run --concurrency 1 "${night[@]}"; }
 again; second=$(last); again; prismctl job rm n; same "$(last)" $second
 prismctl job rm $first; same "$(prismctl job ls | grep -c COMPLETED)" 1; again"#),
@@ -29,9 +29,9 @@ prismctl job rm $first; same "$(prismctl job ls | grep -c COMPLETED)" 1; again"#
 }
 
 #[test]
-fn large_nights_make_room_one_by_one() {
+fn large_runs_are_evicted_individually() {
     TestEnv::new().bash(
-        &(NIGHT.to_owned()
+        &(NIGHTLY_SETUP.to_owned()
             + r#"echo $((1 << 30)) >"$(echo "$XDG_STATE_HOME"/prism/run/*/size)"
 prismctl run --concurrency 1 "${night[@]}"; prismctl run -- true
 fails 'removed to free disk space' prismctl job get $first; prismctl job wait n"#),
@@ -39,7 +39,7 @@ fails 'removed to free disk space' prismctl job get $first; prismctl job wait n"
 }
 
 #[test]
-fn the_end_of_a_failed_chain_does_not_run_on_last_nights_work() {
+fn a_failed_chain_does_not_fall_back_to_earlier_runs() {
     TestEnv::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
 echo '{job: b, after: [a], command: "true"}' >b.yaml; echo '{job: c, after: [b], command: "true"}' >c.yaml
 night() { for step in a b c; do prismctl run --new $step.yaml >&2 && echo -n $step || true; done; }
@@ -47,7 +47,7 @@ same "$(night)" abc; touch v/bad; same "$(night)" ''; rm v/bad; same "$(night)" 
 }
 
 #[test]
-fn a_refused_step_counts_in_its_group_and_for_who_waits() {
+fn a_dependency_failure_is_visible_to_groups_and_job_wait() {
     TestEnv::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
 echo '{job: b, group: g, after: [a], command: "true"}' >b.yaml; echo '{job: c, after: [g], command: "true"}' >c.yaml
 night() { for step in a b c; do prismctl run --new $step.yaml >&2 && echo -n $step || true; done; }
@@ -58,7 +58,7 @@ rm v/bad; same "$(night)" abc; prismctl job wait --group g"#);
 }
 
 #[test]
-fn names_mean_the_runs_of_their_namespace() {
+fn names_resolve_within_their_namespace() {
     TestEnv::new().bash(r#"echo '{job: fit, after: [fetch], command: "true"}' >fit.yaml
 ends 1 prismctl run --namespace a --name fetch -- false; prismctl run --namespace b --name fetch -- true
 same "$(prismctl job ls --namespace a | grep -c fetch)" 1; ends 1 prismctl job wait --namespace a fetch
@@ -66,7 +66,7 @@ fails 'which is FAILED' prismctl run --namespace a fit.yaml; prismctl run --name
 }
 
 #[test]
-fn a_job_that_follows_its_own_last_run_is_mended() {
+fn a_job_that_depends_on_its_own_last_run_can_resume() {
     TestEnv::new().bash(r#"mkdir v; printf 'job: n\narray: 2\nvolumes: [v]\ncommand: test ! -e v/bad{index} && echo {index} >>v/rows\n' >n.yaml
 prismctl run n.yaml; echo 'after: [n]' >>n.yaml; rm v/rows
 touch v/bad1; ends 3 prismctl run --new n.yaml; ends 2 prismctl run --new n.yaml
@@ -74,7 +74,7 @@ rm v/bad1; prismctl run n.yaml; same "$(xargs <v/rows)" '0 1'"#);
 }
 
 #[test]
-fn a_look_at_a_killed_run_keeps_what_ended_since_and_begins_nothing() {
+fn inspecting_a_killed_run_records_finished_tasks_and_starts_none() {
     TestEnv::new().bash(r#"mkdir v; words=(--name n --array 3 --concurrency 1 --volume v --time-limit 5m -- 'echo {index} >>v/rows; until test -e v/go; do sleep 0.1; done')
 prismctl run "${words[@]}" & soon test -s v/rows; soon prismctl job get n; kill -9 $!; ends 137 wait $!
 touch v/go; soon prismctl job results n
@@ -83,7 +83,7 @@ prismctl run "${words[@]}"; same "$(xargs <v/rows)" '0 1 2'"#);
 }
 
 #[test]
-fn a_command_that_is_cancelled_before_it_begins_is_over() {
+fn a_run_can_be_cancelled_while_waiting_for_memory() {
     TestEnv::new().bash(
         r#"most=$({ prismctl run --memory 1000Gi -- true 2>&1 || true; } | sed -nE 's/.*machine has .* and ([0-9.]+) ([MG]i)B.*/\1 \2/p' | awk '{print int($1 * ($2 == "Gi" ? 1024 : 1) * 0.7) "Mi"}')
 prismctl run --name a --memory $most -- 'echo begun; sleep 60' > a.out &

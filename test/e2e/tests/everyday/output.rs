@@ -4,13 +4,13 @@ use prism_e2e::{Server, TestEnv};
 
 use super::SMALL;
 
-/// The output of 300 tasks by the commands that `ctl` runs.
-fn is_had_as_one(place: &TestEnv, ctl: impl Fn(&[&str]) -> prism_e2e::Output) {
+/// Checks that `ctl` can retrieve the output of all 300 tasks as text, files and CSV.
+fn assert_bulk_output(env: &TestEnv, ctl: impl Fn(&[&str]) -> prism_e2e::Output) {
     let all = ctl(&["job", "logs", "sizes", "--all"]).expect(0).stdout;
     let lines = (0..300).map(|n| format!("input {n}\n"));
     assert_eq!(all, lines.collect::<String>());
     ctl(&["job", "logs", "sizes", "--out", "each"]).expect(0);
-    let each = place.work().join("each");
+    let each = env.work().join("each");
     assert_eq!(std::fs::read_dir(&each).expect("a folder").count(), 300);
     let one = std::fs::read_to_string(each.join("007.out"));
     assert_eq!(one.expect("a file"), "input 7\n");
@@ -21,43 +21,43 @@ fn is_had_as_one(place: &TestEnv, ctl: impl Fn(&[&str]) -> prism_e2e::Output) {
     assert_eq!(rows.lines().count(), 301);
 }
 
-fn sizes(place: &TestEnv) -> String {
+fn write_sizes_job(env: &TestEnv) -> String {
     let text = format!("job: sizes\narray: 300\ncommand: [echo, 'input {{index}}']\n{SMALL}");
-    place.write("sizes.yaml", text)
+    env.write("sizes.yaml", text)
 }
 
 #[test]
-fn all_of_it_is_had_at_once_from_a_run_without_a_server() {
-    let place = TestEnv::new();
-    let ran = place.ctl(&["run", &sizes(&place)]).expect(0);
+fn all_output_can_be_fetched_from_a_local_run() {
+    let env = TestEnv::new();
+    let output = env.ctl(&["run", &write_sizes_job(&env)]).expect(0);
     assert!(
-        ran.stderr.contains(&format!(
+        output.stderr.contains(&format!(
             "job logs {} --all",
-            &ran.stderr["job sizes (".len()..][..26]
+            &output.stderr["job sizes (".len()..][..26]
         )),
         "{}",
-        ran.stderr
+        output.stderr
     );
-    is_had_as_one(&place, |args| place.ctl(args));
+    assert_bulk_output(&env, |args| env.ctl(args));
 }
 
 #[test]
-fn all_of_it_is_had_at_once_from_a_server() {
+fn all_output_can_be_fetched_from_a_server() {
     let server = Server::start();
-    let file = sizes(&server.place);
+    let file = write_sizes_job(&server.place);
     server.ctl(&["job", "submit", &file, "--wait"]).expect(0);
-    is_had_as_one(&server.place, |args| server.ctl(args));
+    assert_bulk_output(&server.place, |args| server.ctl(args));
 }
 
 #[test]
-fn a_task_is_followed_however_long_it_waits() {
+fn following_a_queued_task_does_not_time_out() {
     Server::start().bash(r#"
 prismctl job submit --name first -- sleep 12; prismctl job submit --name second --after first -- echo late
 same "$(prismctl --timeout 5s job logs second --follow)" late"#);
 }
 
 #[test]
-fn who_follows_all_tasks_gets_the_last_attempt_of_each() {
+fn following_all_tasks_prints_the_last_attempt_of_each() {
     Server::start().bash(r#"
 prismctl job submit --name twice --array 2 --retries 1 -- sh -c 'echo {index}-$PRISM_TASK_ATTEMPT; sleep 1; test $PRISM_TASK_ATTEMPT = 2'
 prismctl job logs twice --out files -f & same "$(prismctl job logs twice --all -f | xargs)" '0-2 1-2'
@@ -65,21 +65,21 @@ wait $!; same "$(cat files/* | xargs)" '0-2 1-2'"#);
 }
 
 #[test]
-fn a_later_task_that_is_followed_loses_nothing_while_an_earlier_one_runs() {
+fn follow_loses_no_output_when_tasks_finish_out_of_order() {
     Server::start().bash(r#"
 prismctl job submit --name large --array 2 --cpu 500m -- sh -c 'sleep $((12 - {index} * 4)); head -c 20000000 /dev/zero'
 same "$(prismctl job logs large --all -f | wc -c)" 40000000"#);
 }
 
 #[test]
-fn several_jobs_that_are_waited_for_are_one_document() {
+fn waiting_for_several_jobs_prints_one_json_document() {
     Server::start().bash(r#"
 prismctl job submit --name a -- true; prismctl job submit --name b -- true
 same "$(prismctl job wait a b -o json | python3 -c 'import json, sys; print(*(job["name"] for job in json.load(sys.stdin)))')" 'a b'"#);
 }
 
 #[test]
-fn results_are_followed_through_a_restart_each_once() {
+fn followed_results_appear_exactly_once_across_a_restart() {
     let mut server = Server::start();
     server.bash("prismctl job submit --name two --array 2 --cpu 100m -- sleep {index}000
 (prismctl --timeout 2m job results two -f -o ndjson > lines 2> said && touch whole &) > /dev/null 2>&1; soon test -s lines");
@@ -89,7 +89,7 @@ fn results_are_followed_through_a_restart_each_once() {
 }
 
 #[test]
-fn what_was_dropped_is_marked_where_it_is_missing() {
+fn dropped_output_is_marked_at_the_gap() {
     TestEnv::new().bash(r#"prismctl run --name a --array 3 -- 'seq 3000000; echo end {index}'
 ends 3 bash -c 'prismctl job logs a --all >all 2>&1'
 same "$(grep -oE '^end .|dropped.*task .' all | sed 's/:.*task//' | xargs)" 'dropped 0 end 0 dropped 1 end 1 dropped 2 end 2'"#);
@@ -107,7 +107,7 @@ ends 1 bash -c 'prismctl run -- "seq 9 >&2" 2>/dev/full'"#);
 }
 
 #[test]
-fn quoted_rows_and_tiny_numbers_stay_as_they_are() {
+fn quoted_rows_and_tiny_numbers_are_preserved() {
     TestEnv::new().bash(r#"printf '%s\n' '"S1","liver, left"' '"liver, left",3' >rows
 prismctl run --name a --map rows -- 'row={item}; echo "$row"'; prismctl job logs a --all | cmp - rows
 prismctl run --name p -- echo '{"p":3.2e-412}'
@@ -116,7 +116,7 @@ prismctl run -o ndjson -- echo '{"sum":123456789012.345678}' | grep -F 123456789
 }
 
 #[test]
-fn what_an_interrupted_command_says_as_it_saves_is_printed() {
+fn shutdown_output_of_an_interrupted_command_is_printed() {
     TestEnv::new().bash(
         r#"prismctl run -- 'trap "echo saved; echo bye >&2; exit 1" TERM; echo begun; sleep 60 & wait' >out 2>err &
 soon grep begun out; kill $!; ends 130 wait $!

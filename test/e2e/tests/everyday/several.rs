@@ -6,8 +6,8 @@ use prism_e2e::{Server, TIMEOUT};
 
 use super::SMALL;
 
-/// Submits a command under a name; the job's id.
-fn begun(server: &Server, name: &str, line: &str) -> String {
+/// Submits a shell command as a named job and returns the job's ID.
+fn submit_named(server: &Server, name: &str, line: &str) -> String {
     let small = ["--cpu", "100m", "--memory", "32Mi"];
     let args = [
         &["job", "submit", "--name", name],
@@ -19,47 +19,47 @@ fn begun(server: &Server, name: &str, line: &str) -> String {
 }
 
 #[test]
-fn who_follows_a_name_stays_with_the_job_that_had_it() {
+fn a_follower_stays_with_its_job_when_the_name_is_reused() {
     let server = Server::start();
-    let hold = begun(&server, "hold", "sleep 3");
+    let hold = submit_named(&server, "hold", "sleep 3");
     let after = ["--after", &hold, "--", "echo", "mine"];
     let small = ["--name", "build", "--cpu", "100m", "--memory", "32Mi"];
     let args = [&["job", "submit"], &small[..], &after].concat();
     server.ctl(&args).expect(0);
-    let follow = |verb: &[&str]| {
+    let follow = |subcommand: &[&str]| {
         let mut command = server.place.command("prismctl");
-        command.args(verb).args(["build", "--follow"]);
+        command.args(subcommand).args(["build", "--follow"]);
         server.place.launch(command)
     };
     let logs = follow(&["job", "logs"]);
     let results = follow(&["job", "results", "-o", "csv"]);
-    // Both have asked by then.
+    // Give both followers time to resolve the name.
     std::thread::sleep(Duration::from_secs(1));
-    begun(&server, "build", "echo \"somebody else's\"; sleep 600");
+    submit_named(&server, "build", "echo \"somebody else's\"; sleep 600");
     assert_eq!(logs.wait(TIMEOUT).expect(0).stdout, "mine\n");
     let rows = results.wait(TIMEOUT).expect(0).stdout;
     assert_eq!(rows.lines().count(), 2, "{rows}");
 }
 
 #[test]
-fn one_that_is_over_keeps_no_other_from_its_end() {
+fn a_finished_job_does_not_prevent_cancelling_the_others() {
     let server = Server::start();
     let jobs = [
-        begun(&server, "over", "true"),
-        begun(&server, "load", "sleep 600"),
+        submit_named(&server, "over", "true"),
+        submit_named(&server, "load", "sleep 600"),
     ];
     server.ctl(&["job", "wait", &jobs[0]]).expect(0);
-    let said = server.ctl(&["job", "cancel", &jobs[0], &jobs[1]]).expect(1);
+    let output = server.ctl(&["job", "cancel", &jobs[0], &jobs[1]]).expect(1);
     assert!(
-        said.stderr.contains("1 of 2 not cancelled"),
+        output.stderr.contains("1 of 2 not cancelled"),
         "{}",
-        said.stderr
+        output.stderr
     );
     assert_eq!(server.finished(&jobs[1])["status"], "CANCELLED");
 }
 
 #[test]
-fn the_last_failure_is_named_however_many_came_before() {
+fn explain_shows_the_final_failure_after_many_retries() {
     let server = Server::start();
     let text = format!(
         "job: import\narray: 120\nretries: 1\nbackoff: {{initial: 10ms}}\n\
@@ -67,21 +67,21 @@ fn the_last_failure_is_named_however_many_came_before() {
     );
     let file = server.place.write("import.yaml", text);
     server.ctl(&["job", "submit", &file, "--wait"]).expect(1);
-    let said = server.ctl(&["explain", "import"]).expect(0).stdout;
+    let output = server.ctl(&["explain", "import"]).expect(0).stdout;
     assert!(
-        said.contains("try 2") && !said.contains("; will retry"),
-        "{said}"
+        output.contains("try 2") && !output.contains("; will retry"),
+        "{output}"
     );
 }
 
 #[test]
-fn a_key_is_good_for_the_same_project_checked_out_anew() {
+fn an_idempotency_key_matches_a_fresh_checkout() {
     let server = Server::start();
     let text = format!("job: tests\ncommand: cat src/a\nfiles: [src]\n{SMALL}");
-    let submit = |at: &str, age: u64| {
-        let file = server.place.write(&format!("{at}/job.yaml"), &text);
-        server.place.write(&format!("{at}/src/a"), "same");
-        let source = server.place.work().join(at).join("src/a");
+    let submit = |dir: &str, age: u64| {
+        let file = server.place.write(&format!("{dir}/job.yaml"), &text);
+        server.place.write(&format!("{dir}/src/a"), "same");
+        let source = server.place.work().join(dir).join("src/a");
         let source = std::fs::File::options().write(true).open(source);
         let changed = std::time::SystemTime::now() - Duration::from_secs(age);
         source
@@ -96,7 +96,7 @@ fn a_key_is_good_for_the_same_project_checked_out_anew() {
 }
 
 #[test]
-fn a_task_is_meant_by_its_name_before_its_number() {
+fn task_names_take_precedence_over_indexes() {
     let server = Server::start();
     let text = format!(
         "job: sales\ntasks:\n  - {{name: '02', command: echo of 02}}\n  - {{name: '00', command: echo of 00; exit 1}}\n{SMALL}"
@@ -107,17 +107,17 @@ fn a_task_is_meant_by_its_name_before_its_number() {
         let printed = server.ctl(&["job", "logs", "sales", "--task", task]);
         assert_eq!(printed.expect(0).stdout, format!("of {task}\n"));
     }
-    let said = server.ctl(&["explain", "sales.00"]).expect(0).stdout;
-    assert!(said.contains("FAILED"), "{said}");
+    let output = server.ctl(&["explain", "sales.00"]).expect(0).stdout;
+    assert!(output.contains("FAILED"), "{output}");
     let again = ["job", "retry", "sales", "--task", "00"];
     server.ctl(&again).expect(0);
 }
 
 #[test]
-fn a_table_has_its_columns_and_texts_whatever_became_of_the_tasks() {
+fn csv_results_have_stable_columns_and_exact_text() {
     let server = Server::start();
     let line = "printf '{\"text\": \"\u{200c}a\\\\r\\\\nb\"}\\n'";
-    let job = begun(&server, "good", line);
+    let job = submit_named(&server, "good", line);
     server.ctl(&["job", "wait", &job]).expect(0);
     let csv = |more: &[&str]| {
         let args = [&["job", "results", "good", "-o", "csv"], more].concat();
@@ -131,27 +131,29 @@ fn a_table_has_its_columns_and_texts_whatever_became_of_the_tasks() {
 }
 
 #[test]
-fn a_report_of_the_group_itself_runs_after_a_bad_night() {
+fn a_job_that_depends_on_its_own_group_recovers_after_a_failure() {
     let server = Server::start();
-    let submit = |text: &str, ends: i32| {
+    let submit = |text: &str, exit_code: i32| {
         let file = server.place.write("night.yaml", format!("{text}\n{SMALL}"));
-        server.ctl(&["job", "submit", &file, "--wait"]).expect(ends);
+        server
+            .ctl(&["job", "submit", &file, "--wait"])
+            .expect(exit_code);
     };
-    for end in [0, 1, 0, 0] {
+    for code in [0, 1, 0, 0] {
         submit(
-            &format!("job: load\ngroup: nightly\ncommand: exit {end}"),
-            end,
+            &format!("job: load\ngroup: nightly\ncommand: exit {code}"),
+            code,
         );
         let report = "job: report\ngroup: nightly\nafter: [nightly]\ncommand: echo done";
-        submit(report, end);
+        submit(report, code);
     }
 }
 
 #[test]
-fn what_ran_after_the_end_of_another_waits_for_it_again() {
+fn a_retried_job_waits_for_its_retried_dependency() {
     let server = Server::start();
     let tests = "[ $PRISM_TASK_ATTEMPT -gt 1 ] || exit 1; sleep 3";
-    let tests = begun(&server, "tests", tests);
+    let tests = submit_named(&server, "tests", tests);
     let small = ["--name", "report", "--cpu", "100m", "--memory", "32Mi"];
     let after = ["--after", "any:tests", "--", "false"];
     let args = [&["job", "submit"], &small[..], &after].concat();
@@ -164,21 +166,21 @@ fn what_ran_after_the_end_of_another_waits_for_it_again() {
         .expect(0);
     assert_eq!(server.finished(report.trim())["status"], "FAILED");
     assert_eq!(server.finished(&tests)["status"], "COMPLETED");
-    let ended = |id: &str| server.finished(id)["finished"].as_u64().expect("a time");
-    assert!(ended(report.trim()) >= ended(&tests));
+    let finished_at = |id: &str| server.finished(id)["finished"].as_u64().expect("a time");
+    assert!(finished_at(report.trim()) >= finished_at(&tests));
 }
 
 #[test]
-fn results_for_programs_say_that_none_is_over_yet() {
+fn csv_results_warn_about_unfinished_tasks() {
     let server = Server::start();
-    let job = begun(&server, "night", "sleep 600");
-    let said = server.ctl(&["job", "results", &job, "-o", "csv"]).expect(0);
-    assert!(said.stderr.contains("only 0 of 1"), "{}", said.stderr);
+    let job = submit_named(&server, "night", "sleep 600");
+    let output = server.ctl(&["job", "results", &job, "-o", "csv"]).expect(0);
+    assert!(output.stderr.contains("only 0 of 1"), "{}", output.stderr);
     server.ctl(&["job", "cancel", &job]).expect(0);
 }
 
 #[test]
-fn of_jobs_that_are_cancelled_together_none_begins() {
+fn a_job_cancelled_with_its_dependency_never_starts() {
     Server::start().bash(
         r#"
 prismctl job submit --name a -- sleep 600; prismctl job submit --name b --after any:a -- true
@@ -188,7 +190,7 @@ prismctl job cancel a b; prismctl job get b | tee said; grep CANCELLED said; end
 }
 
 #[test]
-fn tasks_that_are_named_one_by_one_are_retried_together() {
+fn individually_listed_tasks_are_retried_together() {
     Server::start().bash(
         r#"
 ends 1 prismctl job submit --name j --array 3 --cpu 100m --wait -- false
@@ -199,7 +201,7 @@ same "$(prismctl job results j -o ndjson | grep -c '"attempt":2')" 2
 }
 
 #[test]
-fn waiting_for_a_group_lists_those_that_are_over_too() {
+fn a_group_wait_lists_already_finished_jobs() {
     Server::start().bash(
         r#"
 prismctl job submit --group g --wait -- true
@@ -209,7 +211,7 @@ same "$(prismctl job wait --group g -o ndjson | grep -c COMPLETED)" 1
 }
 
 #[test]
-fn a_job_that_never_began_hides_no_failure_of_its_group() {
+fn a_dependent_that_never_started_does_not_hide_a_group_failure() {
     Server::start().bash(
         r#"
 prismctl job submit --name load --group night -- sleep 600
@@ -221,7 +223,7 @@ fails load prismctl job submit --name report --after night --wait -- true
 }
 
 #[test]
-fn who_follows_all_output_is_told_of_a_retry_behind_them() {
+fn following_all_logs_reports_retries_of_printed_tasks() {
     Server::start().bash(
         r#"
 prismctl job submit --name j --array 2 --cpu 100m -- sh -c 'echo task {index}; [ {index} = 1 ] && sleep 600'
@@ -233,7 +235,7 @@ prismctl job cancel j; wait $!; grep '1 task restarted' said
 }
 
 #[test]
-fn a_member_that_is_retried_is_waited_for_again() {
+fn a_retried_group_member_is_awaited_again() {
     Server::start().bash(
         r#"
 submit() { prismctl job submit --cpu 100m "$@"; }
@@ -248,7 +250,7 @@ prismctl job cancel a; ends 1 wait $!; same "$(grep -c CANCELLED list)" 2; prism
 }
 
 #[test]
-fn a_retry_waits_for_no_job_that_came_after_it() {
+fn a_retry_does_not_wait_for_newer_jobs() {
     Server::start().bash(
         r#"
 prismctl job submit --name load --wait -- true
@@ -260,7 +262,7 @@ prismctl job retry report; prismctl job wait report --time-limit 60s
 }
 
 #[test]
-fn a_wait_whose_time_is_over_lists_all_as_they_are() {
+fn a_timed_out_wait_lists_the_state_of_every_job() {
     Server::start().bash(
         r#"
 ends 1 prismctl job submit --name bad --wait -- false; prismctl job submit --name slow -- sleep 600
@@ -270,7 +272,7 @@ ends 124 prismctl job wait slow bad --time-limit 1s -o csv > list; grep bad.*FAI
 }
 
 #[test]
-fn nothing_begins_after_the_failure_that_ends_a_job() {
+fn no_task_starts_after_max_failures_is_exceeded() {
     Server::start().bash(
         r#"
 echo '{job: j, array: 30, concurrency: 1, max_failures: 0, command: "test {index} != 9"}' > j.yaml
@@ -281,7 +283,7 @@ same "$(prismctl job results j -o ndjson | grep -c '"exit_code"\|"signal"')" 10
 }
 
 #[test]
-fn what_is_done_to_several_jobs_is_one_document() {
+fn bulk_operations_print_one_document() {
     Server::start().bash(
         r#"
 for name in a b; do prismctl job submit --name $name -- sleep 600; done
@@ -293,7 +295,7 @@ same "$(prismctl job retry a b -o csv | grep -c '^id,')" 1
 }
 
 #[test]
-fn a_key_holds_for_all_tokens_of_the_same_namespaces_and_for_no_other() {
+fn idempotency_keys_are_shared_only_by_tokens_with_the_same_namespaces() {
     Server::start().bash(
         r#"
 prismctl namespace create team
@@ -305,7 +307,7 @@ other=$(once team); test "$other" != "$first"
 }
 
 #[test]
-fn a_python_script_that_names_its_own_interpreter_is_told_which_runs_it() {
+fn an_ignored_python_shebang_causes_a_warning() {
     Server::start().bash(
         r#"
 printf '#!/opt/env/bin/python\nprint(1)\n' > fit.py
@@ -315,7 +317,7 @@ prismctl job submit fit.py 2>&1 | grep 'not by /opt/env/bin/python'
 }
 
 #[test]
-fn later_steps_of_a_bad_night_do_not_count_against_the_next() {
+fn cancelled_later_steps_do_not_block_the_next_round() {
     Server::start().place.bash(r#"step() { prismctl job submit --cpu 100m --memory 32Mi --group night --name "$@"; }
 for code in 1 0 1 0; do
     step load -- "exit $code"; step check --after "$(step report --after night -- true)" -- true; step publish --after check -- true
@@ -324,21 +326,21 @@ done"#);
 }
 
 #[test]
-fn a_wait_for_a_group_takes_in_who_joins_it_meanwhile() {
+fn a_group_wait_includes_jobs_added_while_waiting() {
     Server::start().place.bash(r#"step() { prismctl job submit --cpu 100m --memory 32Mi --group all --name "$@"; }
 step over --wait -- true; step first -- sleep 600
 ends 1 prismctl job wait --group all -o ndjson | { read -r _; step late -- true; prismctl job cancel first; grep '"name":"late"'; }"#);
 }
 
 #[test]
-fn a_reader_that_has_gone_makes_no_success_of_a_failure() {
+fn a_closed_stdout_does_not_mask_a_failure() {
     Server::start().place.bash(r#"unread() { prismctl "$@" < /dev/null | true; return "${PIPESTATUS[0]}"; }
 ends 1 unread run --name bad --array 2 --cpu 100m -- false; ends 1 unread job wait bad
 ends 1 unread job submit --wait --cpu 100m -- false; ends 0 unread run --array 2 --cpu 100m -- true"#);
 }
 
 #[test]
-fn followed_results_tell_what_a_retry_has_mended() {
+fn followed_results_include_successful_retries() {
     Server::start().place.bash(r#"prismctl job submit --name two --array 2 --cpu 100m --memory 32Mi -- '[ {index} = 0 ] || sleep 600; [ $PRISM_TASK_ATTEMPT = 2 ]'
 prismctl job results two --follow -o ndjson | { grep -m 1 FAILED; prismctl job retry two; grep -m 1 COMPLETED; prismctl job cancel two; }"#);
 }

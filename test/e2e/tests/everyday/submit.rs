@@ -10,7 +10,7 @@ fn submit_small(server: &Server, args: &[&str]) -> prism_e2e::Output {
 }
 
 #[test]
-fn a_flag_comes_before_all_that_a_file_says() {
+fn a_flag_overrides_job_and_task_settings() {
     let server = Server::start();
     let tasks = "tasks: [{name: a, env: {DRY_RUN: 0, WHAT: a}}, {name: b, env: {WHAT: b}}]";
     let text = format!(
@@ -26,36 +26,38 @@ fn a_flag_comes_before_all_that_a_file_says() {
 }
 
 #[test]
-fn a_script_is_handed_over_as_it_is() {
+fn a_script_can_be_submitted_unmodified() {
     let server = Server::start();
     let script = "#!/bin/bash\n#SBATCH --array=1-10%2\necho \"$WHO $PRISM_TASK_INDEX: $*\"\n";
     server.place.write("jobs/Say_Hello.sh", script);
     let small = ["--cpu", "100m", "--memory", "32Mi", "--wait"];
     let submit = |args: &[&str]| server.ctl(&[&["job", "submit"], &small[..], args].concat());
     let flags = ["--array", "2", "--env", "WHO=me"];
-    let words = ["jobs/Say_Hello.sh", "a b", "--", "--c"];
-    let said = submit(&[&flags[..], &words].concat()).expect(0).stderr;
-    assert!(said.contains("#SBATCH lines are ignored"), "{said}");
+    let script_args = ["jobs/Say_Hello.sh", "a b", "--", "--c"];
+    let stderr = submit(&[&flags[..], &script_args].concat())
+        .expect(0)
+        .stderr;
+    assert!(stderr.contains("#SBATCH lines are ignored"), "{stderr}");
     let printed = server.ctl(&["job", "logs", "say-hello", "--all"]).expect(0);
     assert_eq!(printed.stdout, "me 0: a b --c\nme 1: a b --c\n");
 
-    // As a command it is a file like any other.
+    // A script that is only mentioned in a command needs `--file`, like any other file.
     let command = ["--", "sh", "jobs/Say_Hello.sh"];
-    let said = submit(&command).expect(1).stderr;
-    assert!(said.contains("--file jobs/Say_Hello.sh"), "{said}");
+    let stderr = submit(&command).expect(1).stderr;
+    assert!(stderr.contains("--file jobs/Say_Hello.sh"), "{stderr}");
     let file = ["--file", "./jobs/Say_Hello.sh"];
-    let said = submit(&[&file[..], &command].concat()).expect(0).stderr;
-    assert!(!said.contains("--file"), "{said}");
+    let stderr = submit(&[&file[..], &command].concat()).expect(0).stderr;
+    assert!(!stderr.contains("--file"), "{stderr}");
 
     for range in ["1-10%2", "3,7,9"] {
-        let said = submit(&["--array", range, "--", "true"]).expect(2).stderr;
-        let ways = ["a number of tasks", "--concurrency N", "--map"];
-        assert!(ways.iter().all(|way| said.contains(way)), "{said}");
+        let stderr = submit(&["--array", range, "--", "true"]).expect(2).stderr;
+        let hints = ["a number of tasks", "--concurrency N", "--map"];
+        assert!(hints.iter().all(|hint| stderr.contains(hint)), "{stderr}");
     }
 }
 
 #[test]
-fn a_line_for_the_shell_needs_no_shell_before_it() {
+fn a_shell_command_needs_no_explicit_shell() {
     let server = Server::start();
     let small = ["job", "submit", "--cpu", "100m", "--memory", "32Mi"];
     let submit = |args: &[&str]| {
@@ -73,15 +75,15 @@ fn a_line_for_the_shell_needs_no_shell_before_it() {
 }
 
 #[test]
-fn what_is_installed_in_an_activated_environment_is_hinted_at() {
-    let place = TestEnv::new();
-    place.write("fit.py", "import a_package_of_mine\n");
-    let mut run = place.command("prismctl");
+fn an_import_error_hints_at_the_active_virtualenv() {
+    let env = TestEnv::new();
+    env.write("fit.py", "import a_package_of_mine\n");
+    let mut run = env.command("prismctl");
     run.args(["run", "fit.py"])
         .env("VIRTUAL_ENV", "/home/me/env");
-    let said = place.launch(run).wait(prism_e2e::TIMEOUT).expect(1).stderr;
-    let ways = ["isolation: none", "/home/me/env/bin/python"];
-    assert!(ways.iter().all(|way| said.contains(way)), "{said}");
+    let stderr = env.launch(run).wait(prism_e2e::TIMEOUT).expect(1).stderr;
+    let hints = ["isolation: none", "/home/me/env/bin/python"];
+    assert!(hints.iter().all(|hint| stderr.contains(hint)), "{stderr}");
 }
 
 #[test]
@@ -90,21 +92,21 @@ fn a_submission_that_runs_nothing_says_so() {
     let submit = |args: &[&str]| submit_small(&server, args);
     let keyed = ["--name", "load", "--key", "monday", "--wait", "--", "false"];
     submit(&keyed).expect(1);
-    let said = submit(&keyed).expect(1).stderr;
-    assert!(said.contains("no new job was started"), "{said}");
-    let said = submit(&["--after", "load", "--", "true"]).expect(0).stderr;
+    let stderr = submit(&keyed).expect(1).stderr;
+    assert!(stderr.contains("no new job was started"), "{stderr}");
+    let stderr = submit(&["--after", "load", "--", "true"]).expect(0).stderr;
     assert!(
-        said.contains("already") && !said.contains("accepted"),
-        "{said}"
+        stderr.contains("already") && !stderr.contains("accepted"),
+        "{stderr}"
     );
-    let said = submit(&["--", "echo", "{item}"]).expect(0).stderr;
-    assert!(said.contains("there is no input list"), "{said}");
-    let said = submit(&["--", "gzip", ":::", "a", "b"]).expect(0).stderr;
-    assert!(said.contains("--map -"), "{said}");
+    let stderr = submit(&["--", "echo", "{item}"]).expect(0).stderr;
+    assert!(stderr.contains("there is no input list"), "{stderr}");
+    let stderr = submit(&["--", "gzip", ":::", "a", "b"]).expect(0).stderr;
+    assert!(stderr.contains("--map -"), "{stderr}");
 }
 
 #[test]
-fn a_chain_is_run_again_in_whatever_order_it_is_named() {
+fn a_chain_can_be_retried_in_any_argument_order() {
     let server = Server::start();
     let submit = |args: &[&str]| submit_small(&server, args);
     let line = "echo try $PRISM_TASK_ATTEMPT; echo hm >&2; [ $PRISM_TASK_ATTEMPT != 1 ]";
@@ -118,7 +120,7 @@ fn a_chain_is_run_again_in_whatever_order_it_is_named() {
 }
 
 #[test]
-fn a_task_that_is_cancelled_between_its_tries_tells_the_last_failure() {
+fn a_task_cancelled_between_attempts_reports_its_last_failure() {
     let server = Server::start();
     let text = format!("job: flaky\nretries: 50\ncommand: 'echo no database >&2; exit 1'\n{SMALL}");
     let file = server.place.write("flaky.yaml", text);
@@ -133,7 +135,7 @@ fn a_task_that_is_cancelled_between_its_tries_tells_the_last_failure() {
 }
 
 #[test]
-fn a_group_counts_whole_though_its_jobs_have_its_name() {
+fn after_covers_the_whole_group_when_its_jobs_share_its_name() {
     let server = Server::start();
     let submit = |args: &[&str]| submit_small(&server, args);
     for (program, code) in [("false", 1), ("true", 0)] {
@@ -143,7 +145,7 @@ fn a_group_counts_whole_though_its_jobs_have_its_name() {
 }
 
 #[test]
-fn output_that_a_cancel_cut_is_not_taken_for_whole() {
+fn output_of_a_cancelled_task_is_reported_as_partial() {
     let server = Server::start();
     let text = format!("job: slow\ncommand: 'echo half; sleep 600'\n{SMALL}");
     let file = server.place.write("slow.yaml", text);
@@ -151,17 +153,17 @@ fn output_that_a_cancel_cut_is_not_taken_for_whole() {
     let printed = || server.ctl(&["job", "logs", "slow"]).stdout;
     prism_e2e::until("a line", || printed().contains("half").then_some(()));
     server.ctl(&["job", "cancel", "slow.0"]).expect(0);
-    let over = server.ctl(&["job", "wait", "slow"]).expect(1).stdout;
+    let summary = server.ctl(&["job", "wait", "slow"]).expect(1).stdout;
     assert!(
-        over.contains("CANCELLED") && over.contains("1 cancelled"),
-        "{over}"
+        summary.contains("CANCELLED") && summary.contains("1 cancelled"),
+        "{summary}"
     );
     let all = server.ctl(&["job", "logs", "slow", "--all"]).expect(3);
     assert!(all.stderr.contains("1 task cancelled"), "{}", all.stderr);
 }
 
 #[test]
-fn a_wait_that_is_refused_says_that_the_job_is_submitted() {
+fn a_rejected_wait_reports_that_the_job_was_submitted() {
     Server::start().bash(
         r#"
 token=$(prismctl token create ci 2> made)
@@ -173,7 +175,7 @@ grep '; job .* is submitted' said; ends 1 grep 'nothing was' said; grep PRISM_TO
 }
 
 #[test]
-fn a_job_too_large_for_a_machine_that_is_closed_is_warned_of() {
+fn warns_when_a_job_is_too_large_for_a_cordoned_node() {
     prism_e2e::Server::start().bash(
         r#"
 prismctl node cordon "$(prismctl node ls | awk 'NR == 2 { print $1 }')"

@@ -4,7 +4,7 @@ use prism_e2e::{TIMEOUT, TestEnv};
 use serde_json::Value;
 
 use super::{GUESTS, microvm_script, with_busybox};
-use crate::attachments::{AS_ACCOUNT, on_machine_as};
+use crate::attachments::{AS_USER, on_machine_as};
 
 /// Returns the virtualisation checks by name.
 fn doctor(allow_emulation: bool, kernel: &str) -> Value {
@@ -55,7 +55,7 @@ fails PRISM_ALLOW_EMULATION prismctl run --isolation microvm -- true
 first; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1
 fails microvm sb create; fails microvm prismctl job submit --isolation microvm -- true
 says allow-emulation prismctl node get s1"#;
-    on_machine_as(AS_ACCOUNT, "", &microvm_script(lines));
+    on_machine_as(AS_USER, "", &microvm_script(lines));
 }
 
 #[test]
@@ -77,5 +77,5 @@ create_box; box_has guest.emulated true; guest box 'touch f; chown 1234 f'
 fork=$(sb fork box); same "$(guest $fork 'stat -c %u /bin/sh f' | xargs)" '0 1234'; sb rm box $fork
 echo input > in; image=host job 'files: [in], outputs: [out], command: cp in out'
 prismctl job files it -d got; cmp in got/out; says emulat prismctl job get it"#;
-    on_machine_as(AS_ACCOUNT, "", &microvm_script(lines));
+    on_machine_as(AS_USER, "", &microvm_script(lines));
 }

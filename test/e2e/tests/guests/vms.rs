@@ -7,7 +7,7 @@ use std::fs;
 use prism_e2e::TestEnv;
 
 use super::{GUESTS, shell_settings};
-use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
+use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 use crate::services::{HELPERS, SHUTDOWN};
 use crate::workloads::script;
 
@@ -72,7 +72,7 @@ fn the_persys_spec_runs_over_grpc_on_libvirt() {
 
 #[test]
 fn an_ordinary_accounts_vm_outlives_prismd_and_is_healed() {
-    run_with(AS_ACCOUNT, "", &["healing"]);
+    run_with(AS_USER, "", &["healing"]);
 }
 
 #[test]

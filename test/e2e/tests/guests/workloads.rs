@@ -1,7 +1,7 @@
 //! Tests `kind: microvm` workloads, each in its own network namespace.
 
 use super::microvm_script;
-use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
+use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 use crate::services::{HELPERS, SHUTDOWN};
 
 fn with_service(account: &str, lines: &str) {
@@ -31,7 +31,7 @@ fn a_service_survives_a_daemon_crash() {
 
 #[test]
 fn an_ordinary_accounts_service_survives_a_daemon_crash() {
-    with_service(AS_ACCOUNT, DAEMON_CRASH);
+    with_service(AS_USER, DAEMON_CRASH);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn wrappings_are_undone_or_refused() {
+fn body_encodings_are_decoded_or_rejected() {
     bash(
         r#"box; seq 50000 > sent; file='sandboxes/box/files?path=a'
 gzip < sent | answers 200 $file -T - -H 'content-encoding: gzip'
@@ -22,7 +22,7 @@ done"#,
 }
 
 #[test]
-fn slow_uploads_arrive_and_hold_up_nobody() {
+fn slow_uploads_complete_without_blocking_other_requests() {
     bash(
         r#"box; head -c 17M /dev/urandom > large
 ask 'sandboxes/box/files?path=thin' -f -T large --limit-rate 260k & thin=$!
@@ -35,7 +35,7 @@ touch done; wait $live; wait $thin; ask 'sandboxes/box/files?path=thin' | cmp - 
 }
 
 #[test]
-fn who_is_refused_while_sending_gets_the_status() {
+fn a_client_rejected_mid_upload_receives_the_status() {
     bash(
         r#"same "$(node --input-type=module -e 'for (let i = 0; i < 8; i++) for (const token of ["old", process.env.token]) {
     const answer = await fetch(process.env.api + "/jobs", {method: "POST", headers: {authorization: "Bearer " + token}, body: Buffer.alloc(26 << 20)});
@@ -47,7 +47,7 @@ token=old answers 401 jobs -d '{}' -H 'expect: 100-continue' -A Java-http-client
 }
 
 #[test]
-fn a_job_is_run_again_from_what_is_shown_of_it() {
+fn a_returned_spec_can_be_resubmitted() {
     bash(
         r#"job it 'cat note' '"timeout": "5m", "retries": 2, "files": [{"path": "note", "content": "kept"}],'
 ask jobs/it | jq .spec > spec; ask jobs/it/submission > submission
@@ -64,7 +64,7 @@ ask jobs/long/submission | answers 201 jobs -d @-; same "$(jq .counts.total answ
 }
 
 #[test]
-fn of_two_changes_at_once_neither_is_lost() {
+fn concurrent_updates_are_not_lost() {
     bash(
         r#"prismctl namespace create team
 for n in $(seq 8); do
@@ -86,7 +86,7 @@ answers 412 $file -X DELETE -H "if-match: $tag"; answers 412 sandboxes/box -X DE
 }
 
 #[test]
-fn the_order_of_fields_does_not_make_another_request() {
+fn idempotency_ignores_field_order() {
     bash(
         r#"box; id() { ask "$2" -f -H "idempotency-key: $1" -d "$3" | jq -e .id; }
 first=$(id a jobs '{"job":"a","command":"true","env":{"A":1,"B":2}}')
@@ -100,7 +100,7 @@ same "$(ask sandboxes/box/execs | jq -c .items)" '[]'"#,
 }
 
 #[test]
-fn a_number_stands_for_its_text_as_in_a_job() {
+fn sandbox_requests_accept_numbers_for_strings() {
     bash(
         r#"box; answers 200 sandboxes/box/timeout -d '{"timeout": 600}'
 same "$(ask 'sandboxes/box/exec?stream=true' -d '{"argv": ["printenv", "N"], "timeout": 300, "env": {"N": 3.10}}' | jq -j '.text // ""')" 3.10"#,
@@ -119,7 +119,7 @@ ask 'sandboxes/b?wait=5m' > later & answers 200 sandboxes/a -X DELETE; wait $!; 
 }
 
 #[test]
-fn the_tag_of_a_link_changes_with_its_file() {
+fn the_etag_of_a_symlink_changes_with_its_target() {
     bash(
         r#"box; inside 'seq 30000 > a; mkdir d; ln -s ../a d/link'; answers 200 'sandboxes/box/files?path=d/link'
 inside 'echo >> a'; answers 200 'sandboxes/box/files?path=d/link' -H "if-none-match: $(header etag)""#,
@@ -127,7 +127,7 @@ inside 'echo >> a'; answers 200 'sandboxes/box/files?path=d/link' -H "if-none-ma
 }
 
 #[test]
-fn what_is_done_on_a_node_is_done_once_under_its_key() {
+fn node_operations_run_once_per_idempotency_key() {
     bash(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "a", "argv": ["sleep", 600]}'
 for _ in 1 2; do
@@ -151,7 +151,7 @@ again 201; over it; answers 200 jobs/it -X DELETE; again 404; same "$(jq -r .out
 }
 
 #[test]
-fn an_archive_that_fails_in_part_does_not_say_that_nothing_was_changed() {
+fn a_partly_unpacked_archive_reports_an_unknown_outcome() {
     bash(
         r#"box; inside 'mkdir -p b/c'; touch a b
 same "$(tar c a b | ask 'sandboxes/box/archive?path=.' -T - | jq -r .outcome)" unknown
@@ -162,7 +162,7 @@ same "$(ask 'sandboxes/box/entries?path=.' | jq -j '.entries[].name')" ab"#,
 }
 
 #[test]
-fn a_sweep_is_the_same_after_its_keys_were_sorted_and_its_numbers_parsed() {
+fn a_sweep_survives_a_json_round_trip_with_sorted_keys() {
     bash(
         r#"space='{"z": {"uniform": [0, 1]}, "m": {"choice": [1.0], "when": {"o": "sgd"}}, "o": ["sgd"], "e": [1e-6], "a": [1234567890123456789]}'
 answers 201 sweeps -d '{"sweep": "it", "command": "echo {args}", "timeout": 300.5, "search": {"random": 1, "seed": 4611686018427387905}, "space": '"$space}"; over it
@@ -172,7 +172,7 @@ same "$(ask jobs/it/logs) $(ask jobs/it | jq .spec.timeout)" "$first 300500""#,
 }
 
 #[test]
-fn a_file_that_is_not_there_says_why() {
+fn a_missing_output_file_is_explained() {
     bash(
         r#"prismctl namespace create team
 answers 201 'jobs?namespace=team' -d '{"job": "it", "command": "echo a > a; [ {index} = 0 ] || sleep 600", "outputs": "./a", "tasks": [{"name": "1"}, {"name": "2"}]}'
@@ -183,7 +183,7 @@ job bad 'touch a; false' '"outputs": "a",'; over bad; answers 404 'jobs/bad/file
 }
 
 #[test]
-fn a_repeat_without_a_key_finds_what_has_ended_and_takes_nothing_else() {
+fn a_repeat_without_a_key_matches_only_its_original_target() {
     bash(
         r#"box; old=$(jq -r .id answer); run() { answers $1 "sandboxes/$old/exec?stream=true" -d "{\"id\": \"$2\", \"argv\": [\"true\"]}"; }
 run 200 own; answers 200 sandboxes/box/timeout -d '{"timeout": 0.1}'; is_kept() { ask sandboxes/$old | jq -e .kept; }
@@ -193,7 +193,7 @@ box; answers 200 sandboxes/box -X DELETE; soon answers 404 sandboxes/box -X DELE
 }
 
 #[test]
-fn the_key_of_a_command_stays_with_its_sandbox_and_is_not_used_up_by_a_refusal() {
+fn an_exec_key_is_bound_to_its_sandbox_and_survives_a_rejection() {
     bash(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "taken", "argv": ["false"]}'
 run() { ask sandboxes/box/exec -H 'idempotency-key: k' -d "{\"id\": \"$1\", \"argv\": [\"true\"]}" | jq -r '.id // .outcome'; }
@@ -203,7 +203,7 @@ sb rm box; box; run own | grep -xE 'own|applied'; same "$(ask sandboxes/box/exec
 }
 
 #[test]
-fn input_that_is_repeated_after_a_hang_up_arrives_once() {
+fn input_resent_after_a_disconnect_arrives_once() {
     bash(
         r#"box; seq 140000 > input
 answers 200 sandboxes/box/exec -d '{"id": "a", "stdin": true, "argv": ["sh", "-c", "until [ -e go ]; do sleep 0.1; done; cat > got"]}'
@@ -216,7 +216,7 @@ inside 'cat got' | cmp - sent"#,
 }
 
 #[test]
-fn an_extension_knows_a_small_number_with_an_exponent_and_without() {
+fn extend_treats_decimal_and_exponent_forms_as_one_point() {
     bash(
         r#"with() { echo "{\"sweep\": \"it\", \"command\": \"true\", \"space\": {\"x\": [$1]}}"; }
 answers 201 sweeps -d "$(with 0.000001)"; answers 200 sweeps/it/extend -d "$(with 1e-06,7)"; over it
@@ -225,7 +225,7 @@ same "$(ask jobs/it/results | wc -l)" 2"#,
 }
 
 #[test]
-fn a_change_that_is_open_when_the_server_stops_is_answered_as_unknown() {
+fn a_request_in_flight_at_shutdown_reports_an_unknown_outcome() {
     bash(
         r#"$tools/bin/python $here/receiver.py & soon test -s url; prismctl webhook set it $(< url) > secret; touch hold
 answers 503 webhooks/it/test -X POST & soon test -s got

@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn a_page_of_a_named_origin_submits_and_gets_each_event_once() {
+fn an_allowed_origin_can_submit_and_receives_each_event_once() {
     bash(
         r#"port=$(free_port); origin=http://127.0.0.1:$port
 allowed() { ask jobs -D head -o /dev/null -H "origin: $1"; header access-control-allow-origin; }

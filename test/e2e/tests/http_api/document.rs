@@ -2,8 +2,9 @@
 
 use super::{bash, without_network};
 
-/// Generates a client, in whose folder `run` prints how a job and a sweep have ended, and their results.
-fn generated(options: &str, run: &str) {
+/// Generates a client and executes `run` in its directory. `run` must print the final status and
+/// results of a job and a sweep.
+fn check_generated_client(options: &str, run: &str) {
     bash(&format!(
         r#"export server=http://$address
 JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 $tools/bin/openapi-generator-cli generate -i $server/openapi.json -o . -g {options} > ~/generator.log
@@ -13,7 +14,7 @@ same "$( ({run}) | xargs)" "COMPLETED 0 1 COMPLETED 7 8""#
 
 #[test]
 fn a_generated_python_client_works() {
-    generated(
+    check_generated_client(
         "python",
         "PYTHONPATH=. $tools/bin/python $here/generated/main.py",
     );
@@ -21,7 +22,7 @@ fn a_generated_python_client_works() {
 
 #[test]
 fn a_generated_typescript_client_works() {
-    generated(
+    check_generated_client(
         "typescript-fetch",
         "cp $here/generated/main.ts . && tsc --target es2020 --module commonjs main.ts && node main.js",
     );
@@ -33,24 +34,24 @@ fn a_generated_rust_client_works() {
     let network = ["SSL_CERT_FILE", "HTTPS_PROXY", "https_proxy"]
         .map(|name| std::env::var(name).map_or(String::new(), |value| format!("{name}='{value}' ")))
         .concat();
-    generated(
+    check_generated_client(
         "rust",
-        // With our versions of the crates that both use.
+        // Reuse our lockfile to pin the shared dependencies.
         &format!("cp $here/generated/main.rs src; cp $here/../../../../Cargo.lock .
 {network}PATH=$(dirname '{cargo}'):$PATH CARGO_HOME='{home}' CARGO_INCREMENTAL=0 cargo run -q -j1 --no-default-features -F tokio/macros,tokio/rt --config profile.dev.debug=false"),
     );
 }
 
 #[test]
-fn the_examples_of_requests_are_taken() {
-    // There is no such archive, no registry, no Vault, no other cluster and no `--serf`.
+fn example_requests_are_accepted() {
+    // These examples are expected to fail: the test has no archive, registry, Vault, remote cluster or `--serf`.
     without_network(
         r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan ImageLoad SecretLink ImagePull RemoteClusterPut PoolApply""#,
     );
 }
 
 #[test]
-fn a_fuzzer_finds_no_answer_that_is_not_described() {
+fn a_fuzzer_finds_no_undocumented_response() {
     without_network(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "first", "argv": ["echo"]}'
 answers 201 sweeps -d '{"sweep": "box", "command": "printf \"{\\\"n\\\": %s}\" {x}; exit {x}", "space": {"x": [0, 1]}, "objective": {"minimize": "n"}}'; over box

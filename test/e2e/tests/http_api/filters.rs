@@ -3,14 +3,14 @@
 use super::bash;
 
 #[test]
-fn what_python_sends_is_understood() {
+fn python_style_query_values_are_accepted() {
     bash(
         r#"for query in 'sandboxes?all=True' 'jobs?cursor=&limit=5000' 'jobs?state=failed&state=Cancelled' 'jobs?created_after=2026-01-31+12:00:00.5+02:00'; do answers 200 $query; done"#,
     );
 }
 
 #[test]
-fn what_cannot_match_is_refused_with_the_nearest_name() {
+fn impossible_filters_are_rejected_with_a_suggestion() {
     bash(
         r#"job it true '"labels": {"a": 1, "b": 2},'; ask 'jobs?label=a=1,b=2' | jq -e '.items[0]'
 near() { answers $1 $2; grep "did you mean $3" answer; }
@@ -21,7 +21,7 @@ for query in 'label=a!=b' label=a=1,b 'label=a=1&label=a=2' 'state=running&finis
 }
 
 #[test]
-fn lists_go_by_state_and_time_and_pages_skip_nothing() {
+fn lists_filter_by_state_and_time_and_paginate_without_gaps() {
     bash(
         r#"for n in 1 2 3 4; do job j$n "exit $((n % 2))"; over j$n; done
 names() { answers 200 "jobs?$1"; jq -j '.items[].name' answer; }
@@ -37,7 +37,7 @@ same "$(tac back)" "$(ask 'events?kind=job&kind=task' | jq '.items[].seq')""#,
 }
 
 #[test]
-fn a_sandbox_that_is_deleted_as_it_runs_is_told_as_deleted() {
+fn deleting_a_running_sandbox_emits_stopped_then_deleted() {
     bash(
         r#"box; answers 200 sandboxes/box -X DELETE
 told() { same "$(ask 'events?kind=sandbox.stopped,sandbox.deleted' | jq -r '.items[].kind' | xargs)" 'sandbox.stopped sandbox.deleted'; }; soon told"#,

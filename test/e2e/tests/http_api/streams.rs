@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn a_task_that_ends_again_is_told_again() {
+fn a_retried_task_is_streamed_again() {
     bash(
         r#"job it '[ $PRISM_TASK_INDEX = 1 ] && sleep 600; [ $PRISM_TASK_ATTEMPT = 2 ]' '"array": 2,'
 ask 'jobs/it/results?follow=true' > lines & lines=$!
@@ -14,7 +14,7 @@ same "$(jq -sc '.[1:]' lines)" "$(ask 'jobs/it/results?format=json' | jq -c .)""
 }
 
 #[test]
-fn behind_nginx_lines_come_at_once_and_a_break_is_an_error() {
+fn streams_behind_nginx_are_unbuffered_and_fail_on_disconnect() {
     bash(
         r#"proxy; job it 'echo begun; [ $PRISM_TASK_INDEX = 1 ] || sleep 600' '"array": 2,'
 for signal in TERM KILL; do
@@ -32,7 +32,7 @@ ends 18 wait $events; grep -x 'event: broken' events"#,
 }
 
 #[test]
-fn a_day_behind_nginx_misses_nothing() {
+fn streams_behind_nginx_survive_idle_periods_and_restarts() {
     bash(
         r#"# A night of silence that is twice nginx's limit; then a busy day, with a restart and a crash.
 proxy 'proxy_read_timeout 25s;'; box
@@ -59,7 +59,7 @@ same "$(cut -sd' ' -f2- events | jq .seq)" "$(ask 'events?subject=day' | jq '.it
 }
 
 #[test]
-fn results_go_on_from_any_event_and_each_comes_once() {
+fn results_resume_from_any_event_without_duplicates() {
     bash(
         r#"job it 'sleep 0.0$((PRISM_TASK_INDEX * 7 % 10))' '"array": 600, "concurrency": 12,'
 $tools/bin/python $here/follow.py 'jobs/it/results?follow=true' end 7 > results
@@ -74,7 +74,7 @@ answers 200 jobs/$first -X DELETE; answers 410 "jobs/it/results?format=sse&last_
 }
 
 #[test]
-fn a_followed_log_goes_through_the_attempts_of_its_task() {
+fn a_followed_log_continues_across_attempts() {
     bash(
         r#"job it 'printf "$PRISM_TASK_ATTEMPT\303"; sleep 1; printf "\251"; [ $PRISM_TASK_ATTEMPT = 2 ]' '"retries": 1,'
 ask "jobs/it/logs?follow=true&format=sse&last_event_id=$(jq -r .id answer).0-stdout.1.0" > log
@@ -83,7 +83,7 @@ same "$(data log | jq -j '.text // .status // " "')" "1é 2éCOMPLETED""#,
 }
 
 #[test]
-fn who_goes_on_from_a_removed_event_is_told() {
+fn resuming_from_a_removed_event_reports_the_gap() {
     bash(
         r#"job it true; over it; last=$(ask 'events?order=desc&limit=1' | jq '.items[0].seq')
 answers 201 jobs -d '{"job": "waits", "command": "true", "resources": {"cpu": 4000}}'
@@ -104,7 +104,7 @@ same "$(ask jobs/it/logs | (sleep 65; cksum))" "$(seq 2000000 | cksum)""#,
 }
 
 #[test]
-fn the_type_with_most_weight_is_given_unless_a_parameter_says_otherwise() {
+fn accept_weights_select_the_type_unless_format_overrides_them() {
     bash(
         r#"box; answers 201 sweeps -d "{\"sweep\": \"it\", \"command\": \"true\", \"space\": {\"x\": [1]}, $small}"
 same "$(ask 'sweeps/it?wait=5m' | jq -r .status)" COMPLETED
@@ -117,7 +117,7 @@ gives x-ndjson application/json jobs/it/results; gives json 'application/json, a
 }
 
 #[test]
-fn prismctl_keeps_to_retry_after() {
+fn prismctl_respects_retry_after() {
     bash(
         r#"proxy 'add_header Retry-After 20 always; access_log asked; return 429; } location /health { return 200;'
 PRISM_TOKEN=$token fails 429 prismctl --api ${api%/api/v1} --timeout 30s job ls
@@ -126,7 +126,7 @@ same "$(grep -c /jobs ~/asked)" 2"#,
 }
 
 #[test]
-fn a_stream_goes_on_with_its_own_work_when_the_name_is_used_again() {
+fn a_resumed_stream_keeps_its_subject_when_the_name_is_reused() {
     bash(
         r#"ids() { ask "$1" | sed -n 's/^id: //p'; }
 job it 'echo $PRISM_TASK_ATTEMPT; false'; first=$(jq -r .id answer); over it
@@ -143,7 +143,7 @@ sb rm box; box; inside 'echo b'; answers 410 "sandboxes/box/logs?format=sse&last
 }
 
 #[test]
-fn the_log_of_a_task_that_waits_has_its_head_in_time() {
+fn the_log_of_a_queued_task_sends_its_headers_early() {
     bash(
         r#"proxy; job before 'sleep 600'; job it 'echo late' '"after": "any:before",'
 ask 'jobs/it/logs?follow=true' --compressed -D early > log & soon grep -i 'x-attempt: 1' early
@@ -152,7 +152,7 @@ answers 200 jobs/before/cancel -X POST; wait $!; same "$(< log)" late"#,
 }
 
 #[test]
-fn an_event_that_a_restore_has_lost_is_not_gone_on_from() {
+fn resuming_from_an_event_lost_in_a_restore_is_rejected() {
     bash(
         r#"newest() { ask 'events?order=desc&limit=1' | jq '.items[0].seq'; }
 kept=$(newest); prismctl backup copy; job lost true; over lost; lost=$(newest)
@@ -164,7 +164,7 @@ answers 200 "events?since=$kept"; prismctl events --verify; ask 'events?order=de
 }
 
 #[test]
-fn readers_of_lines_get_any_text_whole() {
+fn line_based_clients_receive_unicode_text_intact() {
     bash(
         r#"job it 'for i in $(seq 20000); do printf "é✅\342\200\250\n"; done'; over it
 $tools/bin/python -X utf8 -c 'import json, os, requests
@@ -175,7 +175,7 @@ for line in requests.get(os.environ["api"] + "/jobs/it/logs?format=sse", headers
 }
 
 #[test]
-fn a_server_that_hands_on_answers_as_the_leader_does_also_when_it_stops() {
+fn a_forwarding_server_responds_like_the_leader_even_during_shutdown() {
     bash(
         r#"job it 'echo a; sleep 600'; soon answers 200 jobs/it/logs; port=$(free_port)
 prismctl server join-token --role server > join 2> how

@@ -1,13 +1,14 @@
 //! Tests event queries when several resources share a name.
 
-/// `about QUERY` prints whom its events are about.
-fn bash(lines: &str) {
+/// Runs a script with extra helpers. `about QUERY` prints the subjects of the matching events, and
+/// `made` prints the ID in the last response.
+fn bash(script: &str) {
     super::bash(&[r#"about() { ask "events?$1" -f | jq -r '[.items[].subject[:26]] | unique[]'; }; made() { jq -r .id answer; }
-"#, lines].concat());
+"#, script].concat());
 }
 
 #[test]
-fn the_kind_says_which_thing_of_a_name_is_meant() {
+fn the_kind_filter_disambiguates_a_shared_name() {
     bash(
         r#"job box true; job=$(made); answers 400 'events?subject=box&kind=sandbox'; grep 'is a job' answer
 box; box=$(made); same "$(about 'subject=box&kind=sandbox') $(about subject=box)" "$box $job"
@@ -18,7 +19,7 @@ job cluster true; same "$(about 'subject=cluster&kind=job') $(about subject=clus
 }
 
 #[test]
-fn a_name_of_two_namespaces_is_refused_only_where_it_is_meant() {
+fn an_ambiguous_name_is_rejected_only_for_the_selected_kind() {
     bash(
         r#"for team in red blue; do prismctl namespace create $team; job box true "\"namespace\": \"$team\","; answers 201 "sandboxes?namespace=$team" -d "{\"name\": \"twin\", $small}"; done
 answers 409 'events?subject=twin'; answers 409 'events?subject=box'
@@ -27,7 +28,7 @@ box; same "$(about 'subject=box&kind=sandbox')" "$(made)""#,
 }
 
 #[test]
-fn pages_stay_with_their_job_also_from_events_after_the_next_began() {
+fn cursors_stay_with_their_job_when_its_name_is_reused() {
     bash(
         r#"job it 'sleep 600'; old=$(made); soon answers 200 jobs/it/logs; next=$(ask 'events?subject=it&limit=1' | jq -r .next)
 job it true; new=$(made); over it; answers 200 jobs/$old/cancel -X POST; over $old

@@ -2,15 +2,15 @@
 
 use super::bash;
 
-fn receiving(lines: &str) {
+fn with_receiver(script: &str) {
     bash(&format!(
-        "$tools/bin/python $here/receiver.py & soon test -s url; prismctl webhook set it $(< url) > secret\n{lines}"
+        "$tools/bin/python $here/receiver.py & soon test -s url; prismctl webhook set it $(< url) > secret\n{script}"
     ));
 }
 
 #[test]
-fn a_message_is_tried_until_it_arrives_and_holds_up_no_other() {
-    receiving(
+fn a_delivery_is_retried_without_blocking_others() {
+    with_receiver(
         r#"prismctl webhook test it; echo 500 > status-hard; echo 410 > status-unwanted
 job hard false; soon grep '^500 .* hard: job.failed' got
 job unwanted true; job easy true
@@ -22,8 +22,8 @@ prismctl events --kind webhook.dropped | grep 410"#,
 }
 
 #[test]
-fn a_webhook_gets_what_it_asks_for_of_its_own_namespace() {
-    receiving(
+fn a_webhook_receives_only_matching_events_from_its_namespace() {
+    with_receiver(
         r#"ask webhooks/it | jq '.labels = {tell: "yes"}' | answers 200 webhooks/it -X PUT -d @-; grep -Ff secret answer
 fails 'not a valid label' prismctl webhook set it $(< url) --label 'a!=b'
 prismctl namespace create other
@@ -37,8 +37,8 @@ answers 403 webhooks/own -X PUT -d "{\"url\": \"$(< url)\"}""#,
 }
 
 #[test]
-fn the_old_receiver_of_a_moved_webhook_cannot_have_a_message_dropped() {
-    receiving(
+fn a_late_410_from_the_previous_url_does_not_drop_a_message() {
+    with_receiver(
         r#"mkdir new; cp secret new; (cd new; exec $tools/bin/python $here/receiver.py) & soon test -s new/url
 touch hold; echo 410 > status-it; job it true; soon grep ^410 got
 prismctl webhook set it $(< new/url); rm hold; soon grep 'it: job.completed' new/got"#,

@@ -2,16 +2,16 @@
 
 use super::{run, with_clock};
 
-/// `ask MACHINE PATH [FLAGS OF CURL]`, once `$token` is set.
-const ASK: &str = r#"ask() { curl -sSN -H "authorization: Bearer $token" "$(sed -n 's/^prismd is ready: //p' "$1.out")/api/v1/$2" "${@:3}"; }
+/// Defines the shell function `ask MACHINE PATH [CURL_FLAGS]`, which calls the API. Requires `$token`.
+const CURL_HELPER: &str = r#"ask() { curl -sSN -H "authorization: Bearer $token" "$(sed -n 's/^prismd is ready: //p' "$1.out")/api/v1/$2" "${@:3}"; }
 "#;
 
-pub fn asking(lines: &str) {
-    run(&[ASK, lines].concat());
+pub fn run_with_curl(script: &str) {
+    run(&[CURL_HELPER, script].concat());
 }
 
 #[test]
-fn a_message_of_a_webhook_is_given_up_after_three_days_and_no_sooner() {
+fn a_webhook_message_is_dropped_only_after_three_days() {
     with_clock(
         r#"ahead 0; first
 # The server's own address refuses it, and setting a webhook has its messages tried at once.
@@ -23,8 +23,8 @@ ahead 73; soon says '"dropped": ?1' again; says 'endpoint returned 40' on s1 eve
 }
 
 #[test]
-fn a_wait_stays_with_its_job_from_leader_to_leader() {
-    asking(
+fn a_wait_keeps_its_job_across_leader_changes() {
+    run_with_curl(
         r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s1 .*leader' on s1 peer ls
 for m in s1 s2 s3; do on s1 node cordon $m; done; submit s1 --name it -- false
 declare -A waiter; for m in s2 s3; do ask $m 'jobs/it?wait=5m' -H 'via: 1.1 balancer' > $m.waited & waiter[$m]=$!; done
@@ -39,7 +39,7 @@ wait ${waiter[$third]}; says '"status":"FAILED"' cat $third.waited"#,
 }
 
 #[test]
-fn a_server_is_told_to_be_back_by_another_leader_than_missed_it() {
+fn a_new_leader_reports_the_return_of_a_failed_server() {
     run(
         r#"first; servers s1 s2 s3; soon says '^s3 .*alive' on s1 peer ls
 crash s3; soon says 'server.(suspect|failed).*s3' on s1 events --kind server
@@ -48,8 +48,8 @@ crash s1; boot s3 --api=127.0.0.1:0; soon says 'server.back.*s3' on s2 events --
 }
 
 #[test]
-fn a_leader_without_a_majority_answers_changes_and_says_which_may_still_happen() {
-    asking(
+fn a_leader_without_quorum_reports_whether_a_write_may_still_apply() {
+    run_with_curl(
         r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s3 .*voter' on s1 peer ls
 post() { ask s1 jobs -m 60 -H "idempotency-key: $1" -d "{\"job\": \"$1\", \"command\": \"true\"}"; }
 crash s2; crash s3; post early > early; says '"retryable":true' cat early; says '"outcome":"not_applied"' post late
@@ -59,8 +59,8 @@ grep '"outcome":"unknown"' early || lacks early on s1 job ls"#,
 }
 
 #[test]
-fn a_leader_that_freezes_holds_up_no_download() {
-    asking(
+fn a_download_from_a_frozen_leader_fails_instead_of_hanging() {
+    run_with_curl(
         r#"first; servers s1 s2 s3; token=$(on s1 token create app --role submitter); soon says '^s3 .*voter' on s1 peer ls
 for m in s2 s3; do soon on s1 node cordon $m; done
 ask s1 jobs -f -d '{"job": "it", "command": "head -c 100M /dev/zero > out", "outputs": ["out"]}'; on s1 job wait it
@@ -71,8 +71,8 @@ wait $reader; crash s1; test -e broken"#,
 }
 
 #[test]
-fn a_channel_whose_read_broke_with_the_leader_does_not_give_the_rest_as_the_whole() {
-    asking(
+fn a_channel_read_cut_by_a_leader_crash_cannot_be_reopened() {
+    run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 on s1 sandbox exec box -- sh -c 'yes | head -c 100M > big'
 channel=sandboxes/box/channels/$(ask s1 sandboxes/box/channels -f -d '{"pack": ["big"]}' | cut -d'"' -f4)

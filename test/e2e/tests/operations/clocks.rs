@@ -3,7 +3,7 @@
 use super::with_clock;
 
 #[test]
-fn after_a_season_asleep_or_switched_off_all_are_back_by_themselves() {
+fn nodes_recover_after_three_months_suspended_or_powered_off() {
     with_clock(
         r#"ahead 0; start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0 --serf="$(address)"
 worker s1 w1; on s1 node cordon s1; halt w1
@@ -13,7 +13,7 @@ start w1; works s1"#,
 }
 
 #[test]
-fn a_cluster_that_was_founded_with_a_wrong_clock_shows_the_right_time_once_that_is_set() {
+fn a_cluster_bootstrapped_with_a_wrong_clock_follows_corrections() {
     with_clock(
         r#"ahead 30; start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0 --serf="$(address)"
 on s1 sandbox create --name box --lifetime 20m

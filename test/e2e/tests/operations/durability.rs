@@ -1,4 +1,4 @@
-//! Tests that a command does not succeed in silence while its data is at risk.
+//! Tests that a command fails or warns when its data is at risk.
 
 use super::run;
 

@@ -18,48 +18,48 @@ use prism_e2e::TestEnv;
 use prism_e2e::chaos::Shim;
 use prism_store_kit::etcd::{Etcd, has_etcd};
 
-/// Runs lines that have the words of `machines.sh`.
-fn run(lines: &str) {
-    TestEnv::new().bash(&format!("{}{lines}", include_str!("machines.sh")));
+/// Runs a bash script with the helper functions from `machines.sh`.
+fn run(script: &str) {
+    TestEnv::new().bash(&format!("{}{script}", include_str!("machines.sh")));
 }
 
-/// The same with `ahead HOURS`.
-fn with_clock(lines: &str) {
+/// Like [`run`], but the script can shift the clock with `ahead HOURS`.
+fn with_clock(script: &str) {
     let shim = Shim::new().expect("a shim");
     let [(_, library), (_, control)] = shim.env();
-    run(&format!("SHIM={library:?} CONTROL={control:?}\n{lines}"));
+    run(&format!("SHIM={library:?} CONTROL={control:?}\n{script}"));
 }
 
-/// Once with each store.
-fn on_both_stores(lines: &str) {
-    run(lines);
+/// Runs a script twice: with the built-in store and with etcd.
+fn on_both_stores(script: &str) {
+    run(script);
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     run(&format!(
-        "store=(--store=etcd --etcd-endpoints={})\n{lines}",
+        "store=(--store=etcd --etcd-endpoints={})\n{script}",
         etcd.url
     ));
 }
 
-/// For lines that mount something.
-fn as_root(lines: &str) {
+/// Runs a script that needs root, for example to mount a file system. Skips the test for other users.
+fn as_root(script: &str) {
     if !rustix::process::geteuid().is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
-    run(lines);
+    run(script);
 }
 
-/// For lines that make networks, or mounts that nobody else is to see.
-fn in_own_network(lines: &str) {
+/// Runs a script in private network and mount namespaces. Skips the test without root.
+fn in_own_network(script: &str) {
     if !rustix::process::geteuid().is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
-    let place = TestEnv::new();
-    let all = format!("ip link set lo up\n{}{lines}", include_str!("machines.sh"));
-    let file = place.write("lines.sh", all);
-    place.bash(&format!(
+    let env = TestEnv::new();
+    let full_script = format!("ip link set lo up\n{}{script}", include_str!("machines.sh"));
+    let file = env.write("lines.sh", full_script);
+    env.bash(&format!(
         "export -f $(compgen -A function); unshare -n -m bash -euo pipefail {file}"
     ));
 }

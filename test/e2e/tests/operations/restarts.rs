@@ -3,7 +3,7 @@
 use super::{on_both_stores, run};
 
 #[test]
-fn tokens_contexts_and_waiting_commands_outlast_restarts_without_flags() {
+fn tokens_contexts_and_followers_survive_restarts_without_flags() {
     on_both_stores(
         r#"first; servers s1 s2 s3
 on s2 token create ann > token
@@ -21,7 +21,7 @@ on s1 job cancel night; soon grep job.cancelled events"#,
 }
 
 #[test]
-fn a_token_that_was_revoked_while_its_server_was_off_stays_so() {
+fn a_token_revoked_while_its_server_was_down_stays_revoked() {
     run(
         r#"first; servers s1 s2 s3; old=$(cat s3/data/token); halt s3
 on s1 token revoke "$(cut -d_ -f2 <<< "$old")"
@@ -31,7 +31,7 @@ PRISM_TOKEN=$old fails 'revoked' on s3 info"#,
 }
 
 #[test]
-fn a_server_outlives_a_hangup_and_starts_without_its_contexts() {
+fn a_server_survives_sighup_and_an_unwritable_contexts_file() {
     run(r#"mkdir -p s1/prism/contexts.toml
 limited='env --default-signal=HUP' first
 kill -HUP "${pid[s1]}"; soon grep SIGHUP s1.log
@@ -39,7 +39,7 @@ $(sed -n 's/.*to create one, run: //p' s1.out); prismctl info"#);
 }
 
 #[test]
-fn a_new_root_locks_out_neither_who_asked_nor_the_servers_own_machine() {
+fn ca_rotation_locks_out_neither_the_caller_nor_the_server_host() {
     run(r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0
 mkdir laptop; cp -r s1/prism laptop/
 on laptop events --follow > events & soon test -s events
@@ -50,7 +50,7 @@ halt s1; start s1 --api=https://127.0.0.1:0; works s1; soon grep job.completed e
 }
 
 #[test]
-fn a_clients_certificate_outlasts_two_new_roots_and_a_restart() {
+fn a_client_certificate_survives_two_ca_rotations_and_a_restart() {
     run(
         r#"api=https://$(address); start s1 --bootstrap --name=s1 --api=$api
 on s1 ca issue ada --role admin --expires-in 30d
@@ -62,7 +62,7 @@ halt s1; start s1 --api=$api; works laptop"#,
 }
 
 #[test]
-fn whoever_lacks_https_or_the_pin_is_told_so() {
+fn a_client_without_https_or_the_pin_gets_a_hint() {
     run(
         r#"start s1 --bootstrap --api=https://127.0.0.1:0; api=$(sed -n 's/^prismd is ready: https//p' s1.out)
 for scheme in http https; do fails 'prismctl ca status' prismctl --api "$scheme$api" run -- true; done
@@ -71,7 +71,7 @@ PRISM_API= PRISM_CONTEXT= PRISM_NAMESPACE= PRISM_TIMEOUT= PRISM_OUTPUT= on s1 in
 }
 
 #[test]
-fn a_context_that_a_flag_names_comes_before_the_server_of_the_environment() {
+fn the_context_flag_overrides_the_api_variable() {
     run(
         r#"first; start other --bootstrap --name=other --api=127.0.0.1:0
 on s1 context add mine --api "$(sed -n 's/^prismd is ready: //p' s1.out)" --token-file s1/data/token
@@ -84,14 +84,14 @@ PRISM_TOKEN= fails 'not known' on s1 --context mine --api "$PRISM_API" job ls"#,
 }
 
 #[test]
-fn the_variables_of_a_worker_count_above_those_of_an_accounts_service() {
+fn worker_variables_override_the_bootstrap_variable() {
     run(r#"export PRISM_BOOTSTRAP=true PRISM_API=127.0.0.1:0
 fails 'no token to join' env PRISM_ROLE=worker PRISM_JOIN=127.0.0.1:1 prismd --data-dir=w1
 fails 'cannot be used with' env PRISM_ROLE=worker PRISM_JOIN=127.0.0.1:1 prismd --data-dir=w1 --bootstrap"#);
 }
 
 #[test]
-fn a_follower_gets_no_mixture_of_two_attempts_unsaid() {
+fn a_follower_is_warned_when_output_spans_two_attempts() {
     run(r#"first
 on s1 run -- 'echo a$PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ] || sleep 600; echo end' > got 2> said & follower=$!
 soon grep a1 got; crash s1; prismd end --data-dir=s1/data; serve s1
@@ -100,7 +100,7 @@ same "$(xargs < got) ${ended:-0}" 'a1 a2 end 3'; grep 'both attempts' said"#);
 }
 
 #[test]
-fn the_files_of_a_throw_away_node_are_removed_with_the_others() {
+fn end_with_remove_files_includes_the_dev_node() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state XDG_CONFIG_HOME=$PWD/config
 prismd dev --api=127.0.0.1:0 > out 2> log & dev=$!
@@ -117,7 +117,7 @@ soon grep HEALTHY seen; lacks $'\e' cat seen"#);
 }
 
 #[test]
-fn input_that_a_crash_cuts_arrives_whole_or_ends_with_an_error() {
+fn stdin_interrupted_by_a_crash_arrives_in_full_or_fails() {
     run(r#"first; on s1 sandbox create --name box
 may_be_cut head -c 100M /dev/zero | on s1 sandbox exec -i box -- sh -c 'echo begun; wc -c' > counted 2> said & fed=$!
 soon grep begun counted; crash s1; serve s1
@@ -125,7 +125,7 @@ if wait $fed; then grep 104857600 counted; else grep 'only part of the input' sa
 }
 
 #[test]
-fn a_link_to_a_disk_that_is_not_there_is_named() {
+fn a_dangling_data_symlink_is_reported() {
     run(r#"ln -s disk/prism link
 for how in '' --bootstrap; do fails 'is its disk mounted' prismd --data-dir=link/server $how; done
 first; halt s1; mv s1/data/store away; ln -s /disk/store s1/data/store
@@ -133,7 +133,7 @@ fails 'which does not exist: is its disk mounted' prismd --data-dir=s1/data"#);
 }
 
 #[test]
-fn a_start_keeps_the_token_and_the_namespace_that_were_put_into_its_context() {
+fn a_restart_keeps_a_custom_token_and_namespace_in_the_context() {
     run(
         r#"api=$(address); again() { halt s1; start s1 --name=s1 --api=$api; }
 start s1 --bootstrap --name=s1 --api=$api; on s1 namespace create team; on s1 token create me --role viewer > mine
@@ -147,7 +147,7 @@ halt s1; prismd end --data-dir=s1/data; mv s1/data old; start s1 --bootstrap --n
 }
 
 #[test]
-fn a_follower_ends_with_its_reader_though_nothing_more_comes() {
+fn an_idle_follower_exits_when_its_stdout_closes() {
     run(r#"first; submit s1 --name quiet -- 'echo ready; sleep 600'
 for what in 'job logs quiet' events; do
     XDG_CONFIG_HOME=$PWD/s1 timeout 60 prismctl $what --follow | head -n 1; same "${PIPESTATUS[0]}" 0
@@ -155,7 +155,7 @@ done"#);
 }
 
 #[test]
-fn a_follower_outlasts_a_reboot_and_a_new_root_known_by_file() {
+fn a_follower_with_a_ca_file_survives_rotation_and_a_restart() {
     run(
         r#"start s1 --bootstrap --name=s1 --api=https://127.0.0.1:0; on s1 ca issue ann
 for c in one two; do on laptop context add $c --api "$(sed -n 's/^prismd is ready: //p' s1.out)" --ca ann-ca.pem --token-file s1/data/token; done
@@ -168,7 +168,7 @@ works s1; soon grep job.completed events"#,
 }
 
 #[test]
-fn a_server_that_was_emptied_is_not_harmed_by_the_supervisor_of_before() {
+fn a_wiped_server_is_unaffected_by_its_old_supervisor() {
     run(
         r#"first; works s1; old=$(pgrep -f "supervise $PWD/s1/"); halt s1; rm -r s1/data; first; works s1
 gone() { ! grep -qs supervise "/proc/$1/cmdline"; }; for each in $old; do soon gone "$each"; done
@@ -177,12 +177,12 @@ submit s1 --wait --array 20 -- true; halt s1; serve s1; works s1"#,
 }
 
 #[test]
-fn a_second_start_is_told_of_the_directory_and_not_of_a_port() {
+fn a_second_daemon_reports_the_locked_directory_not_the_port() {
     run("first; fails 'PRISM-D001' timeout 60 prismd --data-dir=s1/data");
 }
 
 #[test]
-fn a_server_goes_on_while_nobody_reads_its_log_and_counts_what_is_missing() {
+fn a_server_with_a_blocked_log_keeps_running_and_counts_dropped_lines() {
     run(r#"mkfifo s1.pipe; exec 7<> s1.pipe
 XDG_CONFIG_HOME=$PWD/s1 env --default-signal=HUP prismd --bootstrap --data-dir=s1/data --api=127.0.0.1:0 > s1.out 2>&7 & server=$!
 soon grep -q 'is ready' s1.out
@@ -193,7 +193,7 @@ soon eval 'kill -HUP $server; grep -a "could not be written: [1-9]" read'"#);
 }
 
 #[test]
-fn a_command_line_without_the_context_of_a_server_here_is_told_how_to_get_it() {
+fn prismctl_suggests_adding_a_context_for_a_local_server() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism/server s1; ln -s ../state/prism/server s1/data; first
 ends 4 on other info 2> said; grep 'a server is running from' said
@@ -202,7 +202,7 @@ eval "on other $(tr -s ' \n' ' ' < said | sed -n 's/.*`prismctl \(context add [^
 }
 
 #[test]
-fn a_task_has_its_grace_when_its_machine_ends_and_runs_again() {
+fn a_task_stopped_by_prismd_end_gets_its_grace_period_and_reruns() {
     run(r#"first --allow-plain
 submit s1 --name saves --isolation none -- "[ -e $PWD/saved ] && exit; trap 'sleep 1; touch $PWD/saved; exit' TERM; touch $PWD/begun; sleep 600 & wait"
 soon test -e begun; halt s1; prismd end --data-dir=s1/data; test -e saved
@@ -210,7 +210,7 @@ serve s1 --allow-plain; on s1 job wait saves; says '"attempt": *2' on s1 job res
 }
 
 #[test]
-fn no_new_cluster_is_begun_one_level_from_the_data() {
+fn bootstrap_is_rejected_directly_below_an_existing_data_dir() {
     run(
         r#"export XDG_STATE_HOME=$PWD/state; mkdir -p state/prism s1; ln -s ../state/prism s1/data; first; halt s1
 fails 'choose the intended directory' prismd --bootstrap --api=127.0.0.1:0"#,
@@ -218,7 +218,7 @@ fails 'choose the intended directory' prismd --bootstrap --api=127.0.0.1:0"#,
 }
 
 #[test]
-fn a_wait_behind_a_proxy_goes_on_through_a_restart() {
+fn a_wait_behind_a_proxy_survives_a_restart() {
     run(
         r#"command -v nginx > /dev/null || PATH=$PATH:/usr/sbin; command -v nginx || skip 'nginx is not installed'
 api=$(address) proxy=$(address); start s1 --bootstrap --api="$api"
@@ -233,7 +233,7 @@ on s1 node uncordon "$(on s1 node ls | awk 'NR == 2 { print $1 }')"; wait $waiti
 }
 
 #[test]
-fn an_earlier_context_follows_a_server_that_gets_a_name_and_another_address() {
+fn an_existing_context_follows_name_and_address_changes() {
     run(
         r#"serve s1 --bootstrap; halt s1; start s1 --name=first --api="$(address)"; on s1 --context local info
 api=$(sed -n 's/^prismd is ready: http:..//p' s1.out); halt s1; start s1 --name=first --api="https://$api"; on s1 --context local info"#,

@@ -3,7 +3,7 @@
 use super::{as_root, run};
 
 #[test]
-fn a_leader_whose_disk_is_full_hands_over() {
+fn a_leader_with_a_full_disk_transfers_leadership() {
     as_root(
         r#"mkdir -p s1/data; echo 'mount -t tmpfs -o size=200m none s1/data && exec "$@"' > small
 limited='unshare -m sh small' first; servers s1 s2 s3
@@ -15,7 +15,7 @@ rm "$disk/core"; halt s3; works s1"#,
 }
 
 #[test]
-fn followers_beyond_the_open_files_cost_no_result_and_lock_nobody_out() {
+fn streams_beyond_the_fd_limit_neither_lose_results_nor_block_clients() {
     run(
         r#"limited='prlimit --nofile=400' first; port=$(cat s1/data/port); token=$(cat s1/data/token)
 for _ in {1..450}; do
@@ -30,7 +30,7 @@ same "$(on s1 job results numbers -o ndjson | grep -c '"n":')" 10"#,
 }
 
 #[test]
-fn a_node_for_trying_has_sandboxes_on_an_overlay_and_says_what_they_lack() {
+fn a_dev_node_on_overlayfs_runs_sandboxes_and_reports_their_limits() {
     as_root(
         r#"mkdir -p dev/data layers
 echo 'mount -t tmpfs none layers && (cd layers && mkdir l u w && mount -t overlay -o lowerdir=l,upperdir=u,workdir=w none ../dev/data) && exec "$@"' > covered
@@ -50,7 +50,7 @@ PRISM_DATA_DIR=full fails 'No space left' unshare -m sh -c 'mount -t tmpfs -o si
 }
 
 #[test]
-fn data_on_a_read_only_file_system_is_nobody_elses() {
+fn a_read_only_data_dir_is_reported_as_read_only() {
     as_root(
         r#"first; halt s1
 fails 'Read-only file system' unshare -m sh -c 'mount --bind -o ro s1/data s1/data; exec prismd --data-dir=s1/data'"#,
@@ -58,7 +58,7 @@ fails 'Read-only file system' unshare -m sh -c 'mount --bind -o ro s1/data s1/da
 }
 
 #[test]
-fn a_server_whose_disk_is_full_gives_its_backup() {
+fn a_server_with_a_full_disk_can_be_backed_up() {
     as_root(
         r#"mkdir -p s1/data; echo 'mount -t tmpfs -o size=100m none s1/data && exec "$@"' > small
 limited='unshare -m sh small' first; works s1
@@ -68,7 +68,7 @@ echo 'a long passphrase of many words' > phrase; on s1 backup --passphrase-file 
 }
 
 #[test]
-fn a_worker_whose_disk_takes_no_writes_gets_no_work() {
+fn a_worker_with_an_unwritable_disk_gets_no_work() {
     super::in_own_network(
         r#"first; on s1 node cordon s1;
 worker s1 w1
@@ -79,7 +79,7 @@ umount w1/data/worker/writable; on s1 job wait held"#,
 }
 
 #[test]
-fn a_change_of_the_root_waits_for_members_whose_disks_are_full() {
+fn ca_rotation_waits_for_nodes_with_full_disks() {
     super::in_own_network(
         r#"mkdir w1 s3; mount -t tmpfs -o size=300m none w1; mount -t tmpfs -o size=300m none s3
 first; servers s1 s2 s3; worker s1 w1; soon says '^s3 .*voter' on s1 peer ls

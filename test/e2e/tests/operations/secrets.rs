@@ -3,7 +3,7 @@
 use super::{as_root, in_own_network, run};
 
 #[test]
-fn a_token_is_revoked_by_its_text_which_is_in_no_log() {
+fn revoking_a_token_by_value_does_not_log_its_secret() {
     run(r#"first; api=$(sed -n 's/^prismd is ready: //p' s1.out)
 ada=$(on s1 token create ada); ben=$(on s1 token create ben)
 on s1 token revoke "$ada"
@@ -13,7 +13,7 @@ lacks "${ada##*_}|${ben##*_}" cat s1.log"#);
 }
 
 #[test]
-fn no_token_goes_to_another_machine_in_clear_text_unless_that_is_asked_for() {
+fn sending_a_token_over_remote_http_requires_opt_in() {
     in_own_network(
         r#"ip addr add 192.0.2.1/32 dev lo; echo '192.0.2.1 lab' > hosts; mount --bind hosts /etc/hosts
 python3 -u -m http.server --bind 192.0.2.1 8008 > began 2> asked & soon test -s began
@@ -26,7 +26,7 @@ PRISM_CLEAR_TEXT=1 ends 2 on laptop --api http://lab:8008 job ls; soon grep GET 
 }
 
 #[test]
-fn tokens_that_are_saved_and_a_directory_that_was_open_are_closed_to_others() {
+fn saved_tokens_and_data_in_a_world_readable_dir_are_private() {
     as_root(
         r#"umask 022; mkdir -p s1/data; first; submit s1 --wait --env WORD=correct-horse -- true
 on s1 token create ada > ada; on s1 server join-token > join; on s1 server bootstrap-token > common
@@ -38,7 +38,7 @@ same "$(setpriv --reuid=65534 --regid=65534 --clear-groups grep -rls correct-hor
 }
 
 #[test]
-fn a_certificate_of_another_host_does_not_take_the_place_of_a_good_one() {
+fn a_certificate_for_another_host_does_not_replace_a_valid_one() {
     run(
         r#"issue() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj "/CN=$1" -addext "subjectAltName=$2" 2> /dev/null; }
 shown() { openssl s_client -connect "$(sed -n 's|^prismd is ready: https://||p' s1.out)" < /dev/null 2> /dev/null; }
@@ -49,7 +49,7 @@ issue second DNS:lab,IP:127.0.0.1; soon says '^subject=.*second' shown"#,
 }
 
 #[test]
-fn events_say_what_a_token_was_for_and_how_a_quota_changed() {
+fn events_record_token_scopes_and_quota_changes() {
     run(
         r#"first; on s1 namespace create team --cpu 4; on s1 namespace set team --cpu 400
 on s1 token revoke "$(on s1 token create night --role admin --namespace team --expires-in 1d)"

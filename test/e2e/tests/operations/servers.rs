@@ -3,7 +3,7 @@
 use super::{in_own_network, on_both_stores, run};
 
 #[test]
-fn the_old_server_may_be_switched_off_as_soon_as_it_is_taken_out() {
+fn a_removed_server_can_be_shut_down_immediately() {
     on_both_stores(
         r#"first; submit s1 --name before --wait -- true; worker s1 w1
 servers s1 s2
@@ -17,7 +17,7 @@ start w1; works s2"#,
 }
 
 #[test]
-fn from_one_to_five_and_back_with_the_leader_going_each_time() {
+fn a_cluster_grows_to_five_and_shrinks_by_removing_each_leader() {
     run(
         r#"first; submit s1 --name before --wait -- true; servers s1 s2 s3 s4 s5
 left=(s1 s2 s3 s4 s5)
@@ -34,7 +34,7 @@ fails 'only server' on "$left" peer rm "$left""#,
 }
 
 #[test]
-fn a_removal_that_would_harm_is_refused() {
+fn a_removal_that_would_lose_work_or_quorum_is_rejected() {
     run(
         r#"first; submit s1 -- sleep 600; soon says RUNNING on s1 job ls; servers s1 s2 s3
 fails 'prismctl node drain s1' on s2 peer rm s1
@@ -44,7 +44,7 @@ fails 'not a majority' on s1 peer rm s2"#,
 }
 
 #[test]
-fn servers_find_each_other_when_all_have_moved_and_two_have_swapped() {
+fn servers_reconnect_after_all_addresses_change_and_two_swap() {
     on_both_stores(
         r#"first; servers s1 s2 s3
 declare -A at=([s1]=$(address) [s2]=$(door s3) [s3]=$(door s2))
@@ -55,7 +55,7 @@ for m in s1 s2 s3; do works $m; soon says "^$m .*(leader|voter|follows).*${at[$m
 }
 
 #[test]
-fn servers_keep_where_they_were_told_to_look_before_they_met() {
+fn join_addresses_are_persisted_before_first_contact() {
     run(r#"first; servers s1 s2; halt s1 s2
 declare -A at=([s1]=$(address) [s2]=$(address))
 for m in s1 s2; do
@@ -79,7 +79,7 @@ on s1 node cordon s1; on s1 node cordon s2; works new"#,
 }
 
 #[test]
-fn a_server_takes_another_name_only_while_it_is_alone() {
+fn only_a_single_server_can_be_renamed() {
     run(r#"first; halt s1; serve s1 --name=mars
 says '^mars ' on s1 peer ls; healthy s1 mars
 servers s1 s2; halt s1
@@ -87,18 +87,18 @@ fails 'joined as mars' prismd --data-dir=s1/data --api=127.0.0.1:0 --name=venus"
 }
 
 #[test]
-fn a_follower_is_taken_out_from_its_own_machine() {
+fn a_follower_can_remove_itself() {
     on_both_stores(r#"first; servers s1 s2; on s2 peer rm s2; works s1"#);
 }
 
 #[test]
-fn a_server_with_the_flags_of_a_founder_joins_with_a_join_token() {
+fn a_server_with_bootstrap_expect_can_use_a_join_token() {
     run(r#"first; on s1 server join-token --role server > token
 serve s2 --bootstrap-expect=3 --name=s2 --join="$(door s1)" --serf="$(address)" --token-file=token; healthy s2 s2"#);
 }
 
 #[test]
-fn a_server_that_began_alone_joins_unless_its_own_cluster_was_used() {
+fn a_bootstrapped_server_can_join_unless_its_cluster_was_used() {
     run(r#"first
 serve s2 --bootstrap; halt s2
 servers s1 s2
@@ -110,12 +110,12 @@ servers s1 s3"#);
 }
 
 #[test]
-fn a_server_that_began_a_cluster_by_mistake_joins_with_a_token() {
+fn an_accidentally_bootstrapped_server_joins_with_a_token() {
     run(r#"first; serve s2 --bootstrap --name=s2 --serf="$(address)"; halt s2; servers s1 s2"#);
 }
 
 #[test]
-fn a_new_server_that_is_not_reached_is_named_with_its_address() {
+fn an_unreachable_new_server_is_reported_with_its_address() {
     run(
         r#"first; on s1 server join-token --role server > token; wrong=$(address)
 boot s2 --api=127.0.0.1:0 --name=s2 --join="$(door s1)" --token-file=token --serf="$(address)" --advertise="$wrong"
@@ -124,7 +124,7 @@ soon grep "is unreachable.*$wrong" s1.log; says "not reached s2 at $wrong" bash 
 }
 
 #[test]
-fn without_a_leader_a_read_says_so_when_its_time_runs_out() {
+fn a_timed_out_read_reports_the_missing_leader() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*(voter|follows)' on s1 peer ls; crash s2
 unset PRISM_TIMEOUT; soon fails 'has no leader' on s1 job ls"#,
@@ -132,7 +132,7 @@ unset PRISM_TIMEOUT; soon fails 'has no leader' on s1 job ls"#,
 }
 
 #[test]
-fn a_wait_without_a_majority_does_not_end_as_for_a_job_that_failed() {
+fn a_wait_distinguishes_quorum_loss_from_job_failure() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*(voter|follows)' on s1 peer ls
 on s1 job submit --name a --group g --array 100000 --concurrency 2 --cpu 100m -- sleep 0.05; crash s2
@@ -142,14 +142,14 @@ ends 4 env PRISM_TIMEOUT=10s prismctl job wait a; ends 124 prismctl job wait --g
 }
 
 #[test]
-fn without_a_leader_a_backup_says_so_when_its_time_runs_out() {
+fn a_backup_without_a_leader_times_out_with_an_error() {
     run(r#"first; servers s1 s2; crash s2
 soon fails PRISM- env XDG_CONFIG_HOME=$PWD/s1 prismctl --timeout 1s job ls
 fails PRISM- env XDG_CONFIG_HOME=$PWD/s1 timeout 90 prismctl --timeout 1s backup saved"#);
 }
 
 #[test]
-fn commands_at_other_servers_go_on_when_the_leader_hangs() {
+fn commands_on_other_servers_continue_when_the_leader_hangs() {
     run(
         r#"first; servers s1 s2 s3; on s1 node cordon s1; soon says '^s3 .*voter' on s1 peer ls
 on s2 events --follow > heard & soon grep . heard
@@ -160,7 +160,7 @@ says 'answered by s[23]' on s2 info; crash s1"#,
 }
 
 #[test]
-fn the_worker_of_a_denied_server_comes_back_with_a_token() {
+fn the_worker_of_a_denied_server_rejoins_with_a_token() {
     run(
         r#"first; worker s1 w1; servers s1 s2 s3; soon says '^s3 .*voter' on s1 peer ls
 on s2 ca deny s1 2> said; grep 'new join token' said; halt w1
@@ -170,7 +170,7 @@ soon says '\bconnected' tail -n 1 w1.log; crash s1"#,
 }
 
 #[test]
-fn a_server_beneath_which_etcd_is_restored_ends_and_says_so() {
+fn a_server_exits_when_etcd_is_restored_from_an_older_backup() {
     if !prism_store_kit::etcd::has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -187,7 +187,7 @@ serve s1; works s1"#,
 }
 
 #[test]
-fn a_denied_server_is_sent_nothing_more_and_none_is_denied_that_is_needed() {
+fn denying_a_server_stops_replication_and_must_preserve_quorum() {
     run(
         r#"first; servers s1 s2; soon says '^s2 .*voter' on s1 peer ls
 fails 'not a majority' on s1 ca deny s2
@@ -199,7 +199,7 @@ soon grep -r written-later s3/data/store; ends 1 grep -r written-later s2/data/s
 }
 
 #[test]
-fn a_server_finds_its_address_without_a_router_keeps_it_without_a_network_and_sees_it_change() {
+fn address_detection_handles_no_router_no_network_and_changes() {
     in_own_network(
         r#"ip link add name a0 type veth peer name b0; ip link set a0 up; ip link set b0 up; ip addr add 10.9.0.1/24 dev a0
 on s1 server bootstrap-token > all.token; boot f1 --bootstrap-expect=3 --join=127.0.1.1:4300,10.9.0.7:4300,10.9.0.8:4300 --token-file=all.token --serf=0.0.0.0:4300
@@ -212,12 +212,12 @@ ip addr add 10.9.0.2/24 dev a0; soon grep 'address changed to 10.9.0.2' s1.log"#
 }
 
 #[test]
-fn a_backup_in_a_pipe_is_refused_for_that() {
+fn restore_rejects_a_pipe() {
     run(r#"first; on s1 backup saved; fails 'a regular file' on s1 restore <(cat saved)"#);
 }
 
 #[test]
-fn the_old_machine_of_a_server_that_has_moved_does_not_start() {
+fn the_old_copy_of_a_migrated_server_does_not_start() {
     run(
         r#"first; servers s1 s2 s3; halt s3; prismd end --data-dir=s3/data; mkdir new; cp -a s3/data new/
 serve new --serf="$(address)"; for m in s1 s2; do soon says "^s3 .*$(door new)" on $m peer ls; done; works new
@@ -226,7 +226,7 @@ fails "already running at $(door new)" env XDG_CONFIG_HOME=$PWD/s3 timeout 60 pr
 }
 
 #[test]
-fn a_copy_of_the_only_server_does_not_start_beside_it() {
+fn a_copy_of_the_only_server_does_not_start_while_the_original_runs() {
     run(
         r#"first; works s1; soon grep Readdress s1.log; halt s1; prismd end --data-dir=s1/data; mkdir copy; cp -a s1/data copy/; serve s1
 fails "already running at $(door s1)" env XDG_CONFIG_HOME=$PWD/copy timeout 60 prismd --data-dir=copy/data --api=127.0.0.1:0 --serf="$(address)""#,
@@ -234,7 +234,7 @@ fails "already running at $(door s1)" env XDG_CONFIG_HOME=$PWD/copy timeout 60 p
 }
 
 #[test]
-fn a_server_whose_former_address_leads_to_it_too_is_no_copy() {
+fn a_server_reachable_at_its_old_address_is_not_mistaken_for_a_copy() {
     in_own_network(
         r#"first; servers s1 s2 s3; was=$(door s3); halt s3
 serve s3 --serf="0.0.0.0:${was#*:}" --advertise="127.0.0.1:${was#*:}"; soon says '^s3 .*127.0.0.1:' on s1 peer ls"#,
@@ -251,7 +251,7 @@ says "^s2 .*$own" on s1 peer ls; crash s3; works s1"#,
 }
 
 #[test]
-fn a_server_that_was_used_does_not_pass_over_another_clusters_token() {
+fn a_used_server_rejects_a_join_token_for_another_cluster() {
     run(r#"first; on s1 server join-token --role server > token
 serve own --bootstrap --name=own --serf="$(address)"; works own; halt own
 fails 'prismd end' prismd --data-dir=own/data --api=127.0.0.1:0 --join="$(door s1)" --token-file=token"#);

@@ -1,10 +1,10 @@
 //! Tests streams between a worker and a follower.
 
-use super::clients::asking;
+use super::clients::run_with_curl;
 
 #[test]
 fn a_follower_streams_from_the_worker_until_the_token_is_revoked() {
-    asking(
+    run_with_curl(
         r#"first; servers s1 s2; worker s1 w1; for m in s1 s2; do soon on s1 node cordon $m; done
 token=$(on s1 token create app --role submitter); ask s2 sandboxes -f -d '{"name": "box"}'
 seq 1000000 > data; on s2 sandbox cp data box:data

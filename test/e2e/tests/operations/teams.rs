@@ -2,21 +2,22 @@
 
 use super::{on_both_stores, run};
 
-/// `as NAME …` asks with a token of that name in the namespace `$team`; `id_of NAME` is that token's id.
-const WORDS: &str = r#"
+/// Shell helpers. `give NAME` creates a token, `as NAME …` runs `prismctl` with it in the namespace
+/// `$team`, and `id_of NAME` prints its ID.
+const TOKEN_HELPERS: &str = r#"
 as() { PRISM_TOKEN=$(cat "$1.key") PRISM_NAMESPACE=${team:-} on s1 "${@:2}"; }
 give() { on s1 token create "$@" > "$1.key"; }
 id_of() { cut -d _ -f 2 "$1.key"; }
 small=(--cpu 50m --memory 32Mi)
 "#;
 
-fn teams(lines: &str) {
-    run(&format!("{WORDS}{lines}"));
+fn run_with_tokens(script: &str) {
+    run(&format!("{TOKEN_HELPERS}{script}"));
 }
 
 #[test]
-fn plain_tasks_and_volumes_need_a_right_that_no_role_has() {
-    teams(
+fn unsandboxed_tasks_and_host_volumes_need_an_explicit_grant() {
+    run_with_tokens(
         r#"first --allow-plain; give boss --role admin; give trusted --allow-plain
 for reach in --isolation=none --volume=/etc:/host:ro; do
     fails 'token create --allow-plain' as boss job submit "${small[@]}" $reach -- true
@@ -31,8 +32,8 @@ says 'never expire: boss, trusted' on s1 doctor -o json; lacks caution as truste
 }
 
 #[test]
-fn what_a_revoked_token_has_made_goes_with_it_and_its_work_is_named() {
-    teams(
+fn revocation_cascades_to_child_tokens_and_reports_their_work() {
+    run_with_tokens(
         r#"first; give lead --role admin; as lead token create deputy --role admin > deputy.key
 as deputy token create ci > ci.key; as deputy server join-token > /dev/null
 as ci job submit "${small[@]}" --name long -- sleep 600; as ci sandbox create "${small[@]}" --name box
@@ -49,8 +50,8 @@ give admin --role admin; as admin token revoke "$(cat s1/data/token)"; as kept j
 }
 
 #[test]
-fn a_namespace_that_is_made_again_has_nothing_of_the_one_before() {
-    teams(
+fn a_recreated_namespace_inherits_nothing() {
+    run_with_tokens(
         r#"first; team=lab; on s1 namespace create lab; give old --role admin --namespace lab
 as old token create helper --namespace lab > /dev/null; says 'helper' as old events --kind token.created
 job=$(as old job submit "${small[@]}" --name secret --key k -- echo secret); as old job wait secret
@@ -68,8 +69,8 @@ says 'by "old"' on s1 events --kind audit"#,
 }
 
 #[test]
-fn a_name_that_several_namespaces_have_is_refused_with_the_choices() {
-    teams(
+fn an_ambiguous_name_is_rejected_with_its_namespaces() {
+    run_with_tokens(
         r#"first
 for n in amber birch; do on s1 namespace create $n; submit s1 --namespace $n --name backup -- sleep 600; done
 for verb in 'job cancel' 'job logs' explain; do fails 'namespaces amber, birch' on s1 $verb backup; done
@@ -84,8 +85,8 @@ export PRISM_NAMESPACE=birch; on s1 job cancel backup --group night; on s1 sandb
 }
 
 #[test]
-fn a_disk_quota_counts_sandboxes_that_name_none_stopped_ones_and_snapshots() {
-    teams(
+fn a_disk_quota_counts_default_disks_stopped_sandboxes_and_snapshots() {
+    run_with_tokens(
         r#"first; on s1 namespace create lab --disk 100Mi --cpu 1; export PRISM_NAMESPACE=lab
 on s1 sandbox create "${small[@]}" --name unsaid; says '^lab .* 10(\.0)? MiB of 100' on s1 namespace ls
 on s1 sandbox create "${small[@]}" --name box --disk 60Mi; on s1 sandbox exec box -- sh -c 'head -c 20M /dev/urandom > big'
@@ -100,9 +101,9 @@ on s1 sandbox rm box unsaid"#,
 }
 
 #[test]
-fn finished_work_goes_by_the_rule_on_workers_too_and_the_rule_is_remembered() {
+fn retention_applies_on_workers_and_survives_a_restart() {
     on_both_stores(&format!(
-        "{WORDS}{}",
+        "{TOKEN_HELPERS}{}",
         r#"first --keep=2s; halt s1; serve s1; says 'retention +2s' on s1 info
 fails 'with a unit' on s1 namespace create archive --keep 30
 on s1 namespace create archive --keep forever; submit s1 --namespace archive --name stays --wait -- echo kept
@@ -118,8 +119,8 @@ same "$(on s1 job logs stays)" kept"#
 }
 
 #[test]
-fn what_somebody_waits_for_stays_until_the_wait_ends() {
-    teams(
+fn an_awaited_job_is_retained_until_the_wait_ends() {
+    run_with_tokens(
         r#"first --keep=1s; submit s1 --name long -- sleep 600; submit s1 --name short -- sh -c 'sleep 2; echo kept'
 on s1 job wait long short & waits=$!
 on s1 job wait short; submit s1 --name later --wait -- true; soon fails 'was removed' on s1 job get later
@@ -128,8 +129,8 @@ on s1 job cancel long; ends 1 wait $waits; same "$(on s1 job logs short)" kept"#
 }
 
 #[test]
-fn a_wait_tells_a_token_that_ends_from_a_job_that_fails_and_one_of_no_time_how_it_ended() {
-    teams(
+fn wait_exit_codes_distinguish_revocation_timeout_and_failure() {
+    run_with_tokens(
         r#"first; give brief; submit s1 --name long -- sleep 600; as brief job wait long 2> said & waits=$!
 soon grep 0/1 said; on s1 token revoke "$(id_of brief)"; ends 4 wait $waits; says 'the job continues' cat said
 ends 124 on s1 job wait long --time-limit 0; on s1 job cancel long; ends 1 on s1 job wait long
@@ -138,8 +139,8 @@ submit s1 --name done --wait -- true; on s1 job wait done --time-limit 0; ends 1
 }
 
 #[test]
-fn jobs_and_sweeps_are_removed_by_hand_once_they_are_over() {
-    teams(
+fn finished_jobs_and_sweeps_can_be_removed_manually() {
+    run_with_tokens(
         r#"first; give ada; give eyes --role viewer; submit s1 --name long -- sleep 600
 fails 'job cancel' as ada job rm long; on s1 job cancel long; ends 1 on s1 job wait long
 fails viewer as eyes job rm long; fails 'not a sweep' as ada sweep rm long; as ada job rm long
@@ -154,8 +155,8 @@ on alone run --name local -- true; on alone job rm local; fails '' on alone job 
 }
 
 #[test]
-fn purge_removes_all_of_a_stopped_node_and_nothing_else() {
-    teams(
+fn purge_removes_only_the_data_of_a_stopped_node() {
+    run_with_tokens(
         r#"first; echo mine > s1/data/photos; worker s1 w1; on s1 sandbox create "${small[@]}"; submit s1 --wait -- echo hi
 fails 'stop it first' prismd purge --yes --data-dir=s1/data; halt w1 s1
 fails 'pass --yes' prismd purge --data-dir=s1/data; test -d s1/data/store
@@ -168,7 +169,7 @@ test ! -e "$XDG_STATE_HOME/prism"; test ! -e s1/prism/contexts.toml"#,
 
 #[test]
 fn a_sweep_whose_aggregate_never_fits_the_quota_is_refused() {
-    teams(
+    run_with_tokens(
         r#"first; on s1 namespace create team --memory 128Mi
 printf 'sweep: grid\ncommand: echo {x}\nspace: {x: [1, 2]}\nresources: {cpu: 50m, memory: 32Mi}\n' > grid.yaml
 echo 'aggregate: {command: "true", resources: {memory: 1Gi}}' >> grid.yaml
@@ -178,8 +179,8 @@ on s1 --namespace taem job ls 2> said; says 'no namespace' cat said"#,
 }
 
 #[test]
-fn a_sandbox_gets_its_turn_in_a_quota_that_an_array_fills() {
-    teams(
+fn an_array_that_fills_the_quota_does_not_starve_a_sandbox() {
+    run_with_tokens(
         r#"first; on s1 namespace create team --cpu 100m; give ada --namespace team; team=team
 as ada job submit "${small[@]}" --name flood --array 2000 -- sleep 1; soon says RUNNING as ada job get flood
 as ada sandbox create --name box --cpu 100m --memory 32Mi --no-wait; soon says RUNNING as ada sandbox get box
@@ -189,8 +190,8 @@ says 'snapshot base .* by ada' as ada events --kind sandbox.snapshot_removed"#,
 }
 
 #[test]
-fn the_namespace_of_a_sandbox_file_counts_above_that_of_the_context() {
-    teams(
+fn the_namespace_in_a_sandbox_file_overrides_the_context() {
+    run_with_tokens(
         r#"first; on s1 namespace create amber; on s1 namespace create birch; give robot
 on ci context add ci --api "$(sed -n 's/^prismd is ready: //p' s1.out)" --token-file robot.key --namespace amber
 printf 'sandbox: box\nnamespace: birch\n' > box.yaml; on ci sandbox create box.yaml "${small[@]}"
@@ -199,8 +200,8 @@ says box on s1 --namespace birch sandbox ls; lacks box on s1 --namespace amber s
 }
 
 #[test]
-fn a_namespace_stays_while_a_sandbox_of_another_is_yet_to_start_from_its_snapshot() {
-    teams(
+fn a_namespace_cannot_be_removed_while_a_pending_sandbox_needs_its_snapshot() {
+    run_with_tokens(
         r#"first; on s1 namespace create amber; on s1 namespace create birch --cpu 50m
 box=$(on s1 --namespace amber sandbox create "${small[@]}"); base=$(on s1 sandbox snapshot $box -o json | sed -n 's/.*"id": *"\([^"]*\)".*/\1/p')
 on s1 sandbox rm $box; first=$(on s1 --namespace birch sandbox create "${small[@]}")
@@ -211,8 +212,8 @@ on s1 sandbox rm $first; soon says RUNNING on s1 sandbox get $twin; on s1 namesp
 }
 
 #[test]
-fn the_rule_of_a_namespace_that_is_made_again_spares_the_events_of_the_one_before() {
-    teams(
+fn retention_of_a_recreated_namespace_keeps_earlier_events() {
+    run_with_tokens(
         r#"first; on s1 namespace create team; submit s1 --namespace team --name before --wait -- true; on s1 namespace rm team
 on s1 namespace create team --keep 1s; submit s1 --namespace team --name after --wait -- true
 soon fails 'was removed' on s1 job get after; soon lacks after on s1 events --kind job
@@ -221,8 +222,8 @@ says before on s1 events --kind job; on s1 events --verify"#,
 }
 
 #[test]
-fn of_snapshots_at_once_one_is_kept_where_the_disk_quota_has_room_for_one() {
-    teams(
+fn exactly_one_concurrent_snapshot_succeeds_when_the_quota_fits_one() {
+    run_with_tokens(
         r#"first; on s1 namespace create team --disk 100Mi; give ada --namespace team; team=team
 for box in a b c; do
     as ada sandbox create "${small[@]}" --disk 24Mi --name $box; as ada sandbox exec $box -- sh -c 'head -c 15M /dev/urandom > f'
@@ -236,8 +237,8 @@ done"#,
 }
 
 #[test]
-fn a_snapshot_whose_client_has_gone_is_audited_and_held_to_the_quota() {
-    teams(
+fn a_snapshot_is_audited_and_quota_checked_after_its_client_disconnects() {
+    run_with_tokens(
         r#"first; on s1 namespace create team --disk 300Mi; give ada --namespace team; team=team
 as ada sandbox create "${small[@]}" --disk 256Mi --name box; as ada sandbox snapshot box --name base
 fails 'in the namespace default; team has one' on s1 sandbox create --snapshot base
@@ -257,8 +258,8 @@ soon audited; soon lacks big as ada sandbox snapshot --ls"#,
 }
 
 #[test]
-fn a_retry_is_held_to_the_quota_by_its_new_size() {
-    teams(
+fn a_retry_is_checked_against_the_quota_with_its_new_limits() {
+    run_with_tokens(
         r#"first; on s1 namespace create team; give ada --namespace team; team=team
 ends 1 as ada job submit --cpu 50m --memory 128Mi --name big --wait -- false; on s1 namespace set team --memory 64Mi
 fails 'needs 128Mi' as ada job retry big; fails 'needs 96Mi' as ada job retry big --memory 96Mi

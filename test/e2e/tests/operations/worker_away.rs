@@ -1,10 +1,10 @@
 //! Tests HTTP API responses while the required worker is unavailable.
 
-use super::clients::asking;
+use super::clients::run_with_curl;
 
 #[test]
-fn an_event_source_is_not_made_to_give_up_by_a_node_that_is_away() {
-    asking(
+fn an_event_source_can_keep_reconnecting_while_a_node_is_down() {
+    run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
 submit s1 --name it --wait -- echo hello; crash w1
 logs() { ask s1 jobs/it/logs -i -H 'accept: text/event-stream' "$@"; }
@@ -14,8 +14,8 @@ logs -H 'cache-control: no-cache' -H 'sec-fetch-mode: cors' > answer; says '^HTT
 }
 
 #[test]
-fn outputs_on_a_node_that_is_away_are_to_be_asked_for_again() {
-    asking(
+fn outputs_on_an_unavailable_node_return_a_retryable_error() {
+    run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
 ask s1 jobs -f -d '{"job": "it", "command": "echo hello > out", "outputs": ["out"]}'; on s1 job wait it; crash w1
 soon says '"retryable":true' ask s1 jobs/it/files; says '^HTTP/1.1 503' ask s1 'jobs/it/file?task=0&path=out' -i
@@ -24,8 +24,8 @@ start w1 --role=worker; soon says '^hello$' ask s1 'jobs/it/file?task=0&path=out
 }
 
 #[test]
-fn a_snapshot_on_a_node_that_is_away_is_not_taken_for_a_removed_one_of_its_name() {
-    asking(
+fn an_unavailable_snapshot_is_not_mistaken_for_a_deleted_namesake() {
+    run_with_curl(
         r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
 take; ask s1 snapshots/base -f -X DELETE; take; ask s1 sandboxes/box/stop -f -X POST
@@ -36,8 +36,8 @@ offline s1 w1; says '"retryable":true' ask s1 sandboxes -d '{"snapshot": "base"}
 }
 
 #[test]
-fn an_earlier_attempt_on_a_node_that_is_away_is_not_passed_over() {
-    asking(
+fn logs_of_an_attempt_on_an_unavailable_node_are_not_silently_skipped() {
+    run_with_curl(
         r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role viewer)
 ends 1 submit s1 --name it --wait -- sh -c 'echo try$PRISM_TASK_ATTEMPT; [ $PRISM_TASK_ATTEMPT = 2 ]'
 id=$(ask s1 'jobs/it/logs?format=sse' | sed -n 's/^id: //p' | sed -n 1p)
@@ -51,8 +51,8 @@ on s1 node rm w1; says '^event: gap' resume; says 'a node that was removed' ask 
 }
 
 #[test]
-fn a_wait_for_a_command_does_not_seem_to_be_over_when_its_worker_restarts() {
-    asking(
+fn an_exec_wait_returns_a_retryable_error_when_its_worker_restarts() {
+    run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 ask s1 sandboxes/box/exec -f -d '{"id": "a", "argv": ["sleep", "600.'$$'"]}'
 ask s1 'sandboxes/box/execs/a?wait=5m' > waited & waiter=$!
@@ -63,8 +63,8 @@ kill $command; start w1 --role=worker; soon says '"started":[0-9]+,"exit":\{' as
 }
 
 #[test]
-fn volumes_wait_for_a_worker_that_is_away_and_go_to_no_cordoned_server() {
-    asking(
+fn volumes_wait_for_an_unavailable_worker_and_avoid_cordoned_nodes() {
+    run_with_curl(
         r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role operator)
 resize() { ask s1 volumes/cache -X PUT -d "{\"size\": \"$1\"}"; }; says '"node":"w1"' resize 1Mi
 post() { ask s1 jobs -d '{"job": "it", "command": "true", "volumes": [{"name": "scratch", "size": "1Mi", "at": "d"}]}'; }
@@ -76,8 +76,8 @@ start w1 --role=worker; soon says '"name":"it"' post; on s1 job wait it"#,
 }
 
 #[test]
-fn a_repeat_of_a_start_or_stop_that_was_done_needs_no_worker() {
-    asking(
+fn replaying_a_completed_start_or_stop_needs_no_worker() {
+    run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 both() { for verb in stop start; do ask s1 sandboxes/box/$verb -f -X POST -H "idempotency-key: $verb"; done; }
 both; ask s1 sandboxes/box/stop -f -X POST; halt w1; both; says '"status":"STOPPED"' ask s1 sandboxes"#,
@@ -85,8 +85,8 @@ both; ask s1 sandboxes/box/stop -f -X POST; halt w1; both; says '"status":"STOPP
 }
 
 #[test]
-fn a_sandbox_that_is_still_being_removed_is_given_no_time_of_removal() {
-    asking(
+fn a_pending_sandbox_removal_has_no_timestamp() {
+    run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 crash w1; ask s1 sandboxes/box -X DELETE & soon says 'removed on request,' ask s1 sandboxes/box
 start w1 --role=worker; soon says 'removed on request at 20' ask s1 sandboxes/box"#,
@@ -95,7 +95,7 @@ start w1 --role=worker; soon says 'removed on request at 20' ask s1 sandboxes/bo
 
 #[test]
 fn a_sweep_that_finishes_after_a_drain_has_the_last_lines_of_its_beams() {
-    asking(
+    run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
 cat > beam.sh << 'END'
 say() { echo "{\"n\": $1}"; }

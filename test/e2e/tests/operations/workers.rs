@@ -3,7 +3,7 @@
 use super::run;
 
 #[test]
-fn a_worker_that_was_removed_while_it_was_away_ends_what_it_runs() {
+fn a_worker_removed_while_offline_stops_its_tasks_on_return() {
     run(r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1
 submit s1 -- sleep "600.$$"; soon pgrep -fx "sleep 600.$$"
 crash w1; offline s1 w1; on s1 node rm w1
@@ -11,7 +11,7 @@ start w1; soon ends 1 pgrep -fx "sleep 600.$$""#);
 }
 
 #[test]
-fn the_name_of_a_worker_that_is_offline_goes_to_the_next() {
+fn a_new_worker_can_take_the_name_of_an_offline_one() {
     run(
         r#"short_timeouts; first; worker s1 gpu --uses 5; on s1 node cordon s1
 anew=(--role=worker --name=gpu --join="$(door s1)" --token-file=gpu.token)
@@ -22,7 +22,7 @@ start gpu; soon grep 'no longer in its cluster' gpu.log"#,
 }
 
 #[test]
-fn a_worker_that_is_long_gone_is_forgotten_and_joins_again_with_a_token() {
+fn a_long_offline_worker_is_forgotten_and_rejoins_with_a_token() {
     run(
         r#"first --forget-workers-after=1s; worker s1 spot --uses 5; crash spot
 soon lacks spot on s1 ca status; lacks spot on s1 node ls
@@ -32,7 +32,7 @@ start spot --token-file=spot.token; healthy s1 spot"#,
 }
 
 #[test]
-fn labels_are_changed_and_outlast_a_restart_under_another_name() {
+fn label_changes_survive_a_restart_under_another_name() {
     run(r#"first; worker s1 w1 --labels zone=a,old=1
 on s1 node label w1 zone=b old-
 halt w1; start w1 --name=room-2 --labels zone=c,own=1
@@ -51,7 +51,7 @@ prismctl context rm local; fails 'no context' prismctl context use local"#);
 }
 
 #[test]
-fn a_command_in_a_sandbox_goes_on_through_a_restart_of_its_worker_and_a_new_server() {
+fn an_exec_survives_a_worker_restart_and_a_server_join() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; on s1 sandbox create --name box
 on s1 sandbox exec box -- sh -c 'echo one; until [ -e go ]; do sleep 0.1; done; echo two; exit 7' > said & waits=$!
@@ -61,7 +61,7 @@ soon on s1 sandbox exec box -- touch go; ends 7 wait $waits; same "$(xargs < sai
 }
 
 #[test]
-fn doctor_says_when_the_worker_of_this_machine_reaches_no_server() {
+fn doctor_reports_a_disconnected_local_worker() {
     run(r#"first; worker s1 w1; export PRISM_DATA_DIR=$PWD/w1/data
 lacks worker-session prismctl doctor
 halt s1; soon says 'worker-session degraded: .*receives no work' prismctl doctor
@@ -69,14 +69,14 @@ serve s1; soon lacks worker-session prismctl doctor"#);
 }
 
 #[test]
-fn a_cluster_that_is_begun_beside_the_data_of_a_worker_is_warned_of() {
+fn bootstrapping_next_to_worker_data_causes_a_warning() {
     run(r#"first; worker s1 w1; halt w1; mv w1/data w1/worker
 prismd --bootstrap --api=127.0.0.1:0 --data-dir=w1/server 2> new.log &
 soon grep 'belongs to a worker of another' new.log"#);
 }
 
 #[test]
-fn a_worker_that_is_sent_to_the_api_is_told_so() {
+fn joining_through_the_api_port_gives_a_clear_error() {
     run(
         r#"start s1 --bootstrap --serf="$(address)" --api=0.0.0.0:0; on s1 server join-token > token
 api=$(grep -o -m 1 'https://[0-9.:]*' s1.out | sed -n 1p)
@@ -86,7 +86,7 @@ fails 'is not HOST:PORT' prismd --role=worker --data-dir=w --token-file=token --
 }
 
 #[test]
-fn a_worker_that_missed_a_change_of_the_root_comes_back_with_a_token_alone_and_keeps_its_labels() {
+fn a_worker_that_missed_a_ca_rotation_rejoins_with_a_token_and_keeps_its_labels() {
     run(r#"first; worker s1 w1 --labels gpu=yes; halt w1
 on s1 ca rotate; soon on s1 ca rotate --finish
 on s1 server join-token > new.token; says . on s1 server join-token --ls
@@ -94,7 +94,7 @@ start w1 --token-file=new.token; soon says '\bconnected' tail -n 3 w1.log; says 
 }
 
 #[test]
-fn a_volume_that_only_a_worker_has_is_passed_on() {
+fn a_volume_may_exist_only_on_the_worker() {
     super::as_root(
         r#"first; on s1 node cordon s1; on s1 server join-token > token; mkdir there; echo found > there/file
 echo 'mount -t tmpfs none "$PWD/mnt"; mkdir mnt/data; mount --bind there mnt/data; exec "$@"' > own; mkdir mnt
@@ -130,7 +130,7 @@ on s1 sandbox exec box -- true; lacks offline on s1 events; on s1 sandbox rm box
 }
 
 #[test]
-fn output_on_a_worker_that_is_away_is_said_to_be_there() {
+fn unavailable_logs_name_the_disconnected_worker() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; submit s1 --name said --wait -- echo hello; halt w1
 PRISM_TIMEOUT= fails 'w1, which is not connected' env XDG_CONFIG_HOME=$PWD/s1 timeout 60 prismctl job logs said --task 0"#,
@@ -147,7 +147,7 @@ halt w1; soon fails 'a node that is offline' env XDG_CONFIG_HOME=$PWD/s1 prismct
 }
 
 #[test]
-fn a_worker_keeps_the_address_that_it_was_told_though_the_server_names_another() {
+fn a_worker_keeps_its_join_address_when_the_server_advertises_another() {
     run(
         r#"at=$(address); serve s1 --bootstrap --name=s1 --serf="$at" --advertise="$(address)"; on s1 server join-token > w1.token
 start w1 --role=worker --name=w1 --join="$at" --token-file=w1.token
@@ -156,13 +156,13 @@ for starts in 1 2 3; do soon eval "[ \$(grep -cw connected w1.log) = $starts ]";
 }
 
 #[test]
-fn a_join_token_is_not_passed_over_to_begin_a_cluster() {
+fn bootstrap_with_a_join_token_is_rejected() {
     run(r#"first; on s1 server join-token > token
 fails 'would create a new cluster' prismd --bootstrap --data-dir=other --api=127.0.0.1:0 --token-file=token"#);
 }
 
 #[test]
-fn a_sandbox_that_is_newer_than_its_servers_disk_keeps_its_files_for_a_week() {
+fn a_sandbox_unknown_to_a_restored_server_keeps_its_files_for_a_week() {
     run(
         r#"first; worker s1 w1; on s1 node cordon s1; halt s1; cp -a s1/data/store older; serve s1; healthy s1 w1
 on s1 sandbox create --name box; on s1 sandbox exec box -- sh -c 'echo mine > note'

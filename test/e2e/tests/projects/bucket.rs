@@ -1,14 +1,14 @@
-//! Inputs, snapshots and credential renewal, against a loopback stand-in for S3.
+//! Tests inputs, snapshots and credential renewal against a mock S3 server on loopback.
 
 const SETUP: &str = r#"objects=~/bucket/team; mkdir -p $objects/inputs/{default,lab}; echo one > ~/access-key
 (cd && exec /usr/bin/python3 bucket.py) & soon test -s ~/bucket-url; url=$(< ~/bucket-url)
 export PRISM_BUCKET=$url/bucket/team PRISM_BUCKET_CREDENTIALS_URL=$url/credentials AWS_CONTAINER_AUTHORIZATION_TOKEN=pod
 "#;
 
-fn bash(lines: &str) {
-    let place = prism_e2e::TestEnv::new();
-    place.write("../home/bucket.py", include_str!("bucket.py"));
-    place.bash(&[include_str!("words.sh"), SETUP, lines].concat());
+fn bash(script: &str) {
+    let env = prism_e2e::TestEnv::new();
+    env.write("../home/bucket.py", include_str!("bucket.py"));
+    env.bash(&[include_str!("words.sh"), SETUP, script].concat());
 }
 
 #[test]
@@ -59,7 +59,7 @@ touch -d '1 hour' $own/set/a; same "$(warnings)" 1"#,
 }
 
 #[test]
-fn a_snapshot_that_misses_the_bucket_causes_a_warning() {
+fn a_failed_snapshot_upload_causes_a_warning() {
     bash(
         r#"server; prismctl sandbox create --name box; touch ~/read-only
 prismctl sandbox snapshot box 2> said; grep 'warning: .*only on its node' said"#,

@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn the_example_killed_in_the_middle_ends_with_the_model_of_a_run_by_hand() {
+fn the_example_resumes_after_a_kill_and_matches_a_manual_run() {
     bash(
         r#"prismctl example turbine; cd turbine
 ln -s /opt/prism-test/venv .venv
@@ -47,7 +47,7 @@ it [1,2]; it [1,2,3] | grep '2 beams kept'"#,
 }
 
 #[test]
-fn a_mended_aggregate_and_other_job_files_leave_the_beams() {
+fn changing_the_aggregate_or_adding_job_files_keeps_the_beams() {
     bash(
         r#"echo 'echo "{\"v\": $1}" | tee a' > beam.sh; echo false > sum.sh
 echo '{sweep: it, project: ., command: "sh beam.sh {x}", space: {x: [1]}, objective: {maximize: v}, outputs: [a], aggregate: {script: sum.sh}}' > it.yaml

@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn the_active_environment_is_there_read_only() {
+fn the_active_virtualenv_is_mounted_read_only() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env
 echo 'word = "mine"' > "$(echo ~/env/lib/*/site-packages)/own.py"
@@ -18,7 +18,7 @@ same "$(find $XDG_STATE_HOME -name own.py)" """#,
 }
 
 #[test]
-fn another_node_gets_environment_and_project_once() {
+fn the_environment_and_project_are_uploaded_only_once() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env
 echo 'word = "mine"' > "$(echo ~/env/lib/*/site-packages)/own.py"
@@ -34,7 +34,7 @@ same "$(it 2> ~/said | xargs)" "mine $(cksum < other) link other"; ends 1 grep '
 }
 
 #[test]
-fn a_token_without_the_right_to_folders_sends_its_environment() {
+fn a_token_without_host_access_uploads_its_environment() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env
 echo 'word = "mine"' > "$(echo ~/env/lib/*/site-packages)/own.py"
@@ -47,7 +47,7 @@ same "$(prismctl run --python ~/env -- tool)" mine"#,
 }
 
 #[test]
-fn files_take_patterns_and_any_number() {
+fn files_accepts_globs_with_many_matches() {
     bash(
         r#"mkdir many; touch many/{1..1500}.csv many/no.txt
 same "$(job 'files: ["many/*.csv"]' 'command: ls many | wc -l')" 1500
@@ -56,7 +56,7 @@ fails '*.tsv' job 'files: ["many/*.tsv"]' 'command: ls'"#,
 }
 
 #[test]
-fn tools_under_home_come_by_their_folder() {
+fn environments_can_include_a_directory_under_home() {
     bash(
         r#"mkdir -p ~/js/node_modules/own; echo 'module.exports = 7' > ~/js/node_modules/own/index.js
 same "$(job 'environments: [~/js/node_modules]' 'resources: {memory: 2Gi}' "command: node -p \"require('own')\"")" 7"#,
@@ -64,7 +64,7 @@ same "$(job 'environments: [~/js/node_modules]' 'resources: {memory: 2Gi}' "comm
 }
 
 #[test]
-fn what_no_node_can_run_is_refused_at_once() {
+fn an_unschedulable_job_is_rejected_immediately() {
     bash(
         r#"server
 fails resources prismctl job submit --memory 900Ti -- true
@@ -77,7 +77,7 @@ prismctl job submit --queue --memory 900Ti -- true"#,
 }
 
 #[test]
-fn an_editable_package_is_sent_without_what_is_ignored_and_a_change_makes_another_run() {
+fn editable_packages_skip_ignored_files_and_edits_start_a_new_run() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip ~/env; site=$(echo ~/env/lib/*/site-packages)
 mkdir -p ~/'my lib'/{flat,data} ~/other/src; touch ~/'my lib'/{setup.py,.env,data/rows} ~/other/src/__init__.py
@@ -90,7 +90,7 @@ same "$(prismctl job logs it --task 1 | xargs)" '2 flat setup.py'"#,
 }
 
 #[test]
-fn an_environment_behind_a_link_has_its_scripts() {
+fn scripts_work_in_a_symlinked_virtualenv() {
     bash(
         r#"mkdir ~/disk; ln -s disk ~/scratch; /usr/bin/python3 -m venv --without-pip ~/scratch/env; ln -s ~/disk/env .venv; echo .venv > .gitignore
 printf '#!%s\nprint(7)\n' ~/scratch/env/bin/python > .venv/bin/tool; chmod +x .venv/bin/tool
@@ -109,7 +109,7 @@ soon grep -rq of-the-project ~/data"#,
 }
 
 #[test]
-fn what_git_tracks_and_what_pip_installed_for_the_user_come_along() {
+fn git_tracked_files_and_user_site_packages_are_included() {
     bash(
         r#"site=$(/usr/bin/python3 -m site --user-site || :); mkdir -p $site src/data data; echo n = 7 > $site/own.py
 echo 'import own; print(own.n)' > src/data/load.py; git init -q; git add .; printf 'data/\n*.py\n' > .gitignore; touch data/rows _version.py passwords.py
@@ -118,7 +118,7 @@ same "$(PATH=${0%/*}:/usr/bin prismctl run --project . -- 'python3 src/data/load
 }
 
 #[test]
-fn a_script_finds_the_modules_that_it_finds_by_hand_or_is_refused() {
+fn imports_resolve_as_on_the_host_or_the_script_is_rejected() {
     bash(
         r#"mkdir -p scripts src/lib/data; echo 'import lib.data.load' > scripts/a.py; echo 'print(7)' > src/lib/data/load.py
 (cd src/lib; git init -q; git add .; echo data > .gitignore)
@@ -128,7 +128,7 @@ cd scripts; fails 'path is scripts/a.py' prismctl run --project .. a.py"#,
 }
 
 #[test]
-fn rules_in_utf16_are_refused() {
+fn a_utf16_ignore_file_is_rejected() {
     bash(
         r#"echo .env | iconv -t utf-16 > .prismignore
 fails UTF-16 prismctl run --project . -- true"#,

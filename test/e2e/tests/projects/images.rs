@@ -1,9 +1,9 @@
-//! Images from registries.
+//! Tests pulling and caching images from registries.
 
 use super::bash;
 
 #[test]
-fn a_usual_name_is_pulled_once_for_this_platform_through_a_mirror() {
+fn a_short_name_is_pulled_once_for_this_platform_through_a_mirror() {
     bash(
         r#"registry; export PRISM_REGISTRY_MIRROR=http://$at
 same "$(prismctl run --image turbine -- sh -c 'echo $WHICH')" 'turbine True'
@@ -13,7 +13,7 @@ same "$(prismctl run --image turbine:latest -- sh -c 'echo $WHICH')" 'turbine Tr
 }
 
 #[test]
-fn the_login_is_dockers() {
+fn pulls_use_docker_credentials() {
     bash(
         r#"registry
 fails 'docker login' prismctl image pull $at/private
@@ -23,7 +23,7 @@ prismctl run --image $at/private -- sh -c 'test -e /private'"#,
 }
 
 #[test]
-fn a_registry_that_lies_leaves_no_image() {
+fn invalid_registry_responses_leave_no_image() {
     bash(
         r#"registry; server
 fails 'does not match that digest' prismctl image pull $at/digest
@@ -38,7 +38,7 @@ same "$(prismctl image ls | grep $at; find $XDG_DATA_HOME -name escaped -o -path
 }
 
 #[test]
-fn a_node_asks_the_others_first() {
+fn a_node_tries_its_peers_before_the_registry() {
     bash(
         r#"registry; server; prismctl image pull $at/one; rm ~/asked
 worker far; prismctl node cordon first
@@ -48,7 +48,7 @@ same "$(sb exec box -- sh -c 'echo $WHICH')" 'one True'; test ! -e ~/asked"#,
 }
 
 #[test]
-fn a_full_cache_loses_what_nobody_uses() {
+fn a_full_cache_evicts_unused_images() {
     bash(
         r#"registry; server --image-cache 1Mi
 sb create --name box --image $at/one
@@ -60,7 +60,7 @@ touch ~/rebuilt; prismctl run --image $at/two -- sh -c 'test -e /two' "#,
 }
 
 #[test]
-fn a_snapshot_keeps_its_image_and_a_refused_removal_the_tag() {
+fn a_snapshot_pins_its_image_and_a_rejected_removal_keeps_the_tag() {
     bash(
         r#"server --image-cache 1Mi; registry
 sb create --name box --image $at/one; sb snapshot box --name saved; sb rm box
@@ -70,7 +70,7 @@ sb create --snapshot saved; prismctl run --image $at/one -- sh -c :"#,
 }
 
 #[test]
-fn the_login_of_the_server_does_for_a_worker() {
+fn registry_credentials_on_the_server_suffice_for_a_worker() {
     bash(
         r#"registry; mkdir login; echo "{\"auths\": {\"$at\": {\"auth\": \"$(printf me:word | base64)\"}}}" > login/config.json
 DOCKER_CONFIG=$PWD/login server; worker far; prismctl node cordon first
@@ -80,7 +80,7 @@ soon prismctl image rm $at/private; prismctl image pull $at/private"#,
 }
 
 #[test]
-fn a_sweep_is_not_extended_on_an_image_of_before() {
+fn a_sweep_is_not_extended_after_its_image_changes() {
     bash(
         r#"registry; it() { echo "{sweep: it, image: '$at/one', command: 'echo \$WHICH', space: {x: $1}}" > it.yaml; prismctl run it.yaml; }
 it [1]; it [1,2] 2>&1 | grep kept

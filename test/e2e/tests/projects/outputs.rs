@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn equal_outputs_are_kept_once_and_come_in_ranges_after_a_restart() {
+fn outputs_are_deduplicated_and_support_ranges_after_a_restart() {
     bash(
         r#"server
 job 'array: 3' 'outputs: [out, "{index}.txt"]' 'command: mkdir out; seq 100000 > out/same; echo {index} > {index}.txt'
@@ -17,7 +17,7 @@ same "$(curl -sf -r 2-5 -H "Authorization: Bearer $token" "$api/api/v1/jobs/it/f
 }
 
 #[test]
-fn those_of_a_failure_are_kept_if_asked() {
+fn outputs_of_a_failed_task_are_kept_with_on_failure() {
     bash(
         r#"ends 1 job 'outputs: [a]' 'command: echo 1 > a; false'
 fails on_failure prismctl job files it
@@ -40,7 +40,7 @@ ends 1 grep -rs of-the-host . $XDG_STATE_HOME/prism/cache"#,
 }
 
 #[test]
-fn a_bucket_has_them_when_their_node_is_lost() {
+fn outputs_in_a_bucket_survive_the_loss_of_their_node() {
     bash(
         r#"registry; export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b PRISM_BUCKET=http://$at/bucket/team
 server; worker far; prismctl node cordon first
@@ -52,7 +52,7 @@ prismctl job files it -d got; seq 2000000 | cmp - got/a"#,
 }
 
 #[test]
-fn their_folders_are_there_without_what_a_run_by_hand_has_left() {
+fn output_dirs_exist_without_files_from_manual_runs() {
     bash(
         r#"mkdir -p out/{plots,step-5} models; touch out/{plots,step-5}/old models/a.pt last.ckpt; echo models > .gitignore
 same "$(job 'project: .' 'outputs: [out, "models/*.pt", last.ckpt]' 'command: find out models; touch out/a' 2> ~/said | xargs)" 'out out/plots models'
@@ -64,7 +64,7 @@ same "$(job 'project: .' 'command: ls kept')" mine"#,
 }
 
 #[test]
-fn a_moved_folder_of_the_project_is_kept_or_named() {
+fn a_project_dir_moved_into_outputs_is_saved_or_reported() {
     bash(
         r#"mkdir data; touch data/a
 job 'project: .' 'outputs: [out]' 'command: mkdir out; mv data out; touch out/log' 2> ~/said

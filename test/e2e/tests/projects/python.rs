@@ -23,16 +23,16 @@ same "$(job 'project: .' 'command: sh score.sh')" ran"#,
 
 #[test]
 fn a_named_environment_is_found_by_its_name_in_tasks() {
-    let lines = r#"job 'python: maps' 'command: test -x $CONDA_ENVS_PATH/maps/bin/python -a -x $MAMBA_ROOT_PREFIX/envs/maps/bin/python'
+    let script = r#"job 'python: maps' 'command: test -x $CONDA_ENVS_PATH/maps/bin/python -a -x $MAMBA_ROOT_PREFIX/envs/maps/bin/python'
 /usr/bin/python3 -m venv --without-pip ~/.virtualenvs/a ~/.pyenv/versions/b
 job 'python: a' 'command: test -x $WORKON_HOME/a/bin/python'
 job 'python: b' 'command: test -x $PYENV_ROOT/versions/b/bin/python'"#;
-    bash(&[CONDA_ENVIRONMENT, lines].concat());
+    bash(&[CONDA_ENVIRONMENT, script].concat());
 }
 
 #[test]
 fn advice_on_a_missing_environment_or_module_names_the_python_field() {
-    let lines = r#"fails '`python: maps`' job 'command: exit 1; conda activate maps'
+    let script = r#"fails '`python: maps`' job 'command: exit 1; conda activate maps'
 fails '`python: NAME`' job 'python: maps' 'command: python -c "import mapkit"'"#;
-    bash(&[CONDA_ENVIRONMENT, lines].concat());
+    bash(&[CONDA_ENVIRONMENT, script].concat());
 }

@@ -1,4 +1,4 @@
-//! Secrets as variables and files.
+//! Tests passing secrets as environment variables and files.
 
 use super::bash;
 
@@ -19,7 +19,7 @@ sb create --name box --secret api-key; inside 'test $API_KEY = open-sesame'; sb 
 }
 
 #[test]
-fn runs_without_a_server_have_secrets_too() {
+fn local_runs_support_secrets() {
     bash(
         r#"echo local-sesame-$$ | prismctl secret set key
 same "$(prismctl run --secret key -- 'echo $KEY | rev' | rev)" local-sesame-$$
@@ -30,7 +30,7 @@ prismctl secret rm key; fails 'secret set' prismctl run --secret key -- true"#,
 }
 
 #[test]
-fn secrets_and_volumes_are_their_namespaces_and_changes_are_audited() {
+fn secrets_and_volumes_are_namespaced_and_audited() {
     bash(
         r#"registry; server; prismctl namespace create other
 token=$(prismctl token create other --role admin --namespace other)

@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn work_goes_where_its_volume_is_offered() {
+fn tasks_run_on_the_node_that_offers_their_volume() {
     bash(
         r#"mkdir sets; echo rows > sets/a
 server; worker far --volume datasets=sets:ro
@@ -16,7 +16,7 @@ fails allow-plain job 'volumes: [sets]' 'command: ls'"#,
 }
 
 #[test]
-fn a_managed_volume_is_kept_or_goes_with_its_owner() {
+fn a_managed_volume_is_deleted_with_its_owner_unless_kept() {
     bash(
         r#"server
 job 'volumes: [{name: stays, size: 8Mi, keep: true}, {name: goes, size: 8Mi}]' 'command: echo 1 | tee stays/a goes/a'
@@ -32,7 +32,7 @@ prismctl volume rm stays; left """#,
 }
 
 #[test]
-fn a_folder_is_offered_while_it_is_there() {
+fn a_directory_is_offered_only_while_it_exists() {
     bash(
         r#"server --volume sets=sets; offered() { same "$(prismctl volume ls -o json | jq -r '.items[].name')" "$1"; }
 offered ""; mkdir sets; soon offered sets; rmdir sets; soon offered """#,
@@ -50,7 +50,7 @@ fails 'volume kept' prismctl job wait it; fails 'no longer exists' prismctl job 
 }
 
 #[test]
-fn another_user_inside_takes_over_no_file_of_the_machine() {
+fn exec_as_another_user_does_not_chown_host_files() {
     bash(
         r#"mkdir sets; touch sets/a; server --volume sets=sets
 echo '{sandbox: box, volumes: [{name: sets}]}' > box.yaml; sb create box.yaml
@@ -79,7 +79,7 @@ states() { same "$(prismctl volume ls -o json | jq -r '.items[].state' | xargs)"
 "#;
 
 #[test]
-fn a_removed_node_brings_its_volume_back() {
+fn a_lost_volume_is_recovered_when_its_node_rejoins() {
     let script = r#"server; worker far; far=$!; prismctl volume create db --size 8Mi --node far; deploy; rows touch
 id=$(prismctl volume get db -o json | jq -r .node_id)
 prismctl node drain far; prismctl node rm far; kill $far; wait $far || true

@@ -3,7 +3,7 @@
 use super::{ISOLATION, with_box};
 
 #[test]
-fn ctrl_c_and_ctrl_backslash_reach_what_a_script_waits_for() {
+fn sigint_and_sigquit_reach_the_foreground_child() {
     with_box(
         r#"
 for key in INT:130 QUIT:131; do
@@ -17,7 +17,7 @@ done
 }
 
 #[test]
-fn a_time_limit_and_kill_reach_all_that_it_started_and_nothing_else() {
+fn time_limit_and_kill_stop_exactly_the_process_tree_of_the_command() {
     with_box(
         r#"
 inside 'tail -f /dev/null &'
@@ -31,7 +31,7 @@ ends 137 sb attach box "$id"; inside '! pgrep -x sleep && pgrep tail'
 }
 
 #[test]
-fn a_closed_window_hangs_up() {
+fn closing_the_terminal_sends_sighup() {
     with_box(
         r#"
 python3 -c '
@@ -52,7 +52,7 @@ soon inside '! pgrep -x sleep'
 }
 
 #[test]
-fn what_a_terminal_has_left_behind_can_still_print() {
+fn a_background_process_can_print_after_its_terminal_session_ends() {
     with_box(
         r#"
 python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' prismctl sandbox exec -t box -- bash -mc '(until [ -e go ]; do sleep 0.1; done; seq 100000 && touch printed) &'
@@ -94,7 +94,7 @@ same "$(inside 'echo out; echo err >&2' 2> /dev/null)" out
 }
 
 #[test]
-fn old_output_has_a_limit_and_its_loss_is_said() {
+fn old_output_is_dropped_at_the_limit_and_reported() {
     with_box(
         r#"
 first=$(sb exec -d box -- head -c 15000000 /dev/zero); sb attach box "$first" > /dev/null
@@ -105,7 +105,7 @@ soon fails dropped sb attach box "$first"; fails dropped sb logs box --exec "$fi
 }
 
 #[test]
-fn variables_come_from_here_and_from_files() {
+fn env_comes_from_the_caller_and_env_files() {
     with_box(
         r#"
 printf 'A="x y"\r\nB=file\r\n' > .env
@@ -115,7 +115,7 @@ same "$(B=ours sb exec --env-file .env -e B box -- printenv A B | xargs)" 'x y o
 }
 
 #[test]
-fn a_command_that_asks_to_be_traced_ends_as_any_other() {
+fn a_command_that_calls_ptrace_traceme_exits_normally() {
     with_box(
         r#"
 ends 7 sb exec box -- python3 -c 'import ctypes, os; ctypes.CDLL(None).ptrace(0, 0, 0, 0); os.execlp("sh", "sh", "-c", "exit 7")'
@@ -142,7 +142,7 @@ fails denied as_user 'touch /etc/f'; fails 'only root' inside 'sudo -u nobody su
 }
 
 #[test]
-fn no_signal_is_ignored_because_the_server_was_started_so() {
+fn commands_do_not_inherit_ignored_signals_from_the_server() {
     prism_e2e::Server::not_started(prism_e2e::TestEnv::new()).bash(&ISOLATION.script(
         r#"
 prismd dev $server_flags --api=127.0.0.1:0 > log 2>&1 &
@@ -154,22 +154,22 @@ sb rm box; kill $!; wait
 }
 
 #[test]
-fn what_a_script_logs_through_another_program_is_not_lost_at_its_end() {
-    // On a busy machine that program may be later than is waited for.
+fn output_through_process_substitution_is_not_lost_at_exit() {
+    // Retry, because on a busy machine the logging process may miss the deadline for late output.
     with_box(
         r#"logged() { same "$(inside 'exec > >(sleep 0.05; cat); echo last')" last; }; soon logged"#,
     );
 }
 
 #[test]
-fn a_working_directory_may_begin_at_the_home() {
+fn the_working_directory_accepts_tilde_and_relative_paths() {
     with_box(
         r#"same "$(sb exec -w '~' box -- pwd) $(sb exec -w src box -- pwd)" '/root /work/src'"#,
     );
 }
 
 #[test]
-fn a_user_works_in_what_was_copied_in_before_and_has_sudo_with_any_path() {
+fn a_user_can_edit_earlier_uploads_and_use_sudo_with_any_path() {
     with_box(
         r#"
 inside 'touch f; chown nobody f' || { [ $UID != 0 ]; skip_optional 'the sandbox has only one user'; }
@@ -192,12 +192,12 @@ sb stop box; sb start box; same "$(inside 'ls -A /dev/shm/; ls')" kept
 }
 
 #[test]
-fn a_command_has_as_many_arguments_as_a_project_has_files() {
+fn a_command_accepts_thousands_of_arguments() {
     with_box(r#"same "$(sb exec box -- sh -c 'echo $#' sh $(seq -f 'src/file-%g.py' 5000))" 5000"#);
 }
 
 #[test]
-fn a_command_that_is_cut_off_does_not_end_well() {
+fn a_command_interrupted_by_a_sandbox_stop_fails() {
     with_box(
         r#"
 sb exec box -- sh -c 'trap "exit 0" TERM; touch begun; sleep 600 & wait' & command=$!
@@ -207,14 +207,14 @@ soon inside 'test -e begun'; sb stop box; ends 143 wait $command
 }
 
 #[test]
-fn text_that_is_written_in_blocks_arrives_as_text() {
+fn utf8_split_across_writes_arrives_intact() {
     let server = with_box("");
     let code = "import os, time\nall = '日本語'.encode() * 1000\nfor at in range(0, 9000, 1000): os.write(1, all[at:at + 1000]); time.sleep(0.05)";
     let body = serde_json::json!({"argv": ["python3", "-c", code]});
-    let answer = server
+    let response = server
         .api()
         .post("/api/v1/sandboxes/box/exec?stream=true", &body);
-    let events = answer.text();
+    let events = response.text();
     let events = events
         .lines()
         .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
@@ -225,14 +225,14 @@ fn text_that_is_written_in_blocks_arrives_as_text() {
 }
 
 #[test]
-fn a_login_reads_what_installers_leave_for_it() {
+fn a_login_shell_reads_profile_d() {
     with_box(
         r#"same "$(inside 'echo export A=1 > /etc/profile.d/a.sh; bash -lc "printenv A"')" 1"#,
     );
 }
 
 #[test]
-fn a_kill_for_memory_is_told_to_the_command_that_it_met() {
+fn an_oom_kill_is_reported_only_to_the_affected_command() {
     with_box(
         r#"other=$(sb exec -d box -- sh -c 'while [ ! -e over ]; do sleep 0.1; done; exit 1')
 inside 'python3 -c "b\"x\" * (600 << 20)" | cat' 2> said; grep -i memory said
@@ -241,7 +241,7 @@ inside 'touch over'; ends 1 sb attach box "$other" 2> said; same "$(cat said)" '
 }
 
 #[test]
-fn a_time_of_zero_is_no_limit() {
+fn a_zero_timeout_means_no_limit() {
     let server = with_box(r#"sb exec --time-limit 0 box -- sleep 0.3"#);
     let body = serde_json::json!({"timeout": "0"});
     let sandbox = server.api().post("/api/v1/sandboxes/box/timeout", &body);
@@ -251,22 +251,22 @@ fn a_time_of_zero_is_no_limit() {
 #[test]
 fn the_end_of_input_reaches_a_command_on_a_terminal() {
     let server = with_box("");
-    let (api, at) = (server.api(), "/api/v1/sandboxes/box");
+    let (api, path) = (server.api(), "/api/v1/sandboxes/box");
     let body = serde_json::json!({"id": "wc", "argv": ["wc", "-c"], "stdin": true, "tty": {"rows": 24, "columns": 80}});
-    api.post(&format!("{at}/exec"), &body);
+    api.post(&format!("{path}/exec"), &body);
     api.send(
         "POST",
-        &format!("{at}/execs/wc/input?eof=true"),
+        &format!("{path}/execs/wc/input?eof=true"),
         &[],
         b"abc",
     )
     .expect(204);
-    let over = api.get(&format!("{at}/execs/wc?wait=20")).json();
-    assert_eq!(over["exit"]["code"], 0, "{over}");
+    let exec = api.get(&format!("{path}/execs/wc?wait=20")).json();
+    assert_eq!(exec["exit"]["code"], 0, "{exec}");
 }
 
 #[test]
-fn input_for_a_command_that_is_over_is_refused() {
+fn input_for_a_finished_command_is_rejected() {
     with_box(
         r#"
 id=$(sb exec -d -i box -- cat); same "$(echo one | sb attach -i box $id)" one
@@ -276,7 +276,7 @@ fails 'accepts no input' sb attach -i box $id <<< two; same "$(sb logs box --exe
 }
 
 #[test]
-fn a_login_has_an_encoding_and_does_not_read_the_passwords() {
+fn a_login_shell_has_a_utf8_locale_and_cannot_read_shadow() {
     with_box(
         r#"
 inside 'touch f; chown nobody f' || { [ $UID != 0 ]; skip_optional 'the sandbox has only one user'; }
@@ -288,7 +288,7 @@ same "$(sb exec -u user box -- sudo grep -c ^root: /etc/shadow)" 1
 }
 
 #[test]
-fn a_command_whose_reader_has_left_is_no_success() {
+fn a_command_whose_stdout_closes_exits_with_141() {
     with_box(
         r#"
 first() { inside 'for _ in {1..600}; do echo line; sleep 0.1; done' | head -n 1; }
@@ -298,7 +298,7 @@ ends 141 first
 }
 
 #[test]
-fn keys_typed_ahead_arrive_and_a_closed_window_spares_what_was_disowned() {
+fn typeahead_arrives_and_hangup_spares_disowned_jobs() {
     with_box(
         r#"
 cat > window.py <<'END'
@@ -319,7 +319,7 @@ soon inside '! pgrep -fx "sleep 902"'; inside 'pgrep -fx "sleep 901"'
 }
 
 #[test]
-fn a_closed_window_is_told_again_to_who_missed_it() {
+fn sighup_is_repeated_if_the_command_survives_it() {
     with_box(
         r#"
 cat > window.py <<'END'

@@ -3,7 +3,7 @@
 use super::{ISOLATION, with_box};
 
 #[test]
-fn a_folder_comes_back_as_it_was() {
+fn a_directory_survives_a_round_trip() {
     with_box(
         r#"
 mkdir -p tree/empty tree/many tree/locked; echo a > tree/$'caf\xe9'; echo b > tree/locked/$(printf 'n%.0s' {1..200})
@@ -17,7 +17,7 @@ same "$(list back)" "$(list tree)"
 }
 
 #[test]
-fn sources_and_targets_are_named_as_with_scp() {
+fn sources_and_targets_use_scp_syntax() {
     with_box(
         r#"
 mkdir d; touch a.txt b.txt d/c '[id].js'
@@ -30,7 +30,7 @@ inside 'echo one > c'; { sb cp box:c -; echo two; } > both; same "$(xargs < both
 }
 
 #[test]
-fn a_file_that_is_replaced_meanwhile_is_of_one_version() {
+fn a_file_replaced_during_a_copy_is_read_consistently() {
     with_box(
         r#"
 inside 'for v in a b; do head -c 9000000 /dev/zero | tr "\0" $v > $v; done; ln b model'
@@ -44,7 +44,7 @@ done
 }
 
 #[test]
-fn a_file_that_is_written_over_meanwhile_is_an_error_and_one_that_grows_is_none() {
+fn a_copy_fails_on_concurrent_overwrites_but_not_appends() {
     with_box(
         r#"
 inside 'head -c 60000000 /dev/zero > f'
@@ -64,7 +64,7 @@ fails 'changed while it was being read' meanwhile 'rm begun; until test -e begun
 }
 
 #[test]
-fn no_link_of_a_sandbox_leads_a_copy_to_the_machine() {
+fn a_copy_never_follows_sandbox_symlinks_on_the_host() {
     with_box(
         r#"
 mkdir outside; echo secret > outside/key; inside "mkdir d; ln -s $PWD/outside d/way"
@@ -76,15 +76,15 @@ sb cp box:d .; same "$(cat outside/key d/way/key | xargs)" 'secret other'
 }
 
 #[test]
-fn archives_travel_by_http_and_changes_are_audited() {
+fn archives_transfer_over_http_and_changes_are_audited() {
     let server = with_box(
         "mkdir d; echo one > d/f; sb cp d box:; sb snapshot box --name s; sb snapshot --rm s",
     );
-    let (api, at) = (server.api(), "/api/v1/sandboxes/box/archive?path=");
-    let archive = api.get(&format!("{at}d")).expect(200).body;
-    api.send("PUT", &format!("{at}whole"), &[], &archive)
+    let (api, url) = (server.api(), "/api/v1/sandboxes/box/archive?path=");
+    let archive = api.get(&format!("{url}d")).expect(200).body;
+    api.send("PUT", &format!("{url}whole"), &[], &archive)
         .expect(200);
-    api.send("PUT", &format!("{at}cut"), &[], &archive[..1026])
+    api.send("PUT", &format!("{url}cut"), &[], &archive[..1026])
         .expect(400);
     server.place.write("d.tar", archive);
     server.bash(r#"same "$(tar -xOf d.tar d/f) $(inside 'cat whole/d/f; ls -A cut/d')" 'one one'"#);
@@ -95,7 +95,7 @@ fn archives_travel_by_http_and_changes_are_audited() {
 }
 
 #[test]
-fn a_clash_of_names_is_told_and_the_rest_is_copied() {
+fn a_name_conflict_is_reported_and_the_rest_is_copied() {
     with_box(
         r#"mkdir -p p/z; echo file > p/data; echo in > p/z/in; inside 'mkdir -p p/data p/z; touch p/data/x; echo out > p/z/out'
 fails p/data sb cp box:p .; fails p/data sb cp p box:
@@ -104,7 +104,7 @@ same "$(cat p/z/out) $(inside 'cat p/z/in')" 'out in'"#,
 }
 
 #[test]
-fn folders_on_the_way_belong_to_the_owner_of_theirs() {
+fn intermediate_dirs_inherit_the_owner_of_their_parent() {
     with_box(
         r#"inside 'mkdir home; chown 900 home || true'; touch f; sb cp f box:home/.config/app/
 same "$(inside 'find home -printf "%U\\n" | sort -u | wc -l')" 1"#,
@@ -112,7 +112,7 @@ same "$(inside 'find home -printf "%U\\n" | sort -u | wc -l')" 1"#,
 }
 
 #[test]
-fn each_version_of_a_file_is_the_one_that_runs_however_quickly_they_come() {
+fn rapid_copies_invalidate_mtime_based_caches() {
     with_box(
         r#"
 for n in 1 2 3 4 5 6; do
@@ -126,7 +126,7 @@ done
 }
 
 #[test]
-fn a_link_that_is_named_as_the_target_is_written_through() {
+fn an_explicit_symlink_destination_is_followed() {
     with_box(
         r#"
 echo old > real; ln -s real link; inside 'echo new > made'
@@ -136,7 +136,7 @@ sb cp box:made link; test -L link; same "$(cat real)" new
 }
 
 #[test]
-fn a_source_that_is_missing_is_named_and_the_others_come() {
+fn a_missing_source_is_reported_and_the_rest_is_copied() {
     with_box(
         r#"
 inside 'touch a.csv b.png'
@@ -146,7 +146,7 @@ fails '*.pdf' sb cp 'box:*.{csv,pdf,png}' got/; same "$(ls got | xargs)" 'a.csv 
 }
 
 #[test]
-fn what_cannot_be_sent_is_named_and_the_rest_arrives() {
+fn failed_uploads_are_reported_and_the_rest_is_copied() {
     with_box(
         r#"
 sb create --name small --disk 10Mi; mkdir p; head -c 20000000 /dev/urandom > p/large; touch p/z run-10:30.log
@@ -157,7 +157,7 @@ same "$(sb exec small -- find . -type f | sort | xargs)" './p/z ./run-10:30.log'
 }
 
 #[test]
-fn each_version_that_is_written_by_http_is_the_one_that_runs() {
+fn rapid_http_writes_invalidate_mtime_based_caches() {
     let server = with_box("");
     for n in 1..=4 {
         let path = "/api/v1/sandboxes/box/files?path=~/edited.py";
@@ -172,7 +172,7 @@ fn each_version_that_is_written_by_http_is_the_one_that_runs() {
 }
 
 #[test]
-fn uploads_and_second_names_keep_to_the_disk_limit() {
+fn uploads_and_hard_links_respect_the_disk_limit() {
     let server = with_box(
         r#"sb create --name small --disk 20Mi
 mkdir -p p; head -c 25M /dev/urandom > p/a; ln p/a p/b; echo last > p/z
@@ -193,7 +193,7 @@ fails 'not enough space' sb cp p small:; same "$(sb exec small -- ls p)" z"#,
 }
 
 #[test]
-fn a_read_only_folder_is_copied_into_again() {
+fn a_second_copy_updates_a_read_only_directory() {
     with_box(
         r#"inside 'mkdir -p out/mod; echo 1 > out/mod/f; chmod 555 out/mod'; sb cp box:out .
 inside 'echo 22 > out/mod/f'; sb cp box:out .
@@ -201,9 +201,9 @@ same "$(cat out/mod/f) $(stat -c %a out/mod)" '22 555'; chmod u+w out/mod"#,
     );
 }
 
-/// The pause is longer than the server waits for other readers.
+/// The pause exceeds the server's usual timeout for stalled readers.
 #[test]
-fn a_reader_that_pauses_gets_all() {
+fn a_paused_reader_receives_the_whole_file() {
     with_box(
         r#"inside 'head -c 60000000 /dev/zero > f'
 same "$(sb cp box:f - | { sleep 63; wc -c; })" 60000000"#,
@@ -211,7 +211,7 @@ same "$(sb cp box:f - | { sleep 63; wc -c; })" 60000000"#,
 }
 
 #[test]
-fn a_second_copy_brings_the_modes_of_folders() {
+fn a_second_copy_updates_directory_modes() {
     with_box(
         r#"
 mkdir -p p/own; sb cp p box:; chmod 700 p p/own; sb cp p box:; sb cp p/. box:/srv
@@ -221,7 +221,7 @@ same "$(inside 'stat -c %a p p/own /srv' | xargs)" '700 700 755'
 }
 
 #[test]
-fn files_of_one_second_keep_their_order() {
+fn subsecond_mtimes_are_preserved() {
     with_box(
         r#"
 mkdir p; touch -d @1700000000.25 p/built; touch -d @1700000000.75 p/source
@@ -234,7 +234,7 @@ done
 }
 
 #[test]
-fn a_later_second_outlasts_the_next_copy() {
+fn a_bumped_mtime_survives_the_next_copy() {
     with_box(
         r#"
 version() { echo "v = $1" > m.py; touch -d @1700000000.$1 m.py; sb cp m.py box:; }
@@ -245,7 +245,7 @@ same "$(inside 'python3 -c "import m; print(m.v)"')" 2
 }
 
 #[test]
-fn every_path_that_stays_behind_is_named_or_counted() {
+fn every_skipped_path_is_listed_or_counted() {
     with_box(
         r#"mkdir p; touch p/{a,b}; inside 'mkdir -p p/{a,b} p/many{1..300}'
 fails p/a: sb cp p box:; fails p/b: sb cp p box:

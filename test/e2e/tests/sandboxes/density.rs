@@ -3,7 +3,7 @@
 use super::with_box;
 
 #[test]
-fn idle_sandboxes_hold_no_processor() {
+fn idle_sandboxes_reserve_no_cpu() {
     with_box(
         r#"
 for n in $(seq $(nproc)); do sb create --memory 16Mi; done
@@ -13,7 +13,7 @@ timeout 60 prismctl job submit --cpu 1 --wait -- true
 }
 
 #[test]
-fn many_start_from_one_snapshot_and_some_go_meanwhile() {
+fn concurrent_starts_from_one_snapshot_tolerate_removals() {
     with_box(
         r#"
 inside 'head -c 50000000 /dev/urandom > f; sha1sum f > sum'; sb snapshot box --name base

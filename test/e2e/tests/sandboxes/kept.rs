@@ -17,7 +17,7 @@ soon bash -c '! find .. -path "*/upper/work/f" -o -name disk.ext4 | grep .'
 }
 
 #[test]
-fn at_the_end_of_its_time_programs_save_their_work_and_it_can_be_had() {
+fn programs_can_save_their_work_when_the_lifetime_expires() {
     with_box(
         r#"
 inside 'trap "sleep 0.3; echo saved | tee f; exit" TERM; touch up; sleep 600 & wait' > said 2>&1 &
@@ -58,14 +58,14 @@ sb stop box; sb start box; inside 'grep work f'
 }
 
 #[test]
-fn files_outlast_a_reboot() {
+fn files_survive_a_reboot() {
     // For a microVM, the kill is a power cut, which loses unsynced writes.
     let mut server =
         with_box("inside 'echo work > f; sync f .'; sb exec -d box -- sleep 600 > command");
     server.kill();
     server.place.kill_all();
     let data = server.place.data();
-    server.bash(&format!("cd {}; {ANOTHER_BOOT}", data.display()));
+    server.bash(&format!("cd {}; {SIMULATE_REBOOT}", data.display()));
     server.restart();
     server.bash(
         "sb ls | grep box; sb start box; inside 'grep work f'
@@ -73,15 +73,15 @@ fails restarted timeout 60 prismctl sandbox attach box $(cat command)",
     );
 }
 
-/// Makes the journals those of an earlier boot.
-const ANOTHER_BOOT: &str = r#"rm supervisor/journal; python3 -c '
+/// Alters the journals to look as if the machine had rebooted.
+const SIMULATE_REBOOT: &str = r#"rm supervisor/journal; python3 -c '
 import zlib
 with open("worker/sandboxes/journal", "r+b") as f:
     head = f.read(8) + b"x" * 36
     f.seek(0); f.write(head + zlib.crc32(head).to_bytes(4, "little"))'"#;
 
 #[test]
-fn an_image_that_is_loaded_anew_changes_no_sandbox_and_no_snapshot() {
+fn reloading_an_image_does_not_affect_sandboxes_or_snapshots() {
     with_box(
         r#"
 load() {
@@ -99,7 +99,7 @@ same "$(for s in old twin new; do sb cp $s:/version -; done | xargs)" '1 1 2'
 }
 
 #[test]
-fn a_drain_names_what_only_its_node_has() {
+fn a_drain_lists_data_stored_only_on_that_node() {
     with_box(
         r#"
 sb snapshot box --name base; sb stop box
@@ -110,7 +110,7 @@ grep 'files of sandbox box' said; grep 'snapshot base' said
 }
 
 #[test]
-fn programs_save_their_work_when_the_server_ends_all() {
+fn programs_save_their_work_when_the_server_stops() {
     let mut server = with_box(
         r#"sb exec -d box -- bash -c 'trap "sleep 0.3; touch saved; exit" TERM; touch up; sleep 600 & wait'; soon inside 'ls up'"#,
     );
@@ -134,7 +134,7 @@ prismctl job get long | grep -E 'COMPLETED|RUNNING|QUEUED'",
 }
 
 #[test]
-fn of_two_snapshots_at_once_one_gets_the_name() {
+fn only_one_of_two_concurrent_snapshots_gets_the_name() {
     with_box(
         r#"inside 'head -c 20M /dev/urandom > big'
 sb snapshot box --name base & sb snapshot box --name base & wait
@@ -143,7 +143,7 @@ same "$(sb snapshot --ls | grep -c base)" 1"#,
 }
 
 #[test]
-fn a_full_quota_is_told_without_a_long_wait() {
+fn an_exhausted_quota_is_reported_promptly() {
     with_box(
         "prismctl namespace set default --sandboxes 1
 fails 'sandboxes 1 of 1' timeout 60 prismctl sandbox create",
@@ -151,7 +151,7 @@ fails 'sandboxes 1 of 1' timeout 60 prismctl sandbox create",
 }
 
 #[test]
-fn a_snapshot_is_whole_though_its_sandbox_is_removed_meanwhile() {
+fn a_snapshot_completes_if_its_sandbox_is_removed_concurrently() {
     with_box(
         r#"
 inside 'for d in a b c d; do mkdir $d; head -c 8M /dev/urandom | split -b 4096 -a 3 - $d/; done'; sb stop box
@@ -164,7 +164,7 @@ sb create --name box --snapshot base; same "$(inside 'find . -type f | wc -l')" 
 }
 
 #[test]
-fn a_snapshot_stays_while_a_sandbox_waits_to_start_from_it() {
+fn a_snapshot_cannot_be_removed_while_a_pending_sandbox_needs_it() {
     with_box(
         r#"
 sb snapshot box --name base; sb create --name twin --queue --snapshot base --memory 900Gi --no-wait

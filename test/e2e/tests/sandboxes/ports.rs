@@ -3,7 +3,7 @@
 use super::with_box;
 
 #[test]
-fn a_server_in_the_background_is_reached_until_its_sandbox_ends() {
+fn a_forwarded_port_works_until_its_sandbox_stops() {
     with_box(
         r#"
 head -c 9000000 /dev/urandom > f; sb cp f box:; inside 'python3 -m http.server 80 --bind 127.0.0.1 &'
@@ -16,7 +16,7 @@ sb rm box; ends 1 wait $!; grep 'is not running' said
 }
 
 #[test]
-fn a_port_of_this_machine_is_reached_from_inside_with_each_direction_ending_by_itself() {
+fn reverse_forwarding_supports_half_close() {
     with_box(
         r#"
 python3 -uc '
@@ -32,7 +32,7 @@ peer = socket.create_connection(("127.0.0.1", 7000)); peer.sendall(bytes(5000000
 }
 
 #[test]
-fn the_port_of_a_forward_that_was_killed_can_be_had_again() {
+fn the_port_of_a_killed_forward_can_be_reused() {
     with_box(
         r#"
 prismctl sandbox forward box -R 9000 > first & soon grep 9000 first

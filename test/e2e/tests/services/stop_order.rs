@@ -23,8 +23,8 @@ has_saved() { grep -rq saved-to-v1 s1/data/worker/logs; }
 start_dev() { start s1 dev --api=127.0.0.1:0; export XDG_CONFIG_HOME=$PWD/s1; }
 "#;
 
-fn run(lines: &str) {
-    run_as(AS_ROOT, &[SERVICES, lines].concat());
+fn run(script: &str) {
+    run_as(AS_ROOT, &[SERVICES, script].concat());
 }
 
 /// The client takes longer than the 8 seconds that a task would get.

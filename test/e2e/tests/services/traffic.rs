@@ -1,6 +1,6 @@
 //! Tests traffic during updates, restarts and scaling.
 
-use super::{AS_ACCOUNT, AS_ROOT, THREE_NODES, run_as};
+use super::{AS_ROOT, AS_USER, THREE_NODES, run_as};
 
 const UPDATES: &str = "start_server; start_client; twenty_updates 'ports: 8000'";
 
@@ -11,7 +11,7 @@ fn twenty_rolling_updates_under_load_fail_no_request() {
 
 #[test]
 fn an_ordinary_accounts_rolling_updates_fail_no_request() {
-    run_as(AS_ACCOUNT, UPDATES);
+    run_as(AS_USER, UPDATES);
 }
 
 #[test]

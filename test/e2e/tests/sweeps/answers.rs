@@ -6,16 +6,16 @@ use serde_json::json;
 use super::{beam_fields, run, write_sweep};
 
 #[test]
-fn beams_are_ranked_however_they_print_and_what_failed_or_diverged_comes_last() {
-    let place = TestEnv::new();
+fn all_result_formats_are_ranked_with_failed_and_diverged_beams_last() {
+    let env = TestEnv::new();
     let script = r#"case $X in
 1) say acc 9; exit 1;; 2) say acc 9; say acc NaN;; 3) say acc '[3]';; 4) printf '{\n  "acc": 4\n}\n';;
 5) say acc "5, \"curve\": [$(seq -s, 20000)]";; 6) say acc '"6"'; say note '"=1+1"';; esac"#;
-    let file = write_sweep(&place, script, "space: {x: {range: [1, 6]}}");
-    let rows = place.ctl(&["run", &file, "-o", "csv"]).expect(3).stdout;
-    let wanted = "index,x,status,acc,note,reason\n5,6,done,6,'=1+1,\n4,5,done,5,,\n3,4,done,4,,\n2,3,done,[3],,\n1,2,done,,,\n0,1,failed,9,,exit_code\n";
-    assert_eq!(rows, wanted);
-    let rows = place
+    let file = write_sweep(&env, script, "space: {x: {range: [1, 6]}}");
+    let rows = env.ctl(&["run", &file, "-o", "csv"]).expect(3).stdout;
+    let expected = "index,x,status,acc,note,reason\n5,6,done,6,'=1+1,\n4,5,done,5,,\n3,4,done,4,,\n2,3,done,[3],,\n1,2,done,,,\n0,1,failed,9,,exit_code\n";
+    assert_eq!(rows, expected);
+    let rows = env
         .ctl(&[
             "sweep",
             "get",
@@ -30,7 +30,7 @@ fn beams_are_ranked_however_they_print_and_what_failed_or_diverged_comes_last() 
         .expect(0)
         .stdout;
     assert!(rows.starts_with("index,acc,status\n0,9,failed"), "{rows}");
-    let list = place.ctl(&["sweep", "ls"]).expect(0).stdout;
+    let list = env.ctl(&["sweep", "ls"]).expect(0).stdout;
     assert!(list.contains("  acc=6 at x=6  "), "{list}");
 }
 
@@ -56,11 +56,11 @@ fn a_large_table_has_every_beam() {
 
 #[test]
 fn a_beam_with_long_lines_is_stopped_and_has_time_to_save() {
-    let place = TestEnv::new();
+    let env = TestEnv::new();
     let script = r#"trap 'sleep 1; say saved true; exit 1' TERM
 say acc "$X, \"layers\": [$(seq -s, 5000)]"; [ $X = 2 ] || { sleep 600 & wait; }"#;
-    let more = "space: {x: [2, 1]}\nconcurrency: 1\nearly_stop: {halving: {rounds: 1}}";
-    let sweep = run(&place, &write_sweep(&place, script, more), 0);
+    let settings = "space: {x: [2, 1]}\nconcurrency: 1\nearly_stop: {halving: {rounds: 1}}";
+    let sweep = run(&env, &write_sweep(&env, script, settings), 0);
     assert_eq!(
         beam_fields(&sweep, "/status"),
         json!(["done", "early_stopped"])
@@ -72,13 +72,13 @@ say acc "$X, \"layers\": [$(seq -s, 5000)]"; [ $X = 2 ] || { sleep 600 & wait; }
 }
 
 #[test]
-fn what_was_reached_in_the_time_of_a_beam_or_of_the_whole_counts() {
+fn partial_results_count_when_a_time_limit_or_budget_expires() {
     for time in ["early_stop: {after: 5s}", "budget: 5s"] {
-        let place = TestEnv::new();
+        let env = TestEnv::new();
         let sweep = run(
-            &place,
+            &env,
             &write_sweep(
-                &place,
+                &env,
                 "say acc $X; sleep 600",
                 &format!("space: {{x: [1, 2]}}\n{time}"),
             ),
@@ -89,9 +89,9 @@ fn what_was_reached_in_the_time_of_a_beam_or_of_the_whole_counts() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn common_mistakes_are_reported() {
     let rule = "early_stop: {halving: {rounds: 1, metric: loss";
-    for (script, more, code, said) in [
+    for (script, settings, code, expected) in [
         (
             "say acc 1",
             "command: sh beam.sh ${args}".to_owned(),
@@ -113,103 +113,104 @@ fn mistakes_are_named() {
             "the space has only 2",
         ),
     ] {
-        let place = TestEnv::new();
-        let told = place
-            .ctl(&["run", &write_sweep(&place, script, &more)])
+        let env = TestEnv::new();
+        let output = env
+            .ctl(&["run", &write_sweep(&env, script, &settings)])
             .expect(code);
-        let told = told.stdout + &told.stderr;
-        assert!(told.contains(said), "{told}");
+        let output = output.stdout + &output.stderr;
+        assert!(output.contains(expected), "{output}");
     }
 }
 
 #[test]
-fn nested_fields_are_columns_and_a_best_that_was_stopped_is_told_as_such() {
-    let place = TestEnv::new();
+fn nested_fields_become_columns_and_an_early_stopped_best_is_flagged() {
+    let env = TestEnv::new();
     let script = r#"say acc $X; [ $X = 3 ] || sleep 600; say acc '1, "val": {"loss": 7}'"#;
-    let more = "space: {x: [3, 2]}\nconcurrency: 1\nearly_stop: {halving: {rounds: 1}}";
-    let told = place
-        .ctl(&["run", &write_sweep(&place, script, more), "-o", "csv"])
+    let settings = "space: {x: [3, 2]}\nconcurrency: 1\nearly_stop: {halving: {rounds: 1}}";
+    let output = env
+        .ctl(&["run", &write_sweep(&env, script, settings), "-o", "csv"])
         .expect(0);
     assert!(
-        told.stdout.starts_with("index,x,status,acc,val.loss,"),
+        output.stdout.starts_with("index,x,status,acc,val.loss,"),
         "{}",
-        told.stdout
+        output.stdout
     );
     assert!(
-        told.stderr
+        output
+            .stderr
             .contains("among completed beams, beam 0 is best"),
         "{}",
-        told.stderr
+        output.stderr
     );
 }
 
 #[test]
-fn a_beam_that_names_the_metric_otherwise_is_told_beside_the_best() {
+fn a_misnamed_metric_is_reported_even_with_a_best_beam() {
     for order in ["[acc, Acc]", "[Acc, acc]"] {
-        let place = TestEnv::new();
+        let env = TestEnv::new();
         let file = write_sweep(
-            &place,
+            &env,
             "say $X 1",
             &format!("concurrency: 1\nspace: {{x: {order}}}"),
         );
-        let said = place.ctl(&["run", &file]).expect(3);
-        let said = said.stdout + &said.stderr;
-        assert!(said.contains("did you mean Acc?"), "{said}");
+        let output = env.ctl(&["run", &file]).expect(3);
+        let output = output.stdout + &output.stderr;
+        assert!(output.contains("did you mean Acc?"), "{output}");
     }
 }
 
 #[test]
-fn null_between_measurements_is_a_gap_and_otherwise_no_value() {
-    let place = TestEnv::new();
+fn null_is_skipped_only_when_it_marks_a_gap_between_measurements() {
+    let env = TestEnv::new();
     let space = "space: {x: ['1', 'null 2 null', '3 null', 'null 4 NaN null']}";
-    let file = write_sweep(&place, "for v in $X; do say acc $v; done", space);
-    let said = place.ctl(&["run", &file]).expect(0);
-    let said = said.stdout + &said.stderr;
-    assert!(said.contains("best acc=2"), "{said}");
-    assert!(said.contains("2 diverged or without a value"), "{said}");
+    let file = write_sweep(&env, "for v in $X; do say acc $v; done", space);
+    let output = env.ctl(&["run", &file]).expect(0);
+    let output = output.stdout + &output.stderr;
+    assert!(output.contains("best acc=2"), "{output}");
+    assert!(output.contains("2 diverged or without a value"), "{output}");
 }
 
 #[test]
-fn variables_have_the_values_of_the_point_and_none_of_what_it_lacks() {
-    let place = TestEnv::new();
-    let more = "env: {A: '{x}0', B: '{y}'}\nspace: {x: [1, 2], y: {choice: [5], when: {x: 2}}}";
-    let file = write_sweep(&place, "say acc $((A + ${B-0}))", more);
+fn env_uses_point_values_and_omits_inactive_parameters() {
+    let env = TestEnv::new();
+    let settings = "env: {A: '{x}0', B: '{y}'}\nspace: {x: [1, 2], y: {choice: [5], when: {x: 2}}}";
+    let file = write_sweep(&env, "say acc $((A + ${B-0}))", settings);
     assert_eq!(
-        beam_fields(&run(&place, &file, 0), "/result/acc"),
+        beam_fields(&run(&env, &file, 0), "/result/acc"),
         json!([10, 25])
     );
 }
 
 #[test]
-fn a_list_that_is_refined_into_steps_runs_only_the_points_between() {
-    let place = TestEnv::new();
+fn refining_a_list_into_steps_runs_only_new_points() {
+    let env = TestEnv::new();
     let first = run(
-        &place,
-        &write_sweep(&place, "say acc $X", "space: {x: [0, 0.5, 1]}"),
+        &env,
+        &write_sweep(&env, "say acc $X", "space: {x: [0, 0.5, 1]}"),
         0,
     );
     for rule in ["step: 0.25", "steps: 9"] {
         let space = format!("space: {{x: {{uniform: [0, 1], {rule}}}}}");
-        let finer = run(&place, &write_sweep(&place, "say acc $X", &space), 0);
+        let finer = run(&env, &write_sweep(&env, "say acc $X", &space), 0);
         assert_eq!(finer["id"], first["id"]);
     }
-    let all = place.ctl(&["sweep", "get", "s", "-o", "json"]).expect(0);
-    let wanted = json!([0, 0.5, 1, 0.25, 0.75, 0.125, 0.375, 0.625, 0.875]);
-    assert_eq!(beam_fields(&all.json(), "/point/x"), wanted);
+    let all = env.ctl(&["sweep", "get", "s", "-o", "json"]).expect(0);
+    let expected = json!([0, 0.5, 1, 0.25, 0.75, 0.125, 0.375, 0.625, 0.875]);
+    assert_eq!(beam_fields(&all.json(), "/point/x"), expected);
 }
 
 #[test]
-fn what_keeps_an_early_stop_from_working_is_said() {
-    let said = |script, stop, code| {
-        let place = TestEnv::new();
+fn ineffective_early_stopping_is_explained() {
+    let message_for = |script, stop, code| {
+        let env = TestEnv::new();
         let file = write_sweep(
-            &place,
+            &env,
             script,
             &format!("space: {{x: [1]}}\nearly_stop: {stop}"),
         );
-        run(&place, &file, code)["message"].to_string()
+        run(&env, &file, code)["message"].to_string()
     };
-    let few = said(
+    let few = message_for(
         "say acc 1; say acc 2",
         "{halving: {rounds: 2, first: 10}}",
         0,
@@ -218,150 +219,145 @@ fn what_keeps_an_early_stop_from_working_is_said() {
         few.contains("2 lines with acc, but the first rung is at line 10"),
         "{few}"
     );
-    let held = said("sleep 600", "{after: 1s}", 3);
-    assert!(held.contains("flush after each line"), "{held}");
+    let buffered = message_for("sleep 600", "{after: 1s}", 3);
+    assert!(buffered.contains("flush after each line"), "{buffered}");
 }
 
 #[test]
-fn a_condition_means_the_number_of_a_rule_however_it_is_spelt() {
-    let place = TestEnv::new();
+fn a_condition_on_a_range_compares_numerically() {
+    let env = TestEnv::new();
     let space =
         "space: {x: {uniform: [0, 1], step: 0.5}, y: {choice: [1, 2], when: {x: [0.50, 1]}}}";
-    let sweep = run(&place, &write_sweep(&place, "say acc $X", space), 0);
+    let sweep = run(&env, &write_sweep(&env, "say acc $X", space), 0);
     assert_eq!(beam_fields(&sweep, "/point/y"), json!([null, 1, 2, 1, 2]));
 }
 
 #[test]
-fn a_value_that_went_with_the_beginning_of_a_long_output_is_missed() {
-    let place = TestEnv::new();
+fn warns_about_a_metric_lost_to_log_truncation() {
+    let env = TestEnv::new();
     let script = "say acc $X; [ $X = 1 ] || yes $(seq -s. 300) | head -c 40000000";
-    let sweep = run(
-        &place,
-        &write_sweep(&place, script, "space: {x: [1, 2]}"),
-        3,
-    );
-    let said = sweep["message"].to_string();
+    let sweep = run(&env, &write_sweep(&env, script, "space: {x: [1, 2]}"), 3);
+    let output = sweep["message"].to_string();
     assert!(
-        said.contains("(log limit); its acc may be missing"),
-        "{said}"
+        output.contains("(log limit); its acc may be missing"),
+        "{output}"
     );
 }
 
 #[test]
-fn a_slip_in_a_variable_is_named_at_once() {
-    let place = TestEnv::new();
+fn a_misspelled_placeholder_in_env_is_reported() {
+    let env = TestEnv::new();
     let file = write_sweep(
-        &place,
+        &env,
         "say acc 1",
         "env: {O: '{optimiser} {message}'}\nspace: {optimizer: [a]}",
     );
-    let said = place.ctl(&["run", &file]).expect(0).stderr;
+    let output = env.ctl(&["run", &file]).expect(0).stderr;
     assert!(
-        said.contains("did you mean {optimizer}?") && !said.contains("{message}"),
-        "{said}"
+        output.contains("did you mean {optimizer}?") && !output.contains("{message}"),
+        "{output}"
     );
 }
 
 #[test]
-fn a_last_score_behind_a_label_is_not_passed_over_in_silence() {
-    let place = TestEnv::new();
-    let file = write_sweep(&place, "say acc 1; printf 'Final: '; say acc 2", "");
-    let said = run(&place, &file, 3)["message"].to_string();
-    assert!(said.contains("Final: {"), "{said}");
+fn warns_about_a_final_result_with_a_text_prefix() {
+    let env = TestEnv::new();
+    let file = write_sweep(&env, "say acc 1; printf 'Final: '; say acc 2", "");
+    let output = run(&env, &file, 3)["message"].to_string();
+    assert!(output.contains("Final: {"), "{output}");
 }
 
 #[test]
-fn parameters_that_do_not_reach_the_script_are_named_before_and_after() {
-    let place = TestEnv::new();
+fn unused_parameters_are_reported_before_and_after_the_run() {
+    let env = TestEnv::new();
     let file = write_sweep(
-        &place,
+        &env,
         "",
         "space: {lr: [1, 2], batch: [8]}\nearly_stop: {halving: {rounds: 1}}",
     );
-    place.write("beam.sh", r#"echo '{"acc": 1}'"#);
-    let said = place.ctl(&["run", &file]).expect(0).stderr;
+    env.write("beam.sh", r#"echo '{"acc": 1}'"#);
+    let output = env.ctl(&["run", &file]).expect(0).stderr;
     for part in [
         "does not seem to receive lr, batch",
         "once per epoch",
         "acc does not change with",
     ] {
-        assert!(said.contains(part), "{said}");
+        assert!(output.contains(part), "{output}");
     }
 }
 
 #[test]
-fn a_list_needs_no_steps_and_an_aggregate_of_text_says_where_that_is() {
-    let place = TestEnv::new();
-    let more = "space: {x: {uniform: [0, 1]}, n: {log_range: [1, 9]}, seed: [1, 2]}
+fn a_list_search_needs_no_steps_and_a_text_aggregate_points_to_its_log() {
+    let env = TestEnv::new();
+    let settings = "space: {x: {uniform: [0, 1]}, n: {log_range: [1, 9]}, seed: [1, 2]}
 search: {list: [{x: 0.3, n: 2}]}\naggregate: echo a table";
-    let file = write_sweep(&place, "say acc $X # {args}", more);
-    let ran = place.ctl(&["run", &file]).expect(0);
+    let file = write_sweep(&env, "say acc $X # {args}", settings);
+    let output = env.ctl(&["run", &file]).expect(0);
     assert!(
-        ran.stderr.contains("seem to receive n, seed:"),
+        output.stderr.contains("seem to receive n, seed:"),
         "{}",
-        ran.stderr
+        output.stderr
     );
-    let words: Vec<&str> = ran.stdout.split_whitespace().collect();
+    let words: Vec<&str> = output.stdout.split_whitespace().collect();
     let advice = words.iter().position(|word| *word == "prismctl").unwrap();
     assert_eq!(
-        place.ctl(&words[advice + 1..advice + 6]).expect(0).stdout,
+        env.ctl(&words[advice + 1..advice + 6]).expect(0).stdout,
         "a table\n"
     );
 }
 
 #[test]
-fn a_summary_on_standard_error_and_a_parameter_without_effect_are_named() {
-    let place = TestEnv::new();
+fn warns_about_results_on_stderr_and_ineffective_parameters() {
+    let env = TestEnv::new();
     let script = "say acc 1; say acc $X; [ $X = 2 ] || say acc 9 >&2 # $PRISM_PARAM_wd";
-    let file = write_sweep(&place, script, "space: {x: [2, 3], wd: [0, 1]}");
-    let ran = place.ctl(&["run", &file, "-o", "json"]).expect(0);
+    let file = write_sweep(&env, script, "space: {x: [2, 3], wd: [0, 1]}");
+    let output = env.ctl(&["run", &file, "-o", "json"]).expect(0);
     for part in [
         "9 on its standard error",
         "PRISM_PARAM_WD",
         "does not change with wd,",
     ] {
-        assert!(ran.stderr.contains(part), "{}", ran.stderr);
+        assert!(output.stderr.contains(part), "{}", output.stderr);
     }
 }
 
 #[test]
-fn a_beam_that_a_budget_cut_off_is_still_named_after_the_sweep_went_on() {
-    let place = TestEnv::new();
+fn the_budget_warning_persists_after_the_sweep_continues() {
+    let env = TestEnv::new();
     let script = "say acc $X; [ $X = 2 ] || sleep 600";
-    let said = |budget| {
-        let more = format!("space: {{x: [1, 2]}}\nconcurrency: 1\nbudget: {budget}");
-        place
-            .ctl(&["run", &write_sweep(&place, script, &more)])
+    let output = |budget| {
+        let settings = format!("space: {{x: [1, 2]}}\nconcurrency: 1\nbudget: {budget}");
+        env.ctl(&["run", &write_sweep(&env, script, &settings)])
             .expect(0)
             .stderr
     };
-    let compared = || place.ctl(&["sweep", "compare", "s", "s"]).expect(0).stderr;
-    for said in [said("5s"), said("1h"), compared()] {
-        assert!(said.contains("partial results: beam 0;"), "{said}");
+    let compared = || env.ctl(&["sweep", "compare", "s", "s"]).expect(0).stderr;
+    for output in [output("5s"), output("1h"), compared()] {
+        assert!(output.contains("partial results: beam 0;"), "{output}");
     }
 }
 
 #[test]
-fn a_beam_that_misnames_its_metric_is_named_whatever_else_was_said_and_after_an_extension() {
-    let place = TestEnv::new();
+fn a_misnamed_metric_is_reported_despite_other_warnings_and_extensions() {
+    let env = TestEnv::new();
     let script = "case $X in 1) say acc NaN;; 2) say accuracy 9;; *) say acc $X;; esac";
     for last in [3, 4] {
         let file = write_sweep(
-            &place,
+            &env,
             script,
             &format!("space: {{x: {{range: [1, {last}]}}}}\nconcurrency: 1"),
         );
-        let said = place.ctl(&["run", &file]).expect(3).stderr;
+        let output = env.ctl(&["run", &file]).expect(3).stderr;
         assert!(
-            said.contains("beam 1: it printed no acc") && said.contains("accuracy?"),
-            "{said}"
+            output.contains("beam 1: it printed no acc") && output.contains("accuracy?"),
+            "{output}"
         );
     }
-    let next = place.write(
+    let next = env.write(
         "n.yaml",
         "job: n\nafter: [s]\ncommand: echo {s.aggregate.q}\n",
     );
-    let next = place.ctl(&["run", &next]);
+    let next = env.ctl(&["run", &next]);
     assert!(
         next.stderr.contains("is not substituted"),
         "{}",
@@ -370,42 +366,47 @@ fn a_beam_that_misnames_its_metric_is_named_whatever_else_was_said_and_after_an_
 }
 
 #[test]
-fn a_member_that_diverges_later_is_withdrawn_for_the_table_and_the_aggregate_alike() {
-    let place = TestEnv::new();
+fn a_diverged_population_member_is_withdrawn_from_table_and_aggregate() {
+    let env = TestEnv::new();
     let script = "[ $X$PRISM_PARAM_GENERATION = 92 ] && X=NaN; say acc $X";
-    let more = "space: {x: {range: [1, 9]}}\nvolumes: [saved]\ncheckpoints: saved
+    let settings = "space: {x: {range: [1, 9]}}\nvolumes: [saved]\ncheckpoints: saved
 search: {population: {size: 4, generations: 2, mutate: [x]}, list: [{x: 9}, {x: 3}, {x: 2}, {x: 1}]}
 aggregate: 'grep -q withdrawn results.json # {x}'";
-    place.write("saved/empty", "");
-    let ran = place
-        .ctl(&["run", &write_sweep(&place, script, more), "-o", "json"])
+    env.write("saved/empty", "");
+    let output = env
+        .ctl(&["run", &write_sweep(&env, script, settings), "-o", "json"])
         .expect(0);
     assert!(
-        ran.stderr.contains("are not substituted in the aggregate"),
+        output
+            .stderr
+            .contains("are not substituted in the aggregate"),
         "{}",
-        ran.stderr
+        output.stderr
     );
-    let sweep = ran.json();
+    let sweep = output.json();
     assert_eq!(sweep["completed"][0]["status"], "withdrawn");
     assert_ne!(sweep["best"]["point"]["x"], 9);
 }
 
 #[test]
-fn a_best_among_those_that_a_diverging_beam_had_stopped_is_doubted() {
-    let place = TestEnv::new();
-    place.write("meet/empty", "");
+fn warns_when_the_only_beam_to_survive_early_stopping_diverges() {
+    let env = TestEnv::new();
+    env.write("meet/empty", "");
     let script = "if [ $X = 2 ]; then for _ in $(seq 64); do say acc 2; done; touch meet/first; until [ -e meet/stopped ]; do sleep 0.1; done; say acc NaN
 else trap 'touch meet/stopped; exit' TERM; until [ -e meet/first ]; do sleep 0.1; done; for _ in $(seq 64); do say acc 1; sleep 0.5; done; fi";
-    let more = "space: {x: [1, 2]}\nvolumes: [meet]\nearly_stop: {halving: {rounds: 7}}";
-    let said = place
-        .ctl(&["run", &write_sweep(&place, script, more)])
+    let settings = "space: {x: [1, 2]}\nvolumes: [meet]\nearly_stop: {halving: {rounds: 7}}";
+    let output = env
+        .ctl(&["run", &write_sweep(&env, script, settings)])
         .expect(3)
         .stderr;
-    assert!(said.contains("no beam completed with a value"), "{said}");
+    assert!(
+        output.contains("no beam completed with a value"),
+        "{output}"
+    );
 }
 
 #[test]
-fn waiting_for_a_sweep_without_a_best_ends_as_running_it_does() {
+fn wait_and_run_exit_alike_for_a_sweep_with_unranked_beams() {
     let server = Server::start();
     let file = write_sweep(&server.place, "say other 1", "");
     server.ctl(&["job", "submit", &file]).expect(0);
@@ -417,44 +418,41 @@ fn waiting_for_a_sweep_without_a_best_ends_as_running_it_does() {
         "space: {x: [1, 2, 3]}\nconcurrency: 1",
     );
     server.ctl(&["job", "submit", &file]).expect(0);
-    let said = server.ctl(&["job", "wait", "s"]).expect(3).stderr;
-    assert!(said.contains("did you mean accuracy?"), "{said}");
+    let output = server.ctl(&["job", "wait", "s"]).expect(3).stderr;
+    assert!(output.contains("did you mean accuracy?"), "{output}");
 }
 
 #[test]
-fn a_point_that_a_full_search_has_no_room_for_starts_nothing_anew() {
-    let place = TestEnv::new();
+fn adding_a_point_to_an_exhausted_search_is_rejected() {
+    let env = TestEnv::new();
     let file = |list| {
-        let more =
+        let settings =
             format!("space: {{x: {{range: [1, 99]}}}}\nsearch: {{bayes: 3, list: [{list}]}}");
-        write_sweep(&place, "say acc $X", &more)
+        write_sweep(&env, "say acc $X", &settings)
     };
-    place.ctl(&["run", &file("{x: 1}")]).expect(0);
-    let said = place
-        .ctl(&["run", &file("{x: 1}, {x: 2}")])
-        .expect(1)
-        .stderr;
+    env.ctl(&["run", &file("{x: 1}")]).expect(0);
+    let output = env.ctl(&["run", &file("{x: 1}, {x: 2}")]).expect(1).stderr;
     assert!(
-        said.contains("ask for more") && said.contains("--new"),
-        "{said}"
+        output.contains("ask for more") && output.contains("--new"),
+        "{output}"
     );
     let file = write_sweep(
-        &place,
+        &env,
         "",
         "space: {a: [0.90, 1], x: {choice: [1], when: {a: 0.9}}}",
     );
-    let said = place.ctl(&["run", &file]).expect(2).stderr;
-    assert!(said.contains("spells it 0.90"), "{said}");
+    let output = env.ctl(&["run", &file]).expect(2).stderr;
+    assert!(output.contains("spells it 0.90"), "{output}");
 }
 
 #[test]
-fn a_value_that_only_an_earlier_attempt_printed_is_missed_as_such() {
-    let place = TestEnv::new();
+fn warns_when_only_an_earlier_attempt_printed_the_metric() {
+    let env = TestEnv::new();
     let script = "[ $PRISM_TASK_ATTEMPT = 2 ] || { say acc 1; exit 1; }";
-    let sweep = run(&place, &write_sweep(&place, script, "retries: 1"), 3);
-    let said = sweep["message"].to_string();
+    let sweep = run(&env, &write_sweep(&env, script, "retries: 1"), 3);
+    let output = sweep["message"].to_string();
     assert!(
-        said.contains("with acc in attempt 2, and only the last"),
-        "{said}"
+        output.contains("with acc in attempt 2, and only the last"),
+        "{output}"
     );
 }

@@ -47,7 +47,7 @@ impl Server {
                 Unconfirmed::Renewal { conn, node, sent } => {
                     if self.session(node).is_some_and(|s| s.link.conn == conn) {
                         sim.sometimes("a lease was renewed");
-                        self.tell(sim, node, ToWorker::Renewed { sent });
+                        self.send_to_worker(sim, node, ToWorker::Renewed { sent });
                     }
                 }
             }

@@ -19,7 +19,7 @@ impl Server {
             let message = match delivery {
                 Delivery::Message(message) => *message,
                 Delivery::Orders(ids) => ToWorker::Apply(instance_orders(&control.state, &ids)),
-                Delivery::Assign { job, lanes, tasks } => {
+                Delivery::Assign { job, slots, tasks } => {
                     if !self.send_job(sim, node, job) {
                         continue;
                     }
@@ -31,10 +31,14 @@ impl Server {
                         };
                         sim.note("control.assigns", [0, task_trace_id(task), 0]);
                     }
-                    ToWorker::Assign { job, lanes, tasks }
+                    ToWorker::Assign {
+                        job,
+                        lanes: slots,
+                        tasks,
+                    }
                 }
             };
-            self.tell(sim, node, message);
+            self.send_to_worker(sim, node, message);
         }
     }
 
@@ -43,17 +47,17 @@ impl Server {
             for task in &tasks {
                 let job = control.state.job(task.job);
                 let cell = job.and_then(|j| j.cell(task.index));
-                let own = cell.filter(|c| c.attempt == task.attempt);
-                if own.is_some_and(|c| c.state == TaskState::Completed) {
+                let current = cell.filter(|c| c.attempt == task.attempt);
+                if current.is_some_and(|c| c.state == TaskState::Completed) {
                     sim.truth.recorded.record_completion(*task);
                 }
             }
         }
-        self.tell(sim, node, ToWorker::Ack(tasks));
+        self.send_to_worker(sim, node, ToWorker::Ack(tasks));
     }
 
     /// Sends a message to a node's worker, if it has a session. A full outbox ends the session.
-    pub fn tell(&mut self, sim: &mut Sim, node: NodeId, message: ToWorker) {
+    pub fn send_to_worker(&mut self, sim: &mut Sim, node: NodeId, message: ToWorker) {
         let Some(conn) = self.session(node).map(|s| s.link.conn) else {
             return;
         };
@@ -86,18 +90,18 @@ impl Server {
         if session.add_job(job, spec.revision()) {
             let blobs = Vec::new();
             let bundle = Box::new(JobBundle { job, spec, blobs });
-            self.tell(sim, node, ToWorker::Job(bundle));
+            self.send_to_worker(sim, node, ToWorker::Job(bundle));
         }
         true
     }
 
-    pub(super) fn job_over(&mut self, sim: &mut Sim, job: JobId) {
+    pub(super) fn on_job_finished(&mut self, sim: &mut Sim, job: JobId) {
         sim.note("control.job_over", [u64::from(self.id), short_id(job), 0]);
         let Some(control) = &mut self.control else {
             return;
         };
         for node in control.sessions.forget_job(job) {
-            self.tell(sim, node, ToWorker::JobOver(job));
+            self.send_to_worker(sim, node, ToWorker::JobOver(job));
         }
     }
 }

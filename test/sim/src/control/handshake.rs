@@ -103,7 +103,7 @@ impl Server {
             match message {
                 ToWorker::Stop { .. } if sim.has_bug(Bug::CancelLost) => {}
                 ToWorker::Apply(_) if sim.has_bug(Bug::OrdersNotRepeated) => {}
-                _ => self.tell(sim, node, message),
+                _ => self.send_to_worker(sim, node, message),
             }
         }
     }

@@ -147,11 +147,11 @@ impl Server {
         agents::observe_commit(sim, &round.outcome.changes);
         let answers = round.take_answers();
         let deliveries = Deliveries::new(round.outcome.actions);
-        self.deliver(sim, deliveries.before_answers);
+        self.deliver(sim, deliveries.before_responses);
         self.send_answers(sim, answers);
-        self.deliver(sim, deliveries.after_answers);
+        self.deliver(sim, deliveries.after_responses);
         for job in round.outcome.finished_jobs {
-            self.job_over(sim, job);
+            self.on_job_finished(sim, job);
         }
         self.serve_connections(sim);
         self.send_confirmed(sim);

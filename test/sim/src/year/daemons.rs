@@ -6,152 +6,164 @@ use prism_state::{ClusterCommand, Command, ServerRecord};
 use super::{Bug, FORGET_AFTER, Power, Year};
 use crate::invariants::CheckResult;
 
-/// How long a beat is, milliseconds.
-const BEAT: u64 = 20_000;
+/// Simulated time per tick, in milliseconds.
+const TICK_MS: u64 = 20_000;
 
 impl Year {
-    pub(super) fn beat(&mut self) -> CheckResult {
-        self.time += BEAT;
-        self.meet();
+    pub(super) fn tick(&mut self) -> CheckResult {
+        self.time += TICK_MS;
+        self.discover_peers();
         let Some(leader) = self.elect()? else {
             return Ok(());
         };
         let by = self.machines[leader].skew - self.skew;
         if by != 0 {
             self.skew += by;
-            self.must(&Command::Cluster(ClusterCommand::StepClock { by }))?;
+            self.must_commit(&Command::Cluster(ClusterCommand::StepClock { by }))?;
         }
-        self.must(&Command::Cluster(ClusterCommand::Tick))?;
-        self.sessions(leader)?;
-        if !self.has(Bug::NeverForgotten) {
-            self.must(&Command::Cluster(ClusterCommand::PruneOfflineNodes {
+        self.must_commit(&Command::Cluster(ClusterCommand::Tick))?;
+        self.run_sessions(leader)?;
+        if !self.has_bug(Bug::NeverForgotten) {
+            self.must_commit(&Command::Cluster(ClusterCommand::PruneOfflineNodes {
                 after: Some(FORGET_AFTER),
             }))?;
         }
         if self.state.rotation_is_due(self.now()) {
-            self.must(&Command::Cluster(ClusterCommand::EndRotation {
+            self.must_commit(&Command::Cluster(ClusterCommand::EndRotation {
                 force: false,
             }))?;
         }
         self.reconfigure(leader)
     }
 
-    /// Whether two machines can have a connection: certificates are refused between clocks that differ by hours.
-    pub(super) fn can_talk(&self, one: usize, other: usize) -> bool {
-        let is_let_in = |at: usize| {
-            let m = &self.machines[at];
-            let is_needed = self.configuration.contains_key(&at) && !self.has(Bug::KeptOutEarly);
-            m.power == Power::On && m.listens && (is_needed || !self.is_taken_out(at))
+    /// Whether two machines can connect. Certificates are rejected when their clocks differ by hours.
+    pub(super) fn can_connect(&self, one: usize, other: usize) -> bool {
+        let is_admitted = |index: usize| {
+            let m = &self.machines[index];
+            let is_needed =
+                self.configuration.contains_key(&index) && !self.has_bug(Bug::BlockedEarly);
+            m.power == Power::On && m.listens && (is_needed || !self.is_removed(index))
         };
-        is_let_in(one) && is_let_in(other) && self.machines[one].skew == self.machines[other].skew
+        is_admitted(one)
+            && is_admitted(other)
+            && self.machines[one].skew == self.machines[other].skew
     }
 
-    pub(super) fn is_taken_out(&self, at: usize) -> bool {
+    pub(super) fn is_removed(&self, index: usize) -> bool {
         self.state
-            .server(self.machines[at].id)
+            .server(self.machines[index].id)
             .is_some_and(|s| s.gone)
     }
 
-    /// Each server introduces itself at all addresses that it has.
-    fn meet(&mut self) {
+    /// Lets each server introduce itself at every address that it knows.
+    fn discover_peers(&mut self) {
         let servers = self.servers();
         for (one, other) in servers
             .iter()
             .flat_map(|a| servers.iter().map(move |b| (*a, *b)))
         {
-            let there = &self.machines[other].address;
+            let peer_address = &self.machines[other].address;
             let mut known = self
                 .configuration
                 .values()
                 .map(|r| &r.address)
-                .chain(&self.machines[one].told);
-            if !known.any(|address| address == there) || !self.can_talk(one, other) {
+                .chain(&self.machines[one].join_addresses);
+            if !known.any(|address| address == peer_address) || !self.can_connect(one, other) {
                 continue;
             }
-            for (who, whom) in [(one, other), (other, one)] {
-                if !self.has(Bug::OnlyLeaderMeets) || self.leader == Some(who) {
+            for (observer, peer) in [(one, other), (other, one)] {
+                if !self.has_bug(Bug::OnlyLeaderDiscovers) || self.leader == Some(observer) {
                     let (id, address) =
-                        (self.machines[whom].id, self.machines[whom].address.clone());
-                    self.machines[who].met.insert(id, address);
+                        (self.machines[peer].id, self.machines[peer].address.clone());
+                    self.machines[observer].discovered.insert(id, address);
                 }
             }
         }
     }
 
-    /// The configuration as one server sees it.
+    /// Returns the replica configuration, with reachability as seen from server `from`.
     pub(super) fn replicas(&self, from: usize) -> Vec<Replica> {
-        let seen = |(at, replica): (&usize, &Replica)| {
-            let to = &self.machines[*at];
-            let met = self.machines[from].met.get(&to.id);
+        let seen = |(index, replica): (&usize, &Replica)| {
+            let to = &self.machines[*index];
+            let met = self.machines[from].discovered.get(&to.id);
             let is_found = met == Some(&to.address) || replica.address == to.address;
             Replica {
-                is_reachable: *at == from || is_found && self.can_talk(from, *at),
+                is_reachable: *index == from || is_found && self.can_connect(from, *index),
                 ..replica.clone()
             }
         };
         self.configuration.iter().map(seen).collect()
     }
 
-    fn can_lead(&self, at: usize) -> bool {
-        let replicas = self.replicas(at);
+    fn can_lead(&self, index: usize) -> bool {
+        let replicas = self.replicas(index);
         let voters = replicas.iter().filter(|r| r.voter);
-        self.machines[at].power == Power::On
-            && self.configuration.get(&at).is_some_and(|r| r.voter)
+        self.machines[index].power == Power::On
+            && self.configuration.get(&index).is_some_and(|r| r.voter)
             && 2 * voters.clone().filter(|r| r.is_reachable).count() > voters.count()
     }
 
     /// The leader, if it can commit now.
-    pub(super) fn leading(&self) -> Option<usize> {
-        self.leader.filter(|at| self.can_lead(*at))
+    pub(super) fn active_leader(&self) -> Option<usize> {
+        self.leader.filter(|index| self.can_lead(*index))
     }
 
     fn elect(&mut self) -> Result<Option<usize>, String> {
-        let next = match self.leading() {
-            Some(at) if self.machines[at].is_full && !self.has(Bug::FullDiskLeads) => {
-                let has_room = |number| {
-                    self.numbered(number)
-                        .is_some_and(|at| !self.machines[at].is_full)
+        let next = match self.active_leader() {
+            Some(index)
+                if self.machines[index].is_disk_full && !self.has_bug(Bug::FullDiskLeads) =>
+            {
+                let has_disk_space = |number| {
+                    self.find_by_number(number)
+                        .is_some_and(|index| !self.machines[index].is_disk_full)
                 };
-                let next =
-                    quorum::successor(&self.replicas(at), self.configuration[&at].number, has_room);
-                next.and_then(|number| self.numbered(number))
-                    .filter(|at| self.can_lead(*at))
-                    .or(Some(at))
+                let next = quorum::successor(
+                    &self.replicas(index),
+                    self.configuration[&index].number,
+                    has_disk_space,
+                );
+                next.and_then(|number| self.find_by_number(number))
+                    .filter(|index| self.can_lead(*index))
+                    .or(Some(index))
             }
-            Some(at) => Some(at),
+            Some(index) => Some(index),
             None => {
-                let able: Vec<usize> = self
+                let candidates: Vec<usize> = self
                     .servers()
                     .into_iter()
-                    .filter(|at| self.can_lead(*at))
+                    .filter(|index| self.can_lead(*index))
                     .collect();
-                self.rng.pick(&able)
+                self.rng.pick(&candidates)
             }
         };
         if std::mem::replace(&mut self.leader, next) != next
-            && let Some(at) = next
+            && let Some(index) = next
         {
-            self.skew = self.machines[at].skew;
-            self.must(&Command::Cluster(ClusterCommand::TakeOver))?;
+            self.skew = self.machines[index].skew;
+            self.must_commit(&Command::Cluster(ClusterCommand::TakeOver))?;
         }
         Ok(next)
     }
 
-    fn numbered(&self, number: u64) -> Option<usize> {
+    fn find_by_number(&self, number: u64) -> Option<usize> {
         self.machines
             .iter()
             .position(|m| self.state.server(m.id).is_some_and(|s| s.number == number))
     }
 
     fn reconfigure(&mut self, leader: usize) -> CheckResult {
-        for at in self.servers() {
-            let (id, address) = (self.machines[at].id, self.machines[at].address.clone());
-            if self.is_taken_out(at) {
-                if !self.configuration.contains_key(&at) {
-                    self.machines[at].power = Power::Gone;
+        for index in self.servers() {
+            let (id, address) = (
+                self.machines[index].id,
+                self.machines[index].address.clone(),
+            );
+            if self.is_removed(index) {
+                if !self.configuration.contains_key(&index) {
+                    self.machines[index].power = Power::Gone;
                 }
-            } else if at == leader || self.machines[leader].met.get(&id) == Some(&address) {
-                self.must(&Command::Cluster(ClusterCommand::MoveServer {
+            } else if index == leader || self.machines[leader].discovered.get(&id) == Some(&address)
+            {
+                self.must_commit(&Command::Cluster(ClusterCommand::MoveServer {
                     id,
                     address,
                 }))?;
@@ -166,8 +178,10 @@ impl Year {
         | QuorumChange::Readdress(number, _)
         | QuorumChange::Promote(number)
         | QuorumChange::Remove(number)) = step;
-        let at = self.numbered(number).ok_or("a step is about no server")?;
-        let before = self.configuration.remove(&at);
+        let index = self
+            .find_by_number(number)
+            .ok_or("a step is about no server")?;
+        let before = self.configuration.remove(&index);
         let after = match step {
             QuorumChange::Add(_, address) => Some(Replica {
                 number,
@@ -181,7 +195,7 @@ impl Year {
             QuorumChange::Remove(_) => None,
         };
         self.configuration
-            .extend(after.map(|replica| (at, replica)));
+            .extend(after.map(|replica| (index, replica)));
         Ok(())
     }
 }

@@ -20,47 +20,47 @@ use crate::runner::BUG_SEEDS;
 
 const HOUR: u64 = 3_600_000;
 const DAY: u64 = 24 * HOUR;
-/// When the year begins, Unix milliseconds.
-const NEW_YEAR: u64 = 1_767_225_600_000;
-/// Shorter than the daemon's, so that it comes about often.
+/// Start of the simulated year, in Unix milliseconds.
+const START_MS: u64 = 1_767_225_600_000;
+/// Time after which offline workers are forgotten. Shorter than the daemon's default, so that it happens often.
 const FORGET_AFTER: Millis = Millis(60 * DAY);
 
-/// A fault that is planted, in the model or around the real rules.
+/// A deliberate bug, injected into the model or around the real rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
-    /// A server is kept out while its vote is still needed.
-    KeptOutEarly,
-    /// Only a leader notes where servers are.
-    OnlyLeaderMeets,
-    /// The first server does not listen when its flags are left out.
+    /// A removed server is blocked while its vote is still needed.
+    BlockedEarly,
+    /// Only the leader records the addresses of other servers.
+    OnlyLeaderDiscovers,
+    /// The first server does not listen when restarted without its flags.
     FlagsNeeded,
-    /// A leader without room goes on leading.
+    /// A leader with a full disk does not transfer leadership.
     FullDiskLeads,
-    /// A worker that was removed runs on.
-    RemovedRunsOn,
-    /// The context keeps the pin of the start.
-    PinOfTheStart,
-    /// A server starts under a name that its sessions are refused for.
+    /// A removed worker keeps running its tasks.
+    RemovedKeepsRunning,
+    /// A context keeps its initial CA pin after a rotation.
+    StalePin,
+    /// A server starts under a new name, for which its sessions are rejected.
     RenamedStarts,
-    /// The node of a server that was taken out keeps its name.
+    /// A removed server's node name is never released.
     NameStaysTaken,
-    /// Nobody is ever forgotten.
+    /// Offline nodes are never forgotten.
     NeverForgotten,
-    /// Labels stay those of the token.
-    LabelsStay,
+    /// Label changes are ignored, so a node keeps its join token's labels.
+    StaleLabels,
 }
 
 const BUGS: [Bug; 10] = [
-    Bug::KeptOutEarly,
-    Bug::OnlyLeaderMeets,
+    Bug::BlockedEarly,
+    Bug::OnlyLeaderDiscovers,
     Bug::FlagsNeeded,
     Bug::FullDiskLeads,
-    Bug::RemovedRunsOn,
-    Bug::PinOfTheStart,
+    Bug::RemovedKeepsRunning,
+    Bug::StalePin,
     Bug::RenamedStarts,
     Bug::NameStaysTaken,
     Bug::NeverForgotten,
-    Bug::LabelsStay,
+    Bug::StaleLabels,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ enum Power {
     On,
     /// Switched off or asleep.
     Off,
-    /// For good.
+    /// Permanently removed.
     Gone,
 }
 
@@ -80,17 +80,17 @@ struct Machine {
     power: Power,
     address: String,
     listens: bool,
-    is_full: bool,
-    /// How far its clock is ahead, milliseconds.
+    is_disk_full: bool,
+    /// Offset of this machine's clock from the true time, in milliseconds.
     skew: i64,
-    /// Its `--join`; of a worker also the servers that it has heard of.
-    told: Vec<String>,
-    /// Where it has met other servers since its start.
-    met: BTreeMap<NodeId, String>,
+    /// The `--join` addresses. For a worker, also the server addresses that it has learned.
+    join_addresses: Vec<String>,
+    /// Addresses of the servers contacted since this machine started.
+    discovered: BTreeMap<NodeId, String>,
     runs: Vec<TaskRef>,
-    /// The label that its operator has given it last.
+    /// The zone label that the operator last assigned.
     zone: Option<String>,
-    /// The root that its context pins.
+    /// The root CA that this machine's context pins.
     pin: u8,
 }
 
@@ -102,18 +102,18 @@ struct Year {
     state: State,
     store: BTreeMap<Vec<u8>, Vec<u8>>,
     machines: Vec<Machine>,
-    /// Of the store, by machine.
+    /// The store's replica configuration, keyed by machine index.
     configuration: BTreeMap<usize, Replica>,
     leader: Option<usize>,
-    /// How far the time of its decisions is ahead.
+    /// Offset of the cluster's clock from the true time, in milliseconds.
     skew: i64,
     accepted: Vec<JobId>,
-    /// What operators have done, for whoever reads of a failure.
-    diary: Vec<(u64, &'static str, usize)>,
+    /// Operator actions as (day, action, machine), for failure reports.
+    action_log: Vec<(u64, &'static str, usize)>,
 }
 
 impl Year {
-    fn has(&self, bug: Bug) -> bool {
+    fn has_bug(&self, bug: Bug) -> bool {
         self.bug == Some(bug)
     }
 
@@ -133,44 +133,44 @@ impl Year {
         Ok(decided.reply)
     }
 
-    /// For what is never to be refused.
-    fn must(&mut self, command: &Command) -> CheckResult {
+    /// Commits a command that must never be rejected.
+    fn must_commit(&mut self, command: &Command) -> CheckResult {
         self.commit(command)
             .map(drop)
             .map_err(|why| format!("{command:?} is refused: {why}"))
     }
 
-    /// The machines that are so, and not gone.
-    fn those(&self, are: impl Fn(&Machine) -> bool) -> Vec<usize> {
+    /// Returns the indexes of matching machines, excluding permanently removed ones.
+    fn machines_where(&self, predicate: impl Fn(&Machine) -> bool) -> Vec<usize> {
         let all = self.machines.iter().enumerate();
-        all.filter(|(_, m)| m.power != Power::Gone && are(m))
-            .map(|(at, _)| at)
+        all.filter(|(_, m)| m.power != Power::Gone && predicate(m))
+            .map(|(index, _)| index)
             .collect()
     }
 
     fn servers(&self) -> Vec<usize> {
-        self.those(|m| m.role == MemberRole::Server)
+        self.machines_where(|m| m.role == MemberRole::Server)
     }
 
-    /// The root of now; they are numbered from 1.
+    /// The current root CA's number, starting at 1.
     fn root(&self) -> u8 {
         self.state.rotation().map_or(1, |r| r.new.pin[0])
     }
 
-    fn live(&mut self) -> CheckResult {
-        self.found()?;
-        while self.time < NEW_YEAR + 365 * DAY {
+    fn simulate(&mut self) -> CheckResult {
+        self.bootstrap()?;
+        while self.time < START_MS + 365 * DAY {
             for _ in 0..self.rng.within(1, 8) {
                 self.operate()?;
-                // Often the next thing is done before the cluster has come to rest.
+                // The next action often starts before the cluster has converged.
                 for _ in 0..self.rng.below(3) {
-                    self.beat()?;
+                    self.tick()?;
                 }
             }
             self.time += self.rng.within(HOUR, 30 * DAY);
             self.review()?;
         }
-        self.last_review()
+        self.final_review()
     }
 }
 
@@ -178,7 +178,7 @@ fn run(seed: u64, bug: Option<Bug>) -> (Year, CheckResult) {
     let mut year = Year {
         rng: Rng::new(seed),
         bug,
-        time: NEW_YEAR,
+        time: START_MS,
         state: State::default(),
         store: BTreeMap::new(),
         machines: Vec::new(),
@@ -186,47 +186,47 @@ fn run(seed: u64, bug: Option<Bug>) -> (Year, CheckResult) {
         leader: None,
         skew: 0,
         accepted: Vec::new(),
-        diary: Vec::new(),
+        action_log: Vec::new(),
     };
-    let held = year.live();
-    (year, held)
+    let result = year.simulate();
+    (year, result)
 }
 
-/// Lives so many years, and says what was done in them.
+/// Simulates one year per seed and returns a summary of the operator actions.
 ///
 /// # Errors
-/// The first that goes wrong, with the last that was done in it.
-pub fn many(first: u64, seeds: u64) -> Result<String> {
-    let mut done: BTreeMap<&str, u64> = BTreeMap::new();
+/// Reports the first failing seed with its most recent actions.
+pub fn run_seeds(first: u64, seeds: u64) -> Result<String> {
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in first..first + seeds {
-        let (year, held) = run(seed, None);
-        if let Err(why) = held {
-            let last = &year.diary[year.diary.len().saturating_sub(25)..];
+        let (year, result) = run(seed, None);
+        if let Err(why) = result {
+            let last = &year.action_log[year.action_log.len().saturating_sub(25)..];
             let last: Vec<String> = last
                 .iter()
-                .map(|(day, what, at)| format!("day {day}: {what}, machine {at}"))
+                .map(|(day, action, index)| format!("day {day}: {action}, machine {index}"))
                 .collect();
             bail!(
                 "year {seed}: {why}\n{}\nreplay it: cargo run --release -p prism-sim -- --year --seed {seed}",
                 last.join("\n")
             );
         }
-        for (_, what, _) in year.diary {
-            *done.entry(what).or_default() += 1;
+        for (_, action, _) in year.action_log {
+            *counts.entry(action).or_default() += 1;
         }
     }
-    Ok(format!("{seeds} years; everything holds: {done:?}"))
+    Ok(format!("{seeds} years; everything holds: {counts:?}"))
 }
 
-/// Plants each fault, and says how it was found.
+/// Injects each bug and reports how it was detected.
 ///
 /// # Errors
-/// When one is not.
-pub fn bugs(first: u64) -> Result<String> {
+/// Fails if a bug goes undetected.
+pub fn check_bugs(first: u64) -> Result<String> {
     let find = |bug: &Bug| {
         let mut seeds = first..first + BUG_SEEDS;
         match seeds.find_map(|seed| Some((seed, run(seed, Some(*bug)).1.err()?))) {
-            Some((seed, how)) => Ok(format!("{bug:?}: year {seed}: {how}")),
+            Some((seed, failure)) => Ok(format!("{bug:?}: year {seed}: {failure}")),
             None => bail!("{bug:?} is not found within {BUG_SEEDS} years"),
         }
     };

@@ -10,10 +10,10 @@ use prism_state::{
 };
 use prism_types::{JobId, Labels, Millis, Name, NodeId, TokenId};
 
-use super::{Bug, DAY, HOUR, Machine, NEW_YEAR, Power, Year};
+use super::{Bug, DAY, HOUR, Machine, Power, START_MS, Year};
 use crate::invariants::CheckResult;
 
-/// Does something with a machine; says whether it was carried out.
+/// An action on the machine with the given index. Returns whether it was performed.
 type Action = fn(&mut Year, usize) -> bool;
 
 const ACTIONS: [(&str, Action); 16] = [
@@ -22,41 +22,42 @@ const ACTIONS: [(&str, Action); 16] = [
         year.servers().len() < 5 && year.join(MemberRole::Server, None)
     }),
     ("join a worker", |year, _| {
-        year.those(|_| true).len() < 8 && year.join(MemberRole::Worker, None)
+        year.machines_where(|_| true).len() < 8 && year.join(MemberRole::Worker, None)
     }),
     ("retire", Year::retire),
     ("retire the leader", |year, _| {
-        year.leader.is_some_and(|at| year.retire(at))
+        year.leader.is_some_and(|index| year.retire(index))
     }),
     ("replace", Year::replace),
     ("lose", Year::lose),
     ("rename", Year::rename),
     ("move", Year::relocate),
-    ("sleep", |year, at| {
-        std::mem::replace(&mut year.machines[at].power, Power::Off) == Power::On
+    ("sleep", |year, index| {
+        std::mem::replace(&mut year.machines[index].power, Power::Off) == Power::On
     }),
-    ("fill a disk", |year, at| {
-        !std::mem::replace(&mut year.machines[at].is_full, true)
+    ("fill a disk", |year, index| {
+        !std::mem::replace(&mut year.machines[index].is_disk_full, true)
     }),
     ("set a clock", Year::set_clock),
     ("upgrade", Year::restart),
     ("label", Year::label),
     ("rotate", |year, _| year.rotate()),
-    ("retire one that is off", |year, at| {
-        year.machines[at].power = Power::Off;
-        year.beat().is_ok() && year.retire(at)
+    ("retire one that is off", |year, index| {
+        year.machines[index].power = Power::Off;
+        year.tick().is_ok() && year.retire(index)
     }),
 ];
 
 impl Year {
     pub(super) fn operate(&mut self) -> CheckResult {
-        let at = self
+        let index = self
             .rng
-            .pick(&self.those(|_| true))
+            .pick(&self.machines_where(|_| true))
             .ok_or("no machine is left")?;
-        let (what, action) = ACTIONS[self.rng.index(ACTIONS.len())];
-        if action(self, at) {
-            self.diary.push(((self.time - NEW_YEAR) / DAY, what, at));
+        let (name, action) = ACTIONS[self.rng.index(ACTIONS.len())];
+        if action(self, index) {
+            self.action_log
+                .push(((self.time - START_MS) / DAY, name, index));
         }
         Ok(())
     }
@@ -68,11 +69,11 @@ impl Year {
     pub(super) fn addresses(&self) -> Vec<String> {
         self.servers()
             .into_iter()
-            .map(|at| self.machines[at].address.clone())
+            .map(|index| self.machines[index].address.clone())
             .collect()
     }
 
-    fn machine(&mut self, role: MemberRole) -> Machine {
+    fn new_machine(&mut self, role: MemberRole) -> Machine {
         let number = self.machines.len() as u64;
         Machine {
             id: NodeId::new(number, 1),
@@ -81,18 +82,18 @@ impl Year {
             power: Power::On,
             address: self.new_address(),
             listens: true,
-            is_full: false,
+            is_disk_full: false,
             skew: 0,
-            told: self.addresses(),
-            met: BTreeMap::new(),
+            join_addresses: self.addresses(),
+            discovered: BTreeMap::new(),
             runs: Vec::new(),
             zone: None,
             pin: self.root(),
         }
     }
 
-    pub(super) fn found(&mut self) -> CheckResult {
-        let first = self.machine(MemberRole::Server);
+    pub(super) fn bootstrap(&mut self) -> CheckResult {
+        let first = self.new_machine(MemberRole::Server);
         let (id, name, address) = (first.id, first.name.clone(), first.address.clone());
         self.machines.push(first);
         self.configuration.insert(
@@ -114,17 +115,17 @@ impl Year {
             token: None,
             joined: self.now(),
         };
-        self.must(&Command::Cluster(ClusterCommand::UpgradeFormat))?;
-        self.must(&Command::Cluster(ClusterCommand::Init { cluster: id.0 }))?;
-        self.must(&Command::Cluster(ClusterCommand::AddFirstServer {
+        self.must_commit(&Command::Cluster(ClusterCommand::UpgradeFormat))?;
+        self.must_commit(&Command::Cluster(ClusterCommand::Init { cluster: id.0 }))?;
+        self.must_commit(&Command::Cluster(ClusterCommand::AddFirstServer {
             member,
             address,
         }))
     }
 
-    /// Through the API.
-    fn ask(&mut self, command: &Command) -> bool {
-        self.leading().is_some() && self.commit(command).is_ok()
+    /// Sends a command as the API would, which requires a leader. Returns whether it was committed.
+    fn request(&mut self, command: &Command) -> bool {
+        self.active_leader().is_some() && self.commit(command).is_ok()
     }
 
     pub(super) fn submit(&mut self) -> bool {
@@ -138,17 +139,19 @@ impl Year {
             blobs: Vec::new(),
             seed: number,
         };
-        let has_room = self.leader.is_some_and(|at| !self.machines[at].is_full);
-        let is_taken = has_room && self.ask(&Command::Job(JobCommand::Submit(job)));
-        self.accepted.extend(is_taken.then_some(id));
-        is_taken
+        let has_disk_space = self
+            .leader
+            .is_some_and(|index| !self.machines[index].is_disk_full);
+        let is_accepted = has_disk_space && self.request(&Command::Job(JobCommand::Submit(job)));
+        self.accepted.extend(is_accepted.then_some(id));
+        is_accepted
     }
 
-    /// A new machine, perhaps with the name and the address of another.
-    fn join(&mut self, role: MemberRole, like: Option<(Name, String)>) -> bool {
-        let mut new = self.machine(role);
-        if let Some(like) = like {
-            (new.name, new.address) = like;
+    /// Joins a new machine, optionally reusing another machine's name and address.
+    fn join(&mut self, role: MemberRole, identity: Option<(Name, String)>) -> bool {
+        let mut new = self.new_machine(role);
+        if let Some(identity) = identity {
+            (new.name, new.address) = identity;
         }
         let (token, hash, now) = (
             TokenId::new(self.time, self.rng.next_u64().into()),
@@ -178,77 +181,80 @@ impl Year {
             server,
             data_format: prism_state::DataFormat::CURRENT,
         };
-        let has_joined = self.ask(&Command::Access(AccessCommand::CreateJoinToken(record)))
-            && self.ask(&Command::Cluster(ClusterCommand::Join(join)));
+        let has_joined = self.request(&Command::Access(AccessCommand::CreateJoinToken(record)))
+            && self.request(&Command::Cluster(ClusterCommand::Join(join)));
         self.machines.extend(has_joined.then_some(new));
         has_joined
     }
 
-    /// `peer rm`, or `node rm`.
-    pub(super) fn retire(&mut self, at: usize) -> bool {
-        let (id, Some(leader)) = (self.machines[at].id, self.leading()) else {
+    /// Removes a machine, as `peer rm` does for a server and `node rm` for a worker.
+    pub(super) fn retire(&mut self, index: usize) -> bool {
+        let (id, Some(leader)) = (self.machines[index].id, self.active_leader()) else {
             return false;
         };
-        let may = match self.state.server(id) {
+        let is_allowed = match self.state.server(id) {
             Some(server) => {
                 let mut replicas = self.replicas(leader);
                 replicas.retain(|r| self.state.servers().any(|s| s.number == r.number));
                 lacks_majority(&replicas, server.number).is_none()
             }
-            None => self.ask(&Command::Cluster(ClusterCommand::RemoveNode { id })),
+            None => self.request(&Command::Cluster(ClusterCommand::RemoveNode { id })),
         };
-        may && self.ask(&Command::Cluster(ClusterCommand::RemoveMember { id }))
+        is_allowed && self.request(&Command::Cluster(ClusterCommand::RemoveMember { id }))
     }
 
-    /// A machine is gone for good: a server only as one of three or more, of which none is lost or leaving.
-    fn lose(&mut self, at: usize) -> bool {
-        let is_whole = |(at, r): (&usize, &Replica)| {
-            r.voter && self.machines[*at].power != Power::Gone && !self.is_taken_out(*at)
+    /// Destroys a machine permanently. A server is destroyed only if there are at least three and
+    /// none is already lost or leaving.
+    fn lose(&mut self, index: usize) -> bool {
+        let is_healthy_voter = |(index, r): (&usize, &Replica)| {
+            r.voter && self.machines[*index].power != Power::Gone && !self.is_removed(*index)
         };
-        let can_spare = self.configuration.len() >= 3 && self.configuration.iter().all(is_whole);
-        let is_lost = can_spare || self.machines[at].role == MemberRole::Worker;
+        let can_spare =
+            self.configuration.len() >= 3 && self.configuration.iter().all(is_healthy_voter);
+        let is_lost = can_spare || self.machines[index].role == MemberRole::Worker;
         if is_lost {
-            self.machines[at].power = Power::Gone;
+            self.machines[index].power = Power::Gone;
         }
         is_lost
     }
 
-    fn replace(&mut self, at: usize) -> bool {
+    fn replace(&mut self, index: usize) -> bool {
         let Machine {
             role,
             name,
             address,
             ..
-        } = self.machines[at].clone();
-        let is_free = self.lose(at)
+        } = self.machines[index].clone();
+        let is_free = self.lose(index)
             && match role {
-                MemberRole::Server => self.retire(at),
-                MemberRole::Worker => self.beat().is_ok(),
+                MemberRole::Server => self.retire(index),
+                MemberRole::Worker => self.tick().is_ok(),
             };
         is_free && self.join(role, Some((name, address)))
     }
 
-    /// With no flags.
-    fn restart(&mut self, at: usize) -> bool {
-        self.leader.take_if(|leader| *leader == at);
-        let (is_deaf, root) = (at == 0 && self.has(Bug::FlagsNeeded), self.root());
-        let m = &mut self.machines[at];
-        (m.power, m.listens, m.pin) = (Power::On, !is_deaf, root);
-        m.met.clear();
+    /// Restarts a machine without command-line flags.
+    fn restart(&mut self, index: usize) -> bool {
+        self.leader.take_if(|leader| *leader == index);
+        let (fails_to_listen, root) = (index == 0 && self.has_bug(Bug::FlagsNeeded), self.root());
+        let m = &mut self.machines[index];
+        (m.power, m.listens, m.pin) = (Power::On, !fails_to_listen, root);
+        m.discovered.clear();
         true
     }
 
-    /// Only a server that is alone takes the new name; the others go on as what they joined.
-    fn rename(&mut self, at: usize) -> bool {
+    /// Restarts a machine under a new name. Only a sole server adopts it; other machines keep the
+    /// name they joined with.
+    fn rename(&mut self, index: usize) -> bool {
         let name = crate::work::name(self.rng.next_u64());
-        let is_alone = self.configuration.keys().eq([&at]) && !self.is_taken_out(at);
+        let is_alone = self.configuration.keys().eq([&index]) && !self.is_removed(index);
         let member = self
             .state
-            .member(self.machines[at].id)
+            .member(self.machines[index].id)
             .filter(|_| is_alone)
             .cloned();
-        let address = self.machines[at].address.clone();
-        let found = member.map(|member| {
+        let address = self.machines[index].address.clone();
+        let command = member.map(|member| {
             Command::Cluster(ClusterCommand::AddFirstServer {
                 member: MemberRecord {
                     name: name.clone(),
@@ -257,59 +263,61 @@ impl Year {
                 address,
             })
         });
-        if found.is_some_and(|found| self.commit(&found).is_ok()) || self.has(Bug::RenamedStarts) {
-            self.machines[at].name = name;
+        if command.is_some_and(|command| self.commit(&command).is_ok())
+            || self.has_bug(Bug::RenamedStarts)
+        {
+            self.machines[index].name = name;
         }
-        self.restart(at)
+        self.restart(index)
     }
 
-    /// Some servers or all get new addresses, or each other's, and are told where all are.
+    /// Gives a random subset of servers new or swapped addresses, and restarts them with the full address list.
     fn relocate(&mut self, _: usize) -> bool {
         let mut moved = self.servers();
         moved.retain(|_| self.rng.permille(700));
         let mut addresses: Vec<String> = moved
             .iter()
-            .map(|at| self.machines[*at].address.clone())
+            .map(|index| self.machines[*index].address.clone())
             .collect();
         let swap = self.rng.permille(300);
-        for at in &moved {
-            self.machines[*at].address = addresses
+        for index in &moved {
+            self.machines[*index].address = addresses
                 .pop()
                 .filter(|_| swap)
                 .unwrap_or_else(|| self.new_address());
         }
-        for at in &moved {
-            self.machines[*at].told = self.addresses();
-            self.restart(*at);
+        for index in &moved {
+            self.machines[*index].join_addresses = self.addresses();
+            self.restart(*index);
         }
         !moved.is_empty()
     }
 
-    /// Of one machine, or of all that ask the same time service.
-    fn set_clock(&mut self, at: usize) -> bool {
+    /// Skews the clock of one machine, or of all machines as if they shared a faulty time service.
+    fn set_clock(&mut self, index: usize) -> bool {
         let skew = self.rng.below(4 * DAY).cast_signed() - (2 * DAY).cast_signed();
-        let which = if self.rng.permille(500) {
-            vec![at]
+        let targets = if self.rng.permille(500) {
+            vec![index]
         } else {
-            self.those(|_| true)
+            self.machines_where(|_| true)
         };
-        for at in which {
-            self.machines[at].skew = skew;
+        for index in targets {
+            self.machines[index].skew = skew;
         }
         true
     }
 
-    fn label(&mut self, at: usize) -> bool {
+    fn label(&mut self, index: usize) -> bool {
         let zone = self.rng.below(100).to_string();
         let set = Labels::from([("zone".to_owned(), zone.clone())]);
         let label = Command::Cluster(ClusterCommand::LabelNode {
-            id: self.machines[at].id,
+            id: self.machines[index].id,
             set,
             remove: Vec::new(),
         });
-        let is_done = self.has(Bug::LabelsStay) || self.ask(&label);
+        let is_done = self.has_bug(Bug::StaleLabels) || self.request(&label);
         if is_done {
-            self.machines[at].zone = Some(zone);
+            self.machines[index].zone = Some(zone);
         }
         is_done
     }
@@ -321,7 +329,7 @@ impl Year {
                 pin: [n; 32],
             })
         };
-        self.ask(&Command::Cluster(ClusterCommand::Rotate {
+        self.request(&Command::Cluster(ClusterCommand::Rotate {
             old: root(self.root()),
             new: root(self.root() + 1),
             restart: false,

@@ -12,34 +12,34 @@ use super::{Bug, Year};
 use crate::invariants::CheckResult;
 
 impl Year {
-    pub(super) fn sessions(&mut self, leader: usize) -> CheckResult {
+    pub(super) fn run_sessions(&mut self, leader: usize) -> CheckResult {
         let mut views = BTreeMap::new();
-        for at in self.those(|_| true) {
-            if self.finds(at, leader) && self.greet(at) {
-                self.report(at)?;
-                let m = &self.machines[at];
+        for index in self.machines_where(|_| true) {
+            if self.reach_leader(index, leader) && self.register(index) {
+                self.report(index)?;
+                let m = &self.machines[index];
                 views.insert(
                     m.id,
                     NodeView {
-                        pressure: m.is_full,
+                        pressure: m.is_disk_full,
                         ..NodeView::default()
                     },
                 );
             }
         }
-        let silent = self
+        let disconnected = self
             .state
             .nodes()
             .map(prism_state::Node::record)
             .filter(|n| n.state != NodeState::Offline && !views.contains_key(&n.id));
-        for id in silent.map(|n| n.id).collect::<Vec<_>>() {
-            self.must(&Command::Cluster(ClusterCommand::SetNodeState {
+        for id in disconnected.map(|n| n.id).collect::<Vec<_>>() {
+            self.must_commit(&Command::Cluster(ClusterCommand::SetNodeState {
                 id,
                 state: NodeState::Offline,
             }))?;
         }
         let plan = prism_scheduler::plan(&self.state, &views, &Config::default());
-        self.must(&Command::Job(JobCommand::Assign(plan)))?;
+        self.must_commit(&Command::Job(JobCommand::Assign(plan)))?;
         for m in self
             .machines
             .iter_mut()
@@ -55,34 +55,40 @@ impl Year {
         Ok(())
     }
 
-    /// Whether a worker has the address of a server that answers it.
-    pub(super) fn knows_a_server(&self, at: usize) -> bool {
+    /// Whether a worker knows the address of a reachable server.
+    pub(super) fn knows_a_server(&self, index: usize) -> bool {
         self.servers().into_iter().any(|s| {
-            self.can_talk(at, s) && self.machines[at].told.contains(&self.machines[s].address)
+            self.can_connect(index, s)
+                && self.machines[index]
+                    .join_addresses
+                    .contains(&self.machines[s].address)
         })
     }
 
-    fn finds(&mut self, at: usize, leader: usize) -> bool {
-        if self.machines[at].role == MemberRole::Worker {
-            if !self.knows_a_server(at) {
+    fn reach_leader(&mut self, index: usize, leader: usize) -> bool {
+        if self.machines[index].role == MemberRole::Worker {
+            if !self.knows_a_server(index) {
                 return false;
             }
-            self.machines[at].told = self.state.servers().map(|s| s.address.clone()).collect();
+            self.machines[index].join_addresses =
+                self.state.servers().map(|s| s.address.clone()).collect();
         }
-        at == leader || self.can_talk(at, leader)
+        index == leader || self.can_connect(index, leader)
     }
 
-    /// Whether it gets a session.
-    fn greet(&mut self, at: usize) -> bool {
-        let m = &self.machines[at];
+    /// Registers a machine with the leader. Returns whether it gets a session.
+    fn register(&mut self, index: usize) -> bool {
+        let m = &self.machines[index];
         let Some(member) = self.state.member(m.id) else {
-            if !self.has(Bug::RemovedRunsOn) {
-                self.machines[at].runs.clear();
+            if !self.has_bug(Bug::RemovedKeepsRunning) {
+                self.machines[index].runs.clear();
             }
             return false;
         };
-        let had_the_name = |other| self.is_taken_out(other) && self.machines[other].name == m.name;
-        if member.name != m.name || self.has(Bug::NameStaysTaken) && (0..at).any(had_the_name) {
+        let had_the_name = |other| self.is_removed(other) && self.machines[other].name == m.name;
+        if member.name != m.name
+            || self.has_bug(Bug::NameStaysTaken) && (0..index).any(had_the_name)
+        {
             return false;
         }
         let registration = Registration {
@@ -103,18 +109,18 @@ impl Year {
         .is_ok()
     }
 
-    fn report(&mut self, at: usize) -> CheckResult {
-        let (node, root) = (self.machines[at].id, self.root());
-        if !self.has(Bug::PinOfTheStart) {
-            self.machines[at].pin = root;
+    fn report(&mut self, index: usize) -> CheckResult {
+        let (node, root) = (self.machines[index].id, self.root());
+        if !self.has_bug(Bug::StalePin) {
+            self.machines[index].pin = root;
         }
         if self.state.active_rotation().is_some() {
-            self.must(&Command::Cluster(ClusterCommand::RecordRotatedMembers {
+            self.must_commit(&Command::Cluster(ClusterCommand::RecordRotatedMembers {
                 pin: [root; 32],
                 members: vec![node],
             }))?;
         }
-        if self.machines[at].runs.is_empty() || self.rng.permille(600) {
+        if self.machines[index].runs.is_empty() || self.rng.permille(600) {
             return Ok(());
         }
         let report = RunReport {
@@ -131,7 +137,7 @@ impl Year {
             output: None,
             digests: None,
         };
-        let results = self.machines[at].runs.drain(..).map(result).collect();
-        self.must(&Command::Job(JobCommand::Finished { node, results }))
+        let results = self.machines[index].runs.drain(..).map(result).collect();
+        self.must_commit(&Command::Job(JobCommand::Finished { node, results }))
     }
 }

@@ -55,7 +55,7 @@ pub(super) fn survey(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
             .or_insert_with(|| headroom(state, namespace));
         let mut tasks = waiting_tasks(job);
         if let Some(quota) = quota {
-            tasks = quota.lanes(job.task_resources(), tasks);
+            tasks = quota.slots(job.task_resources(), tasks);
             quota.take(job.task_resources(), tasks);
         }
         let left = fill_nodes(&mut free, job, tasks, now);
@@ -96,7 +96,7 @@ pub(super) fn waiting_tasks(job: &Job) -> u32 {
     if !job.is_schedulable() {
         return 0;
     }
-    let queued_on_nodes = job.counts().placed().saturating_sub(job.lanes_total());
+    let queued_on_nodes = job.counts().placed().saturating_sub(job.slots_total());
     (job.startable_len() + queued_on_nodes).min(job.slots_left())
 }
 

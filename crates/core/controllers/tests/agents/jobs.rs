@@ -34,7 +34,7 @@ fn with_placed_job(agent: &str, job: &str) -> TestCluster {
     let placement = Placement {
         job: JOB,
         node: node(1),
-        lanes: 2,
+        slots: 2,
         tasks: vec![0, 1],
     };
     c.run(Command::Job(JobCommand::Assign(Plan {
@@ -100,7 +100,7 @@ fn a_job_has_the_rights_of_the_agents_owner() {
         assert_eq!(c.refusal(&job_step(&c, JOB, fields)), Reason::Forbidden);
     }
     c.run(job_step(&c, JOB, ""));
-    assert!(c.state.owner(JOB.0).unwrap().is("ci"));
+    assert!(c.state.owner(JOB.0).unwrap().matches("ci"));
 }
 
 #[test]

@@ -147,7 +147,7 @@ impl TestCluster {
         let placements = vec![Placement {
             job,
             node: node(number),
-            lanes: 1,
+            slots: 1,
             tasks: vec![0],
         }];
         self.run(Command::Job(JobCommand::Assign(Plan {

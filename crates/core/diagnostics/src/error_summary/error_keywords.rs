@@ -1,9 +1,9 @@
 //! Keywords that identify an error line in any program's output.
 
-use super::noise_lines::is_beside;
+use super::noise_lines::is_noise;
 
-/// What hardly stands in any other line.
-const MARKS: &[&str] = &[
+/// Substrings that rarely appear outside error lines.
+const ERROR_MARKERS: &[&str] = &[
     "not ok ",
     "[E::",
     "ERROR",
@@ -23,8 +23,8 @@ const MARKS: &[&str] = &[
     ": Command not found",
 ];
 
-/// Parts of the words with which programs complain, in small letters.
-const STEMS: &[&str] = &[
+/// Lowercase word stems that suggest an error.
+const ERROR_STEMS: &[&str] = &[
     "abort",
     "cannot",
     "corrupt",
@@ -51,10 +51,10 @@ const STEMS: &[&str] = &[
     "wrong",
 ];
 
-/// The same, whole.
-const WORDS: &[&str] = &["bad", "full", "no", "not", "too"];
+/// Whole lowercase words that suggest an error.
+const ERROR_WORDS: &[&str] = &["bad", "full", "no", "not", "too"];
 
-/// How tools say that they did not do their work, in small letters.
+/// Lowercase phrases with which tools report a failure.
 const FAILURES: &[&str] = &[
     "can't ",
     "cannot ",
@@ -87,7 +87,7 @@ const FAILURES: &[&str] = &[
     "unterminated ",
 ];
 
-/// How shells and runtimes tell of a program that a signal has ended.
+/// Messages that shells and runtimes print when a signal kills a program.
 const CRASHES: &[&str] = &[
     "(core dumped)",
     "Bus error",
@@ -102,37 +102,37 @@ const CRASHES: &[&str] = &[
     ": Assertion `",
 ];
 
-/// So many lines of chatter may follow an error; one before more was probably got over.
-pub(super) const CHATTER_MAX: usize = 8;
+/// Maximum number of ordinary lines after an error. If more follow, the program probably recovered.
+pub(super) const TRAILING_LINES_MAX: usize = 8;
 
-pub(super) fn is_marked(line: &str) -> bool {
-    MARKS.iter().any(|mark| line.contains(mark))
+pub(super) fn has_error_marker(line: &str) -> bool {
+    ERROR_MARKERS.iter().any(|mark| line.contains(mark))
 }
 
-/// Not `test error: 0.25`, nor `summary: 0 failed`.
-pub(super) fn is_surely_error(line: &str) -> bool {
-    let is_figure = line
+/// Whether the line is definitely an error. Excludes statistics such as `test error: 0.25` and `summary: 0 failed`.
+pub(super) fn is_definite_error(line: &str) -> bool {
+    let is_statistic = line
         .split(": ")
         .skip(1)
         .last()
         .is_some_and(|end| end.starts_with(|c: char| c.is_ascii_digit()));
-    let small = line.to_lowercase();
-    // Of a program or a file.
+    let lowercase = line.to_lowercase();
+    // The subject is a program or file name.
     let has_subject = line
         .split_once(": ")
         .is_some_and(|(subject, _)| !subject.contains(' '));
-    let is_said = has_subject && FAILURES.iter().any(|words| small.contains(words))
-        || names_program(line)
-            && complains(line)
+    let reports_failure = has_subject && FAILURES.iter().any(|words| lowercase.contains(words))
+        || has_program_prefix(line)
+            && suggests_error(line)
             && !["no error", "no fail", " 0 "]
                 .iter()
-                .any(|none| small.contains(none));
+                .any(|none| lowercase.contains(none));
     let has_crashed = CRASHES.iter().any(|words| line.contains(words));
-    has_crashed || !is_figure && (is_marked(line) || is_said)
+    has_crashed || !is_statistic && (has_error_marker(line) || reports_failure)
 }
 
-/// What R's `parallel`, scikit-learn and others only warn of, though values are missing.
-pub(super) fn tells_of_lost_work(line: &str) -> bool {
+/// Whether the line reports lost results, which R's `parallel`, scikit-learn and others treat as only a warning.
+pub(super) fn reports_lost_results(line: &str) -> bool {
     let words = [
         "in user code",
         "resulted in an error",
@@ -141,27 +141,30 @@ pub(super) fn tells_of_lost_work(line: &str) -> bool {
     ];
     words
         .iter()
-        .chain(super::NO_MEMORY)
+        .chain(super::ALLOCATION_ERRORS)
         .any(|words| line.contains(words))
 }
 
-pub(super) fn complains(line: &str) -> bool {
-    let small = line.to_lowercase();
-    let is_of = |word: &str| WORDS.contains(&word) || STEMS.iter().any(|s| word.contains(s));
-    is_marked(line)
-        || small.contains("n't ")
-        || small.split(|c: char| !c.is_alphabetic()).any(is_of)
+pub(super) fn suggests_error(line: &str) -> bool {
+    let lowercase = line.to_lowercase();
+    let is_error_word =
+        |word: &str| ERROR_WORDS.contains(&word) || ERROR_STEMS.iter().any(|s| word.contains(s));
+    has_error_marker(line)
+        || lowercase.contains("n't ")
+        || lowercase
+            .split(|c: char| !c.is_alphabetic())
+            .any(is_error_word)
 }
 
-/// Whether a complaint may be about what the program before it in a pipe has not written.
-pub(super) fn is_of_input(line: &str) -> bool {
+/// Whether the error may be caused by missing input from the previous program in a pipeline.
+pub(super) fn is_input_error(line: &str) -> bool {
     ["read", "stdin", "input", "end of file", "EOF"]
         .iter()
         .any(|word| line.contains(word))
 }
 
-/// Whether it begins as the errors of Unix tools do: `gzip: …`.
-pub(super) fn names_program(line: &str) -> bool {
+/// Whether the line starts with a program name, like the errors of Unix tools: `gzip: …`.
+pub(super) fn has_program_prefix(line: &str) -> bool {
     let is_name = |name: &str| {
         name.chars()
             .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "./_-".contains(c))
@@ -170,9 +173,11 @@ pub(super) fn names_program(line: &str) -> bool {
     line.split_once(": ").is_some_and(|(name, _)| is_name(name))
 }
 
-/// An error after which nothing complains: the other programs of a pipeline go on, and say what they always say.
-pub(super) fn before_chatter<'a>(lines: &[&'a str]) -> Option<&'a str> {
-    let own = lines.iter().rev().filter(|line| !is_beside(line));
-    let last = own.take(CHATTER_MAX + 1).find(|line| complains(line));
-    last.copied().filter(|line| is_marked(line))
+/// Finds an error that is followed only by routine output, as when the other programs in a pipeline continue.
+pub(super) fn last_marked_error<'a>(lines: &[&'a str]) -> Option<&'a str> {
+    let relevant = lines.iter().rev().filter(|line| !is_noise(line));
+    let last = relevant
+        .take(TRAILING_LINES_MAX + 1)
+        .find(|line| suggests_error(line));
+    last.copied().filter(|line| has_error_marker(line))
 }

@@ -1,8 +1,8 @@
 //! Recognises the noise that shells, interpreters and build tools print around an error.
 
-/// How they begin.
-const BEGIN: &[&str] = &[
-    // Python, and what reports on programs in Python.
+/// Prefixes of lines that accompany an error but do not describe it.
+const NOISE_PREFIXES: &[&str] = &[
+    // Python and its monitoring tools.
     "During handling of",
     "The above exception",
     "wandb: ",
@@ -39,7 +39,7 @@ const BEGIN: &[&str] = &[
     "Image              PC ",
     "Default GSL error handler",
     "#",
-    // Compilers and what calls them.
+    // Compilers and build tools.
     "ninja: build stopped",
     "compilation terminated",
     "collect2: error",
@@ -47,7 +47,7 @@ const BEGIN: &[&str] = &[
     "-- Configuring incomplete",
     "See also \"",
     "^",
-    // Tests that passed, whatever they are called.
+    // Passing tests, whose names may contain error keywords.
     "ok ",
     "✔ ",
     "✓ ",
@@ -65,7 +65,7 @@ const BEGIN: &[&str] = &[
     "NOTE: invoking MPI_ABORT",
     "You may or may not see output",
     "exactly when Open MPI",
-    // Workflows.
+    // Workflow engines.
     "Shutting down, this might",
     "Exiting because a job",
     "Complete log",
@@ -88,8 +88,8 @@ const BEGIN: &[&str] = &[
     "Command terminated by",
 ];
 
-/// How lines begin with which a program or script tidies up and says farewell, in small letters.
-const FAREWELL: &[&str] = &[
+/// Lowercase prefixes of cleanup and shutdown messages.
+const SHUTDOWN_PREFIXES: &[&str] = &[
     "clean",
     "removing ",
     "removed ",
@@ -107,13 +107,13 @@ const FAREWELL: &[&str] = &[
     "total time",
 ];
 
-/// Levels at which a log tells of no error.
-const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "WARNING"];
+/// Log levels below error.
+const NON_ERROR_LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "WARNING"];
 
-pub(super) fn is_beside(line: &str) -> bool {
+pub(super) fn is_noise(line: &str) -> bool {
     line.starts_with([' ', '\t'])
         || !line.contains(char::is_alphanumeric)
-        || BEGIN.iter().any(|begin| line.starts_with(begin))
+        || NOISE_PREFIXES.iter().any(|prefix| line.starts_with(prefix))
         || line.contains(": note: ")
         || line.ends_with("to pass options in shebang lines")
         || is_usage(line)
@@ -123,62 +123,66 @@ pub(super) fn is_beside(line: &str) -> bool {
             .any(|advice| line.starts_with(advice))
         || is_bare_stop(line)
         || is_heading(line)
-        || is_trace(line)
+        || is_shell_trace(line)
         || is_source(line)
         || is_frame(line)
         || is_time(line)
-        || is_summary(line)
-        || is_farewell(line)
+        || is_child_exit_report(line)
+        || is_warning_or_shutdown(line)
         || line
             .split(|c: char| !c.is_alphanumeric())
-            .any(|word| LEVELS.contains(&word))
+            .any(|word| NON_ERROR_LEVELS.contains(&word))
 }
 
-/// How a program is used, as it says to one that used it in another way.
+/// Whether the line starts a usage message.
 pub(super) fn is_usage(line: &str) -> bool {
-    let begin = line.get(.."usage:".len());
-    begin.is_some_and(|begin| begin.eq_ignore_ascii_case("usage:"))
+    let prefix = line.get(.."usage:".len());
+    prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case("usage:"))
 }
 
-/// The end of a program in Fortran, with a number at most.
+/// Whether the line is a Fortran stop message with no detail other than an exit code.
 pub(super) fn is_bare_stop(line: &str) -> bool {
     let words = line.trim_end_matches(|c: char| c.is_ascii_digit() || c == ' ');
     ["STOP", "ERROR STOP", "Program aborted. Backtrace:"].contains(&words)
 }
 
-/// Where to read more: `Try 'sort --help' for more information.`
+/// Whether the line points to help: `Try 'sort --help' for more information.`
 fn is_help(line: &str) -> bool {
     let line = line.to_lowercase();
-    // Some put their name before it.
+    // Some tools prefix the hint with their name.
     let text = line.split_once(": ").map_or(&*line, |(_, text)| text);
-    let begins = |text: &str| {
+    let has_hint_prefix = |text: &str| {
         ["try ", "use ", "see ", "run ", "for more "]
             .iter()
-            .any(|begin| text.starts_with(begin))
+            .any(|prefix| text.starts_with(prefix))
     };
-    line.contains("help") && (begins(&line) || begins(text))
+    line.contains("help") && (has_hint_prefix(&line) || has_hint_prefix(text))
 }
 
-fn is_farewell(line: &str) -> bool {
+fn is_warning_or_shutdown(line: &str) -> bool {
     let line = line.to_lowercase();
-    // `Exiting: there is no GPU` gives a reason.
+    // Keep lines that give a reason, such as `Exiting: there is no GPU`.
     let bare = !line.contains(": ");
     line.starts_with("warning")
         || line.contains("warning: ")
-        || bare && FAREWELL.iter().any(|begin| line.starts_with(begin))
+        || bare
+            && SHUTDOWN_PREFIXES
+                .iter()
+                .any(|prefix| line.starts_with(prefix))
 }
 
-/// Such as pytest's `=== 1 failed in 0.03s ===`, and a compiler's `a.c: In function 'main':`.
+/// Whether the line is a heading, such as pytest's `=== 1 failed in 0.03s ===` or a compiler's
+/// `a.c: In function 'main':`.
 fn is_heading(line: &str) -> bool {
     let is_ruled = ["===", "---", "!!!"]
         .iter()
         .any(|rule| line.starts_with(rule));
-    let is_place = line.ends_with(':') && (line.contains(": In ") || line.contains(": At "));
-    is_ruled || is_place || line.starts_with("In file included from ")
+    let is_location = line.ends_with(':') && (line.contains(": In ") || line.contains(": At "));
+    is_ruled || is_location || line.starts_with("In file included from ")
 }
 
-/// What `set -x` writes: `+ rm -r /tmp/x`.
-fn is_trace(line: &str) -> bool {
+/// Whether the line is `set -x` output: `+ rm -r /tmp/x`.
+fn is_shell_trace(line: &str) -> bool {
     let command = line.trim_start_matches('+');
     command.len() < line.len() && command.starts_with(' ')
 }
@@ -200,7 +204,7 @@ fn is_frame(line: &str) -> bool {
         && address.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// What `time` writes, bash's and GNU's.
+/// Whether the line is output of bash's or GNU's `time`.
 fn is_time(line: &str) -> bool {
     let is_amount = |text: &str| {
         text.starts_with(|c: char| c.is_ascii_digit())
@@ -208,20 +212,22 @@ fn is_time(line: &str) -> bool {
                 .chars()
                 .all(|c| c.is_ascii_digit() || ".,ms".contains(c))
     };
-    let of_shell = line
+    let is_shell_time = line
         .split_once(char::is_whitespace)
-        .is_some_and(|(what, amount)| {
-            ["real", "user", "sys"].contains(&what) && is_amount(amount.trim())
+        .is_some_and(|(label, amount)| {
+            ["real", "user", "sys"].contains(&label) && is_amount(amount.trim())
         });
-    of_shell || line.contains("elapsed ") && line.contains("%CPU") || line.contains("pagefaults ")
+    is_shell_time
+        || line.contains("elapsed ") && line.contains("%CPU")
+        || line.contains("pagefaults ")
 }
 
-/// What one program says of another that ended: it has said why itself.
-fn is_summary(line: &str) -> bool {
-    let of = |names: &[&str], says: &[&str]| {
-        names.iter().any(|name| line.starts_with(name)) && says.iter().any(|s| line.contains(s))
+/// Whether the line only reports that a child process failed. The child prints the actual cause.
+fn is_child_exit_report(line: &str) -> bool {
+    let matches_tool = |names: &[&str], phrases: &[&str]| {
+        names.iter().any(|name| line.starts_with(name)) && phrases.iter().any(|s| line.contains(s))
     };
-    of(
+    matches_tool(
         &["make: ", "make[", "gmake: ", "gmake["],
         &[
             "] Error ",
@@ -229,29 +235,29 @@ fn is_summary(line: &str) -> bool {
             "unfinished jobs",
             "because of errors",
         ],
-    ) || of(
+    ) || matches_tool(
         &["tar: ", "tar (child): "],
         &[
             "Exiting with failure status",
             "Error is not recoverable",
             "Child returned status",
         ],
-    ) || of(
+    ) || matches_tool(
         &["srun: ", "slurmstepd: "],
         &["Exited with exit code", "erminat", "CANCELLED"],
-    ) || ["Terminated", "Aborted"].iter().any(|ended| {
-        // By itself, or as `run.sh: line 3: 1234 Terminated    sleep 100`.
-        line.starts_with(ended)
-            || (line.contains(": line ") && line.contains(&format!(" {ended} ")))
+    ) || ["Terminated", "Aborted"].iter().any(|status| {
+        // The word appears alone or as in `run.sh: line 3: 1234 Terminated    sleep 100`.
+        line.starts_with(status)
+            || (line.contains(": line ") && line.contains(&format!(" {status} ")))
     }) || line.ends_with("==ABORTING")
         || is_count(line)
 }
 
-/// What javac and others end with: `2 errors`.
+/// Whether the line is a final count from javac or a similar tool: `2 errors`.
 fn is_count(line: &str) -> bool {
     let count = line.split_once(' ').filter(|(count, _)| {
         let mut digits = count.bytes();
         digits.all(|c| c.is_ascii_digit())
     });
-    count.is_some_and(|(_, of)| ["error", "errors", "warning", "warnings"].contains(&of))
+    count.is_some_and(|(_, noun)| ["error", "errors", "warning", "warnings"].contains(&noun))
 }

@@ -1,26 +1,26 @@
 //! Locates the error in the output of well-known tools.
 
 use super::error_keywords;
-use super::noise_lines::{is_bare_stop, is_beside, is_usage};
+use super::noise_lines::{is_bare_stop, is_noise, is_usage};
 
-/// What Python says of another program that failed and has said why itself.
-const OF_ANOTHER: [&str; 2] = ["CalledProcessError", "ChildFailedError"];
+/// Python exceptions that only report a failed subprocess, which prints its own error.
+const SUBPROCESS_ERRORS: [&str; 2] = ["CalledProcessError", "ChildFailedError"];
 
-/// The lines of a program, as one of the ways to read them takes them.
+/// A program's output lines, as passed to each format parser.
 type Lines<'a, 'l> = &'l [&'a str];
 
-/// The line that names the error, if one does; `said` has no empty lines.
-pub(super) fn told<'a>(said: Lines<'a, '_>) -> Option<&'a str> {
-    let lines = &without_ignored(said)[..];
-    of_tool(lines)
-        .or_else(|| error_keywords::before_chatter(lines))
-        .or_else(|| last(lines, |line| !is_beside(line)))
+/// Returns the line that names the error, if any. `output` must not contain empty lines.
+pub(super) fn locate_error<'a>(output: Lines<'a, '_>) -> Option<&'a str> {
+    let lines = &without_ignored(output)[..];
+    known_tool_error(lines)
+        .or_else(|| error_keywords::last_marked_error(lines))
+        .or_else(|| last(lines, |line| !is_noise(line)))
         .or_else(|| npm(lines))
 }
 
-/// The error in a form that a tool is known to give it.
-pub(super) fn of_tool<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    // Those that report on others come before them.
+/// Finds an error in the format of a well-known tool.
+pub(super) fn known_tool_error<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
+    // Try wrappers before the tools whose output they include.
     pip(lines)
         .or_else(|| after_python(lines))
         .or_else(|| python(lines))
@@ -60,24 +60,27 @@ pub(super) fn of_tool<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
                 .copied()
                 .filter(|line| line.starts_with("***** ERROR"))
         })
-        .or_else(|| misused(lines))
+        .or_else(|| usage_error(lines))
 }
 
 /// The first test that a runner marks as failed: TAP, Perl, Node, Jest, Go, GoogleTest.
 fn failed_test<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     let marks = ["not ok ", "✕ ", "--- FAIL: ", "[  FAILED  ] "];
-    let is_it = |line: &str| {
+    let is_failure = |line: &str| {
         marks.iter().any(|mark| line.starts_with(mark)) && !line.contains(" # ")
             || line.starts_with("#   Failed test")
             || line.starts_with("✖ ") && line.ends_with("ms)")
     };
-    lines.iter().copied().find(|line| is_it(line.trim_start()))
+    lines
+        .iter()
+        .copied()
+        .find(|line| is_failure(line.trim_start()))
 }
 
-/// The field with the error, where the last words are an object on several lines.
+/// Returns the error field if the output ends with a multi-line JSON object.
 fn json<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     let object =
-        &lines[last_at(lines, |line| line == "{").filter(|_| lines.last() == Some(&"}"))?..];
+        &lines[last_index(lines, |line| line == "{").filter(|_| lines.last() == Some(&"}"))?..];
     let field = |name| {
         last(object, |line| {
             line.trim_start().starts_with(&format!("\"{name}\": \""))
@@ -88,12 +91,12 @@ fn json<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .find_map(field)
 }
 
-fn last<'a>(lines: Lines<'a, '_>, is: impl Fn(&str) -> bool) -> Option<&'a str> {
-    lines.iter().copied().rfind(|line| is(line))
+fn last<'a>(lines: Lines<'a, '_>, predicate: impl Fn(&str) -> bool) -> Option<&'a str> {
+    lines.iter().copied().rfind(|line| predicate(line))
 }
 
-fn after<'a>(lines: Lines<'a, '_>, is: impl Fn(&str) -> bool) -> Option<&'a str> {
-    let at = lines.iter().rposition(|line| is(line))?;
+fn after<'a>(lines: Lines<'a, '_>, predicate: impl Fn(&str) -> bool) -> Option<&'a str> {
+    let at = lines.iter().rposition(|line| predicate(line))?;
     lines.get(at + 1).copied()
 }
 
@@ -101,8 +104,8 @@ pub(super) fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 
-/// Python tells of errors that it passes over, such as those in `__del__`, as it does of others. R tells its warnings last, when a
-/// script has ended by itself.
+/// Drops exceptions that Python ignored (such as those in `__del__`), which look like fatal ones.
+/// Also drops the warnings that R prints when a script exits.
 pub(super) fn without_ignored<'a>(lines: Lines<'a, '_>) -> Vec<&'a str> {
     let mut ignored = false;
     let mut kept = Vec::with_capacity(lines.len());
@@ -112,11 +115,11 @@ pub(super) fn without_ignored<'a>(lines: Lines<'a, '_>) -> Vec<&'a str> {
         } else if !ignored {
             kept.push(*line);
         } else if !is_indented(line) && !line.starts_with("Traceback ") {
-            // The error itself is the last of it.
+            // The exception line ends the ignored traceback.
             ignored = false;
         }
     }
-    let warnings = last_at(&kept, |line| line.starts_with("Warning message"));
+    let warnings = last_index(&kept, |line| line.starts_with("Warning message"));
     if let Some(at) = warnings
         .filter(|at| kept[*at + 1..].iter().all(|line| is_r_warning(line)) || kept.len() == *at + 2)
     {
@@ -125,7 +128,7 @@ pub(super) fn without_ignored<'a>(lines: Lines<'a, '_>) -> Vec<&'a str> {
     kept
 }
 
-/// `In f() : few rows`, with a number before it where there are several.
+/// Whether the line is part of an R warning: `In f() : few rows`, numbered if there are several.
 fn is_r_warning(line: &str) -> bool {
     let numbered = line
         .split_once(": ")
@@ -133,28 +136,32 @@ fn is_r_warning(line: &str) -> bool {
     numbered || line.starts_with("In ") || is_indented(line)
 }
 
-/// pip shows what a build said, further in, and then speaks of itself.
+/// pip: searches the indented build output that precedes pip's own messages.
 fn pip<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let end = last_at(lines, |line| line.trim() == "[end of output]")?;
-    let begin = last_at(&lines[..end], |line| line.ends_with(" lines of output]"));
-    let shown = &lines[begin.map_or(0, |at| at + 1)..end];
+    let end = last_index(lines, |line| line.trim() == "[end of output]")?;
+    let start = last_index(&lines[..end], |line| line.ends_with(" lines of output]"));
+    let build_output = &lines[start.map_or(0, |at| at + 1)..end];
     let margin = lines[end].len() - lines[end].trim_start().len();
-    let shown: Vec<&str> = shown.iter().filter_map(|line| line.get(margin..)).collect();
-    told(&shown)
+    let build_output: Vec<&str> = build_output
+        .iter()
+        .filter_map(|line| line.get(margin..))
+        .collect();
+    locate_error(&build_output)
 }
 
-fn last_at(lines: Lines, is: impl Fn(&str) -> bool) -> Option<usize> {
-    lines.iter().rposition(|line| is(line))
+fn last_index(lines: Lines, predicate: impl Fn(&str) -> bool) -> Option<usize> {
+    lines.iter().rposition(|line| predicate(line))
 }
 
-/// The error of another language that came after Python's last.
+/// Finds an R error or Rust panic after the last Python traceback.
 pub(super) fn after_python<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let way = &lines[last_at(lines, |line| line.starts_with("  File \""))?..];
-    let later = &way[way.iter().position(|line| !is_indented(line))? + 1..];
+    let frames = &lines[last_index(lines, |line| line.starts_with("  File \""))?..];
+    let later = &frames[frames.iter().position(|line| !is_indented(line))? + 1..];
     r(later).or_else(|| panic(later))
 }
 
-/// The error behind the way there; rather one of the program itself than one that says that another program failed.
+/// Python: the exception that ends a traceback. Prefers the program's own exception to one that
+/// reports a failed subprocess.
 fn python<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     if lines
         .iter()
@@ -173,53 +180,57 @@ fn python<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     {
         return Some(fatal);
     }
-    let ends = lines.iter().enumerate().filter_map(|(at, line)| {
+    let exceptions = lines.iter().enumerate().filter_map(|(at, line)| {
         let next = lines.get(at + 1..)?;
         let error = || next.iter().copied().find(|line| !is_indented(line));
         line.starts_with("  File \"").then(error).flatten()
     });
-    let ends: Vec<&str> = ends.collect();
-    // Of one that gave up trying, the error before tells why.
-    let own = |line: &&&str| !is_of_another(line) && !line.contains("RetryError[<Future");
-    // The other program has said why before Python tells of it.
-    let other = || {
-        // Of a long way, the beginning may be cut off.
-        let first = |begin| lines.iter().position(|line| line.starts_with(begin));
-        let begin = first("Traceback ").or_else(|| first("  File \""));
-        told(&lines[..begin?])
-            .filter(|line| error_keywords::complains(line) || error_keywords::names_program(line))
+    let exceptions: Vec<&str> = exceptions.collect();
+    // For a `RetryError`, the previous exception gives the cause.
+    let own_error =
+        |line: &&&str| !is_subprocess_report(line) && !line.contains("RetryError[<Future");
+    // A failed subprocess prints its error before Python's traceback.
+    let subprocess_error = || {
+        // The start of a long traceback may be truncated.
+        let position_of = |start| lines.iter().position(|line| line.starts_with(start));
+        let start = position_of("Traceback ").or_else(|| position_of("  File \""));
+        locate_error(&lines[..start?]).filter(|line| {
+            error_keywords::suggests_error(line) || error_keywords::has_program_prefix(line)
+        })
     };
-    let own = ends.iter().rfind(own).copied();
-    own.or_else(other).or(ends.last().copied())
+    let own_error = exceptions.iter().rfind(own_error).copied();
+    own_error
+        .or_else(subprocess_error)
+        .or(exceptions.last().copied())
 }
 
-/// Whether a line is Python's error, or the heading before it, about another program that failed.
-pub(super) fn is_of_another(line: &str) -> bool {
-    line.starts_with("Traceback ") || OF_ANOTHER.iter().any(|name| line.contains(name))
+/// Whether the line is a traceback heading or a Python exception about a failed subprocess.
+pub(super) fn is_subprocess_report(line: &str) -> bool {
+    line.starts_with("Traceback ") || SUBPROCESS_ERRORS.iter().any(|name| line.contains(name))
 }
 
-/// Whether the last of these lines are the way to an error of Python's.
+/// Whether the lines end with the frames of a Python traceback.
 pub(super) fn ends_traceback(lines: Lines) -> bool {
-    let mut way = lines.iter().rev().take_while(|line| is_indented(line));
-    way.any(|line| line.starts_with("  File \""))
+    let mut frames = lines.iter().rev().take_while(|line| is_indented(line));
+    frames.any(|line| line.starts_with("  File \""))
 }
 
-/// Rust: behind the place, or in one line with it.
+/// Rust: the panic message, which follows the location on the same line or the next.
 fn panic<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let at = last_at(lines, |line| line.contains(" panicked at "))?;
+    let at = last_index(lines, |line| line.contains(" panicked at "))?;
     match lines[at] {
-        place if place.ends_with(':') => lines.get(at + 1).copied().or(Some(place)),
+        location if location.ends_with(':') => lines.get(at + 1).copied().or(Some(location)),
         line => Some(line),
     }
 }
 
-/// R: the error, or what caused it; warnings come after it.
+/// R: the error or its cause, skipping the warnings that follow it.
 fn r<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    last_at(lines, |line| line == "Execution halted")?;
-    let at = last_at(lines, |line| {
+    last_index(lines, |line| line == "Execution halted")?;
+    let at = last_index(lines, |line| {
         line.starts_with("! ") || line.starts_with("Error")
     })?;
-    // Which file it is, and why, only the warning after it says.
+    // Only the warning that follows names the file and the reason.
     let is_bare = lines[at..]
         .iter()
         .take(2)
@@ -232,145 +243,154 @@ fn r<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
 /// The first error of a compiler is the cause, and the others often follow from it.
 fn compiler<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     // `a.c:1:5: error: ...`, and `a.ts(1,5): error TS2304: ...`.
-    let names = |line: &str, word| {
+    let has_severity = |line: &str, word| {
         let code = line
             .split_once(word)
             .and_then(|(_, rest)| rest.split_once(": "));
         let is_code = |c: char| c == ' ' || c.is_ascii_uppercase() || c.is_ascii_digit();
         code.is_some_and(|(code, _)| code.chars().all(is_code))
     };
-    // Rust has the place in the next line.
-    let is_placed = |at: usize| {
+    // rustc prints the location on the next line.
+    let has_location = |at: usize| {
         let next = lines.get(at + 1).map(|line| line.trim_start());
         next.is_some_and(|next| next.starts_with("--> "))
     };
     let is_error = |at: usize, line: &str| {
-        names(line, ": error")
-            || names(line, ": fatal error")
-            || line.starts_with("error") && is_placed(at)
+        has_severity(line, ": error")
+            || has_severity(line, ": fatal error")
+            || line.starts_with("error") && has_location(at)
     };
     let mut errors = lines.iter().enumerate();
     errors
-        .find(|(at, line)| is_error(*at, line) && !is_beside(line))
+        .find(|(at, line)| is_error(*at, line) && !is_noise(line))
         .map(|(_, line)| *line)
 }
 
-/// The summary, if it says more than which test it was.
+/// pytest: the summary line if it gives a reason, otherwise the last `E` line.
 fn pytest<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let is_summed = |line: &str| line.starts_with("FAILED ") && line.contains(" - ");
+    let is_summary = |line: &str| line.starts_with("FAILED ") && line.contains(" - ");
     let error = || last(lines, |line| line.starts_with("E   "));
-    last(lines, is_summed).or_else(|| error().map(|line| line[1..].trim_start()))
+    last(lines, is_summary).or_else(|| error().map(|line| line[1..].trim_start()))
 }
 
-/// Perl says at last that it gives up; the first error is the cause.
+/// Perl: the first compilation error. The last line only reports the abort.
 fn perl<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let end = last_at(lines, |line| {
+    let end = last_index(lines, |line| {
         line.starts_with("Execution of ") && line.ends_with(" aborted due to compilation errors.")
     })?;
     let name = lines[end].split(' ').nth(2)?;
-    let place = format!(" at {name} line ");
+    let location = format!(" at {name} line ");
     lines[..end]
         .iter()
         .copied()
-        .find(|line| line.contains(&place))
+        .find(|line| line.contains(&location))
 }
 
-/// Fortran begins what a program prints with one blank, and then says only that it has stopped.
+/// Fortran: the message before a bare `STOP`. Program output is indented by one space.
 fn fortran<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let stop = last_at(lines, is_bare_stop)?;
-    let said = lines[..stop].iter().rev().take(error_keywords::CHATTER_MAX);
-    let mut own = said
+    let stop = last_index(lines, is_bare_stop)?;
+    let preceding = lines[..stop]
+        .iter()
+        .rev()
+        .take(error_keywords::TRAILING_LINES_MAX);
+    let mut candidates = preceding
         .map(|line| line.strip_prefix(' ').unwrap_or(line))
-        .filter(|line| !is_beside(line));
-    let last = own.clone().next();
-    own.find(|line| error_keywords::complains(line)).or(last)
+        .filter(|line| !is_noise(line));
+    let last = candidates.clone().next();
+    candidates
+        .find(|line| error_keywords::suggests_error(line))
+        .or(last)
 }
 
-/// FFmpeg: the part that failed says why, and then each that called it says that it failed too.
+/// FFmpeg: the message of the failed component, which precedes the generic errors of its callers.
 fn ffmpeg<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let end = last_at(lines, |line| {
+    let end = last_index(lines, |line| {
         line == "Conversion failed!" || line.starts_with("Error initializing output stream")
     })?;
-    let follows = |line: &str| {
-        // A filter says why, and then that it is not set up.
+    let is_secondary = |line: &str| {
+        // A filter prints the cause first, followed by this line.
         line.contains("] Failed to configure ")
             || ["Error ", "Could not ", "Failed to "]
                 .iter()
-                .any(|begin| line.starts_with(begin))
+                .any(|prefix| line.starts_with(prefix))
     };
-    let first = last_at(&lines[..end], |line| !follows(line)).map_or(0, |at| at + 1);
-    let of_part = lines[..first]
+    let first = last_index(&lines[..end], |line| !is_secondary(line)).map_or(0, |at| at + 1);
+    let component_error = lines[..first]
         .last()
         .filter(|line| line.starts_with('[') && line.contains(" @ 0x"));
-    match follows(lines[first]) {
-        true => of_part.copied().or(Some(lines[first])),
+    match is_secondary(lines[first]) {
+        true => component_error.copied().or(Some(lines[first])),
         false => last(&lines[..end], |line| {
-            !is_beside(line) && error_keywords::complains(line)
+            !is_noise(line) && error_keywords::suggests_error(line)
         }),
     }
 }
 
-/// Open MPI speaks at length between rules, after the rank that failed has said why.
+/// Open MPI: the failed rank's error, which precedes long notices between horizontal rules.
 fn open_mpi<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     let is_rule = |line: &&str| line.len() == 74 && line.bytes().all(|b| b == b'-');
     let parts = lines.split(is_rule);
     let notices = parts.clone().skip(1).step_by(2);
-    let is_of_mpi = |line: &&str| {
+    let mentions_mpi = |line: &&str| {
         ["MPI", "mpirun", "mpiexec", "prterun"]
             .iter()
             .any(|name| line.contains(name))
     };
     let notice = notices
-        .filter(|notice| notice.iter().any(is_of_mpi))
+        .filter(|notice| notice.iter().any(mentions_mpi))
         .last()?;
-    let own: Vec<&str> = parts.step_by(2).flatten().copied().collect();
-    let error = last(&own, |line| {
-        !is_beside(line) && error_keywords::complains(line) && !line.contains("help")
+    let rank_output: Vec<&str> = parts.step_by(2).flatten().copied().collect();
+    let error = last(&rank_output, |line| {
+        !is_noise(line) && error_keywords::suggests_error(line) && !line.contains("help")
     });
     error.or(notice.first().copied())
 }
 
-/// It goes on with its stacks.
+/// Ghostscript: the line before the stack dump.
 fn ghostscript<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    lines[..last_at(lines, |line| line == "Operand stack:")?]
+    lines[..last_index(lines, |line| line == "Operand stack:")?]
         .last()
         .copied()
 }
 
-/// The gravest of what it points at.
+/// `shellcheck`: the first error, or else the first finding.
 fn shellcheck<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let pointed = lines
+    let caret_lines = lines
         .iter()
         .filter(|line| line.trim_start().starts_with('^'));
-    let findings = pointed.filter_map(|line| Some(&line[line.find(" SC")? + 1..]));
+    let findings = caret_lines.filter_map(|line| Some(&line[line.find(" SC")? + 1..]));
     findings.min_by_key(|finding| !finding.contains("(error)"))
 }
 
-/// It ends with paragraphs of advice.
+/// bzip2: the error before its paragraphs of recovery advice.
 fn bzip2<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     let advises = lines
         .last()?
         .ends_with("undamaged sections of corrupted files.");
-    let is_own = |line: &&str| {
+    let is_bzip2_line = |line: &&str| {
         ["bzip2: ", "bunzip2: ", "bzcat: "]
             .iter()
             .any(|name| line.starts_with(name))
     };
-    lines.iter().copied().find(is_own).filter(|_| advises)
+    lines
+        .iter()
+        .copied()
+        .find(is_bzip2_line)
+        .filter(|_| advises)
 }
 
-/// With `--halt` it names the command, which has said why before.
+/// GNU parallel with `--halt`: the error that the command printed before parallel's notice.
 fn gnu_parallel<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
     let at = lines
         .iter()
         .position(|line| *line == "parallel: This job failed:")?;
-    told(&lines[..at])
+    locate_error(&lines[..at])
 }
 
-/// What was wrong stands before how a program is used, unless an error comes after that.
-fn misused<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let at = last_at(lines, is_usage)?;
-    let is_after = lines[at..]
+/// Finds the error that precedes a usage message, unless another error follows the usage.
+fn usage_error<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
+    let at = last_index(lines, is_usage)?;
+    let has_later_error = lines[at..]
         .iter()
         .any(|line| line.to_lowercase().starts_with("error"));
     let is_banner = |line: &str| {
@@ -380,25 +400,25 @@ fn misused<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
         .iter()
         .any(|field| line.starts_with(field))
     };
-    let wrong = last(&lines[..at], |line| !is_beside(line) && !is_banner(line));
+    let error = last(&lines[..at], |line| !is_noise(line) && !is_banner(line));
     let end = lines.last().copied().filter(|line| !is_indented(line));
     let usage = end
         .filter(|line| line.starts_with("Note: "))
         .map(|_| lines[at]);
-    wrong
+    error
         .filter(|line| line.contains(':'))
         .or(usage)
-        .filter(|_| !is_after)
+        .filter(|_| !has_later_error)
 }
 
 /// npm's own error: the first sentence among codes, numbers and paths.
 fn npm<'a>(lines: Lines<'a, '_>) -> Option<&'a str> {
-    let said = |line: &&'a str| {
+    let sentence = |line: &&'a str| {
         let text = line
             .strip_prefix("npm ERR! ")
             .or(line.strip_prefix("npm error "))?;
         let is_sentence = text.split_whitespace().count() > 2 && !text.starts_with("path ");
         is_sentence.then_some(text)
     };
-    lines.iter().find_map(said)
+    lines.iter().find_map(sentence)
 }

@@ -1,7 +1,7 @@
 //! Recorded output of failing tools, with each command and its expected error line.
 
 pub const RECORDED: &[(&str, &str, &str)] = &[
-    // Compilers: the first error, and not what follows from it.
+    // Compilers: expect the first error, because later ones often result from it.
     (
         "gcc -c src/a.c",
         "src/a.c: In function ‘main’:
@@ -133,7 +133,7 @@ Execution of -e aborted due to compilation errors.
 "#,
         r#"Global symbol "$x" requires explicit package name (did you forget to declare "my $x"?) at -e line 1."#,
     ),
-    // Programs that were called in a wrong way say how it is done, or where that is written.
+    // Usage errors, which come with a usage message or a pointer to the help.
     (
         "sort --nosuch",
         "sort: unrecognized option '--nosuch'
@@ -214,7 +214,7 @@ Usage: load.py FILE
 ",
         "git: 'nosuch' is not a git command. See 'git --help'.",
     ),
-    // Programs that say at last that they end.
+    // Programs that finish with a generic exit message.
     (
         "tar cf x.tar nofile.txt",
         "tar: nofile.txt: Cannot stat: No such file or directory
@@ -285,7 +285,7 @@ Node.js v20.20.2
 ",
         "Error: Cannot find module 'nosuch'",
     ),
-    // Python and its tools: what the other program said, rather than that it failed.
+    // Python and its tools: expect the subprocess's own error rather than the report of its failure.
     (
         "python3 s.py",
         r#"ls: cannot access '/nowhere': No such file or directory

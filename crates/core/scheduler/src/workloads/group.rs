@@ -206,7 +206,7 @@ impl<'a> PendingGroup<'a> {
         let claim = InstanceClaim {
             need,
             since,
-            urgency,
+            priority: urgency,
             count: count - freeing,
             one_per_node: self.workload.is_some_and(|w| w.policy.spread.is_some()),
         };

@@ -30,7 +30,7 @@ pub fn round(w: &mut World, views: &Views) -> (u32, Plan) {
             for p in &plan.placements {
                 let job = w.job(p.job);
                 let no = w.state.node(p.node).unwrap().record().no;
-                assert_eq!(job.lanes_on(no), p.lanes, "{p:?}");
+                assert_eq!(job.lanes_on(no), p.slots, "{p:?}");
             }
             for (job, node) in &plan.recalls {
                 recall(w, *job, *node);

@@ -8,8 +8,8 @@ use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::{Attachments, IsolationSpec, KindSpec, SecretUse, limits};
 
-/// The entries of a field that is a list, or one of them alone.
-pub(super) fn each<T>(
+/// Decodes a field that holds either a list or a single entry.
+pub(super) fn one_or_many<T>(
     top: &Cursor<'_>,
     field: &str,
     read: impl Fn(&Cursor<'_>) -> Result<T, SpecError>,
@@ -24,7 +24,7 @@ pub(super) fn each<T>(
     }
 }
 
-/// With the volumes of both kinds. `kind` is set for a workload.
+/// Decodes all attachments, including path volumes and named volumes. `kind` is set for a workload.
 pub(super) fn attachments(
     top: &Cursor<'_>,
     isolation: IsolationSpec,
@@ -35,18 +35,18 @@ pub(super) fn attachments(
     let mut attached = Attachments {
         network: match top.get("network").and_then(|c| c.as_text()) {
             Some("none") => Vec::new(),
-            _ => each(top, "network", |c| {
+            _ => one_or_many(top, "network", |c| {
                 c.parse("none, internet, or a list of host names and address ranges")
             })?,
         },
         publish: match kind {
             // A workload's ports belong to its policy.
             Some(_) => Vec::new(),
-            None => each(top, "publish", relayed_port)?,
+            None => one_or_many(top, "publish", relayed_port)?,
         },
         services: super::service::grants(top)?,
-        secrets: each(top, "secrets", secret)?,
-        devices: each(top, "devices", |c| c.name())?,
+        secrets: one_or_many(top, "secrets", secret)?,
+        devices: one_or_many(top, "devices", |c| c.name())?,
         volumes,
         paths,
         placement: super::placement::rules(top)?,
@@ -74,10 +74,10 @@ pub(super) fn attachments(
                 "an unsandboxed process cannot join the service network; remove `isolation: none`",
             ));
         }
-        let is_closed = top
+        let network_disabled = top
             .get("network")
             .is_some_and(|c| c.as_text() == Some("none"));
-        if is_closed || attached.has_network() {
+        if network_disabled || attached.has_network() {
             return Err(top.require("isolation")?.error("an unsandboxed process uses the node's network directly: `network`, `publish` and a secret's `host` need a sandbox"));
         }
     }
@@ -121,7 +121,7 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
                 .text("a name", limits::PATH_MAX)?
                 .to_owned(),
             env: field("env", variable)?,
-            file: field("file", volumes::place)?,
+            file: field("file", volumes::normalize_mount_path)?,
             host: field("host", origin)?,
             header: field("header", header)?,
         };
@@ -144,8 +144,8 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
             ));
         }
         (None, None) if secret.env.is_none() => {
-            let usual = secret.name.to_ascii_uppercase().replace(['-', '.'], "_");
-            secret.env = Some(variable(&usual).map_err(|why| c.error(why))?);
+            let default_name = secret.name.to_ascii_uppercase().replace(['-', '.'], "_");
+            secret.env = Some(variable(&default_name).map_err(|why| c.error(why))?);
         }
         (None, _) => {}
     }
@@ -162,16 +162,16 @@ fn variable(name: &str) -> Result<String, String> {
     }
 }
 
-/// With its scheme and port.
+/// Normalises a host to `SCHEME://HOST:PORT`.
 fn origin(text: &str) -> Result<String, String> {
     let (scheme, host) = text.split_once("://").unwrap_or(("https", text));
-    let usual = match scheme {
+    let default_port = match scheme {
         "https" => 443,
         "http" => 80,
         _ => return Err("expected a host name (HTTPS) or http://NAME".to_owned()),
     };
     let mut rule: EgressRule = host.trim_end_matches('/').parse()?;
-    rule.ports.get_or_insert(usual..=usual);
+    rule.ports.get_or_insert(default_port..=default_port);
     match rule.to {
         Destination::Name(_) => Ok(format!("{scheme}://{rule}")),
         _ => Err("expected a host name such as api.example.com; to reach an IP address or the node itself, list it in `network` and pass the secret with `env`".to_owned()),

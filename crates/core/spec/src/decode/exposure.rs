@@ -4,7 +4,7 @@ use core::net::IpAddr;
 
 use prism_types::{PortProtocol, PublishedPort};
 
-use super::attachments::{each, published_port};
+use super::attachments::{one_or_many, published_port};
 use super::health::port;
 use super::service::host_name;
 use crate::cursor::Cursor;
@@ -12,7 +12,7 @@ use crate::error::{SpecError, quoted};
 use crate::{RouteSpec, RouteTls, SecretUse, WorkloadSpec, limits};
 
 pub(super) fn publish(top: &Cursor<'_>) -> Result<Vec<PublishedPort>, SpecError> {
-    let ports = each(top, "publish", published_port)?;
+    let ports = one_or_many(top, "publish", published_port)?;
     for (index, port) in ports.iter().enumerate() {
         let mut earlier = ports[..index].iter();
         if let Some(other) = earlier.find(|other| *other == port || other.conflicts_with(port)) {
@@ -24,7 +24,7 @@ pub(super) fn publish(top: &Cursor<'_>) -> Result<Vec<PublishedPort>, SpecError>
 }
 
 pub(super) fn routes(top: &Cursor<'_>) -> Result<Vec<RouteSpec>, SpecError> {
-    let routes = each(top, "routes", route)?;
+    let routes = one_or_many(top, "routes", route)?;
     for (index, route) in routes.iter().enumerate() {
         let host = &route.host;
         for other in routes[..index].iter().filter(|other| other.host == *host) {

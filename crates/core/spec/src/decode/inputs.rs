@@ -1,7 +1,7 @@
 //! Decodes `inputs`.
 
-use super::attachments::each;
-use super::volumes::place;
+use super::attachments::one_or_many;
+use super::volumes::normalize_mount_path;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::paths::{basename, is_within};
@@ -11,7 +11,7 @@ pub(super) fn inputs(
     top: &Cursor<'_>,
     attached: &Attachments,
 ) -> Result<Vec<BucketInput>, SpecError> {
-    let inputs = each(top, "inputs", input)?;
+    let inputs = one_or_many(top, "inputs", input)?;
     let mut mounts: Vec<&String> = attached.paths.iter().map(|volume| &volume.at).collect();
     mounts.extend(attached.volumes.iter().map(|volume| &volume.at));
     for BucketInput { at, .. } in &inputs {
@@ -54,6 +54,6 @@ fn input(c: &Cursor<'_>) -> Result<BucketInput, SpecError> {
         .transpose()?;
     Ok(BucketInput {
         key: key.to_owned(),
-        at: place(at.unwrap_or(basename(name))).map_err(|why| c.error(why))?,
+        at: normalize_mount_path(at.unwrap_or(basename(name))).map_err(|why| c.error(why))?,
     })
 }

@@ -143,7 +143,7 @@ fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, Spe
     let monitor: Option<MonitorChoice> =
         top.optional("monitor", |c| c.parse("the name of a monitor"))?;
     if monitor == Some(MonitorChoice::Firecracker) {
-        let volumes = super::attachments::each(top, "volumes", |_| Ok(()))?;
+        let volumes = super::attachments::one_or_many(top, "volumes", |_| Ok(()))?;
         if !has_image || !volumes.is_empty() {
             top.reject_fields(&["monitor"], "Firecracker has no virtiofs, which `volumes` and `image: host` need; remove `monitor`")?;
         }
@@ -163,7 +163,7 @@ fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, Spe
 fn docker(top: &Cursor<'_>, image: String, pids: u32) -> Result<KindSpec, SpecError> {
     let message = "a Docker container uses the engine's bridge network, which Prism does not filter; remove this field or use kind: container";
     top.reject_fields(&["network"], message)?;
-    super::attachments::each(top, "secrets", |secret| {
+    super::attachments::one_or_many(top, "secrets", |secret| {
         secret.reject_fields(&["host"], message)
     })?;
     Ok(KindSpec::Docker(DockerSpec {

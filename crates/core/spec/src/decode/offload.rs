@@ -1,6 +1,6 @@
 //! Decodes the fields that send a job to pools and other clusters, and `verify`.
 
-use super::attachments::each;
+use super::attachments::one_or_many;
 use crate::cursor::Cursor;
 use crate::error::SpecError;
 use crate::{NameFilter, OffloadRules, OverflowRule};
@@ -34,7 +34,7 @@ fn overflow(c: &Cursor<'_>) -> Result<OverflowRule, SpecError> {
 }
 
 fn names(owner: &Cursor<'_>, field: &str) -> Result<NameFilter, SpecError> {
-    let entries = each(owner, field, |c| match c.as_text() {
+    let entries = one_or_many(owner, field, |c| match c.as_text() {
         Some(NameFilter::ANY) => Ok(NameFilter::ANY.to_owned()),
         _ => Ok(c.name()?.to_string()),
     })?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_types::{Bytes, nearest};
 
-use super::attachments::each;
+use super::attachments::one_or_many;
 use super::{container_path, files, host_name};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
@@ -41,19 +41,19 @@ pub(super) fn options(top: &Cursor<'_>, kind: &KindSpec) -> Result<ContainerOpti
     Ok(ContainerOptions {
         hostname: top.optional("hostname", |c| name(c, UTS_NAME_MAX))?,
         domainname: top.optional("domainname", |c| name(c, UTS_NAME_MAX))?,
-        extra_hosts: each(top, "extra_hosts", extra_host)?,
-        dns: each(top, "dns", |c| c.parse("an IP address"))?,
-        dns_search: each(top, "dns_search", |c| match c.as_text() {
+        extra_hosts: one_or_many(top, "extra_hosts", extra_host)?,
+        dns: one_or_many(top, "dns", |c| c.parse("an IP address"))?,
+        dns_search: one_or_many(top, "dns_search", |c| match c.as_text() {
             // Docker's way to clear the search list.
             Some(".") => Ok(".".to_owned()),
             _ => name(c, limits::HOST_NAME_MAX),
         })?,
         read_only: flag(top, "read_only")?,
-        tmpfs: each(top, "tmpfs", |c| tmpfs(c, kind))?,
+        tmpfs: one_or_many(top, "tmpfs", |c| tmpfs(c, kind))?,
         shm_size: top.optional("shm_size", size)?,
         ulimits: top.optional("ulimits", ulimits)?.unwrap_or_default(),
-        cap_add: each(top, "cap_add", capability)?,
-        cap_drop: each(top, "cap_drop", capability)?,
+        cap_add: one_or_many(top, "cap_add", capability)?,
+        cap_drop: one_or_many(top, "cap_drop", capability)?,
         no_new_privileges: flag(top, "no_new_privileges")?,
         tty: flag(top, "tty")?,
         stdin_open: flag(top, "stdin_open")?,

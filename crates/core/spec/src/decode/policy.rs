@@ -1,6 +1,6 @@
 //! Decodes a workload's `replicas`, `spread`, `priority`, `update` and `scale`.
 
-use super::attachments::each;
+use super::attachments::one_or_many;
 use super::{common, exposure, files, health};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
@@ -41,9 +41,9 @@ pub(super) fn policy(top: &Cursor<'_>) -> Result<WorkloadPolicy, SpecError> {
         update: top.optional("update", update)?.unwrap_or_default(),
         scale: top.optional("scale", scale)?,
         publish: exposure::publish(top)?,
-        proxy_protocol: each(top, "proxy_protocol", health::port)?,
+        proxy_protocol: one_or_many(top, "proxy_protocol", health::port)?,
         routes: exposure::routes(top)?,
-        allow_namespaces: each(top, "allow_namespaces", |c| c.name())?,
+        allow_namespaces: one_or_many(top, "allow_namespaces", |c| c.name())?,
         colocate: top.optional("colocate", |c| c.name())?,
         one_shot: false,
     })

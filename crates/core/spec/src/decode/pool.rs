@@ -2,7 +2,7 @@
 
 use prism_types::{Millis, Resources};
 
-use super::attachments::each;
+use super::attachments::one_or_many;
 use super::{common, files, provider};
 use crate::cursor::Cursor;
 use crate::error::SpecError;
@@ -63,7 +63,7 @@ pub(crate) fn pool(top: &Cursor<'_>) -> Result<PoolSpec, SpecError> {
         max_lifetime: duration(top, "max_lifetime", 12 * HOUR)?,
         join_timeout: duration(top, "join_timeout", join_timeout)?,
         listing_delay: duration(top, "listing_delay", listing_delay)?,
-        namespaces: each(top, "namespaces", |c| c.name())?,
+        namespaces: one_or_many(top, "namespaces", |c| c.name())?,
         secret_namespace: match top.get("secret_namespace") {
             Some(c) => c.name()?,
             None => "default".parse().expect("it is a valid name"),
@@ -114,7 +114,7 @@ fn worker(table: &Cursor<'_>) -> Result<PoolWorkerSpec, SpecError> {
     let script = |c: &Cursor<'_>| Ok(c.scalar("shell commands", SCRIPT_MAX)?.to_owned());
     Ok(PoolWorkerSpec {
         program: table.optional("program", line)?.unwrap_or(default.program),
-        join: each(table, "join", address)?,
+        join: one_or_many(table, "join", address)?,
         args: table
             .optional("args", files::arguments)?
             .unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! Decodes `project`, `python`, `environments`, `trees`, `outputs` and `repeat`.
 
-use super::attachments::each;
-use super::volumes::place;
+use super::attachments::one_or_many;
+use super::volumes::normalize_mount_path;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::{
@@ -18,16 +18,16 @@ pub(super) fn project(top: &Cursor<'_>, attached: &Attachments) -> Result<Projec
             )?;
             c.require("paths")?;
             Outputs {
-                paths: each(&c, "paths", output)?,
+                paths: one_or_many(&c, "paths", output)?,
                 on_failure: c.get("on_failure").map_or(Ok(false), |c| c.boolean())?,
             }
         }
         None => Outputs {
-            paths: each(top, "outputs", output)?,
+            paths: one_or_many(top, "outputs", output)?,
             on_failure: false,
         },
     };
-    let trees = each(top, "trees", tree)?;
+    let trees = one_or_many(top, "trees", tree)?;
     if trees.len() > limits::VOLUMES_MAX {
         return Err(top.require("trees")?.error(format!(
             "too many trees; the limit is {}",
@@ -51,29 +51,29 @@ fn output(c: &Cursor<'_>, attached: &Attachments) -> Result<String, SpecError> {
         }
     };
     let path = with_wildcards(&path).map_err(|why| c.error(why))?;
-    let whole = format!("{TASK_DIR}/{path}/");
+    let absolute = format!("{TASK_DIR}/{path}/");
     let mut scratch = attached
         .volumes
         .iter()
         .filter(|v| v.size.is_some() && !v.keep);
-    if let Some(volume) = scratch.find(|v| v.at.starts_with(&whole)) {
+    if let Some(volume) = scratch.find(|v| v.at.starts_with(&absolute)) {
         return Err(c.error(format!(
             "files in the volume at {} would not be saved as outputs: mount the volume outside this path",
             volume.at
         )));
     }
-    let mut places = attached
+    let mut mount_points = attached
         .paths
         .iter()
         .map(|v| &v.at)
         .chain(attached.volumes.iter().map(|v| &v.at));
-    match places.find(|at| whole.starts_with(&format!("{at}/"))) {
+    match mount_points.find(|at| absolute.starts_with(&format!("{at}/"))) {
         Some(at) => Err(c.error(format!("{} is in the shared volume at {at}, which already stores it: remove either the output or the volume", quoted(&path)))),
         None => Ok(path),
     }
 }
 
-/// `model_{lr}.pt` as `model_*.pt`: a task has written only its own.
+/// Converts `model_{lr}.pt` to `model_*.pt`. This is safe because each task's directory contains only its own outputs.
 fn with_wildcards(mut rest: &str) -> Result<String, &'static str> {
     let mut path = String::new();
     while let Some((before, (name, after))) = rest
@@ -108,7 +108,7 @@ fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
         .transpose()?
     {
         None | Some(TASK_DIR) => TASK_DIR.to_owned(),
-        Some(at) => place(at).map_err(|why| c.error(why))?,
+        Some(at) => normalize_mount_path(at).map_err(|why| c.error(why))?,
     };
     Ok(TreeSpec {
         at,
@@ -121,16 +121,16 @@ fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
 }
 
 pub(super) fn local(top: &Cursor<'_>) -> Result<LocalInputs, SpecError> {
-    let folder = |c: &Cursor<'_>| {
+    let dir = |c: &Cursor<'_>| {
         match c.request {
         true => Err(c.error("the server cannot read directories on your machine: upload their files to /contents and list them in `trees`")),
         false => Ok(c.scalar("a directory", limits::PATH_MAX)?.to_owned()),
     }
     };
     Ok(LocalInputs {
-        project: top.get("project").map(|c| folder(&c)).transpose()?,
-        python: top.get("python").map(|c| folder(&c)).transpose()?,
-        environments: each(top, "environments", folder)?,
+        project: top.get("project").map(|c| dir(&c)).transpose()?,
+        python: top.get("python").map(|c| dir(&c)).transpose()?,
+        environments: one_or_many(top, "environments", dir)?,
         ..LocalInputs::default()
     })
 }

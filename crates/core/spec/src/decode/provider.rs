@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::attachments::each;
+use super::attachments::one_or_many;
 use super::pool::line;
 use super::{common, files};
 use crate::cursor::Cursor;
@@ -68,7 +68,7 @@ fn ec2(table: &Cursor<'_>) -> Result<Ec2Spec, SpecError> {
         spot: table.optional("spot", |c| c.boolean())? == Some(true),
         max_price: table.optional("max_price", price)?,
         subnet: table.optional("subnet", line)?,
-        security_groups: each(table, "security_groups", line)?,
+        security_groups: one_or_many(table, "security_groups", line)?,
         key_name: table.optional("key_name", line)?,
         instance_profile: table.optional("instance_profile", line)?,
         endpoint: table.optional("endpoint", url)?,
@@ -117,7 +117,7 @@ fn command(table: &Cursor<'_>) -> Result<ProviderCommandSpec, SpecError> {
         "a table of run, env and secrets",
         &["run", "env", "secrets"],
     )?;
-    let run = each(table, "run", line)?;
+    let run = one_or_many(table, "run", line)?;
     if run.is_empty() {
         return Err(table.error("expected `run`, with a program and its arguments"));
     }

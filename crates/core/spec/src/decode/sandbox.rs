@@ -36,12 +36,12 @@ const FIELDS: &[&str] = &[
     "constraints",
 ];
 
-/// How long a sandbox of a request lives that does not say: one hour. One of a file lives until it is removed.
-pub(super) const OF_REQUESTS: Option<Millis> = Some(Millis(3_600_000));
+/// Default lifetime of a sandbox created by an API request: one hour. Sandboxes from spec files have no default limit.
+pub(super) const DEFAULT_API_LIFETIME: Option<Millis> = Some(Millis(3_600_000));
 
 pub(super) fn sandbox(
     top: &Cursor<'_>,
-    unless_said: Option<Millis>,
+    default_timeout: Option<Millis>,
 ) -> Result<SandboxSpec, SpecError> {
     top.check_fields("a table of sandbox fields", FIELDS)?;
     let name = match (top.get("sandbox"), top.get("name")) {
@@ -74,7 +74,7 @@ pub(super) fn sandbox(
         pids: common::pids(top)?,
         env: common::env(top)?,
         timeout: match top.get_or_null("timeout") {
-            None => unless_said,
+            None => default_timeout,
             Some(c) if c.is_null() => None,
             Some(c) => Some(c.duration()?).filter(|t| t.0 > 0),
         },

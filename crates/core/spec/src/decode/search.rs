@@ -9,10 +9,10 @@ use crate::search::{Hyperband, Method, Plan, Population};
 use crate::sweep::{Dimension, Search};
 use crate::values::{get, object, values};
 
-const WHAT: &str = "grid, or {random: N, seed: S}, {list: [...]}, {bayes: N}, {hyperband: {resource, max}} or {population: {size, generations}}";
-const DRAWING: [&str; 4] = ["random", "bayes", "hyperband", "population"];
+const EXPECTED_FORMS: &str = "grid, or {random: N, seed: S}, {list: [...]}, {bayes: N}, {hyperband: {resource, max}} or {population: {size, generations}}";
+const SAMPLING_METHODS: [&str; 4] = ["random", "bayes", "hyperband", "population"];
 
-/// A number, or its digits where a client would round it.
+/// Decodes a seed given as a number, or as text by clients that would round large numbers.
 fn seed(c: &Cursor<'_>) -> Result<i64, SpecError> {
     let written = c
         .get("written")
@@ -22,77 +22,81 @@ fn seed(c: &Cursor<'_>) -> Result<i64, SpecError> {
         .map_or_else(|| c.integer(0, i64::MAX), Ok)
 }
 
-/// The space and the search; a grid where nothing is said.
+/// Decodes the space and the search method, which defaults to a grid.
 pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Search), SpecError> {
-    let said = top.get("search");
-    let table = said.as_ref().filter(|c| c.as_text() != Some("grid"));
+    let field = top.get("search");
+    let table = field.as_ref().filter(|c| c.as_text() != Some("grid"));
     let (mut parameters, mut plan) = (Parameters::default(), Plan::default());
     if let Some(c) = table {
         if let Some(word) = c.as_text() {
-            return Err(c.error(format!("expected {WHAT}, found {}", quoted(word))));
+            return Err(c.error(format!("expected {EXPECTED_FORMS}, found {}", quoted(word))));
         }
-        c.check_fields(WHAT, &[&["grid", "list", "seed"][..], &DRAWING].concat())?;
+        c.check_fields(
+            EXPECTED_FORMS,
+            &[&["grid", "list", "seed"][..], &SAMPLING_METHODS].concat(),
+        )?;
         let seed = c.get("seed").map_or(Ok(0), |c| seed(&c))?;
         plan.seed = seed.unsigned_abs();
         if let Some(list) = c.get("list") {
-            plan.given = given(&list, &mut parameters)?;
+            plan.given = listed_points(&list, &mut parameters)?;
         }
     }
-    let drawn = table.is_some_and(|c| DRAWING.iter().any(|name| c.get(name).is_some()));
+    let is_sampled =
+        table.is_some_and(|c| SAMPLING_METHODS.iter().any(|name| c.get(name).is_some()));
     if let Some(c) = top.get("space") {
         parameters.read((&c, top.get("parameters")), |name| {
-            drawn || is_listed(&plan.given, name)
+            is_sampled || is_listed(&plan.given, name)
         })?;
     }
     if let Some(c) = table {
         plan.method = method(c, &parameters.space)?;
     }
-    let c = said.as_ref().unwrap_or(top);
-    if let Some(own) = plan.method.own_parameter() {
-        let is_taken = parameters.has(own);
-        parameters.name(own, c)?;
+    let c = field.as_ref().unwrap_or(top);
+    if let Some(reserved) = plan.method.injected_parameter() {
+        let is_taken = parameters.has(reserved);
+        parameters.name(reserved, c)?;
         if is_taken {
             return Err(c.error(format!(
-                "the search sets {own} itself: remove it from `space` and `list`"
+                "the search sets {reserved} itself: remove it from `space` and `list`"
             )));
         }
     }
     plan.conditions = parameters.conditions;
-    let search = simplest(plan, &parameters.space).map_err(|why| c.error(why))?;
+    let search = simplify(plan, &parameters.space).map_err(|why| c.error(why))?;
     Ok((parameters.space, search))
 }
 
-/// Whether there is a list, and each of its points has a parameter.
-fn is_listed(given: &[String], name: &str) -> bool {
-    !given.is_empty()
-        && given
+/// Whether the point list is non-empty and every point sets `name`.
+fn is_listed(listed_points: &[String], name: &str) -> bool {
+    !listed_points.is_empty()
+        && listed_points
             .iter()
             .all(|point| get(&values(point), name).is_some())
 }
 
-/// A plan only where points do not follow from their numbers.
-fn simplest(mut plan: Plan, space: &Space) -> Result<Search, String> {
-    let endless = |d: &Dimension| d.grid_len() == 0 && plan.method == Method::Grid;
+/// Chooses the simplest representation. A plan is needed only if points cannot be computed from their index.
+fn simplify(mut plan: Plan, space: &Space) -> Result<Search, String> {
+    let is_continuous = |d: &Dimension| d.grid_len() == 0 && plan.method == Method::Grid;
     if let Some((name, _)) = space
         .iter()
-        .find(|(name, d)| endless(d) && !is_listed(&plan.given, name))
+        .find(|(name, d)| is_continuous(d) && !is_listed(&plan.given, name))
     {
         return Err(format!(
             "a grid cannot cover the continuous parameter {name}: give it steps: N, or add search: {{random: N, seed: S}}"
         ));
     }
-    // Draws of these repeat.
-    let rounds = space
+    // Log ranges are rounded, so their samples can repeat.
+    let is_rounded = space
         .iter()
         .any(|(_, d)| matches!(d, Dimension::LogRange { .. }));
-    let is_simple = plan.given.is_empty() && plan.conditions.is_empty() && !rounds;
+    let is_simple = plan.given.is_empty() && plan.conditions.is_empty() && !is_rounded;
     let grid = space
         .iter()
         .fold(1u64, |n, (_, d)| n.saturating_mul(d.grid_len()));
-    let most = limits::POINTS_MAX;
+    let max = limits::POINTS_MAX;
     match plan.method {
-        Method::Grid if is_simple && grid > u64::from(most) => Err(format!(
-            "the grid has {grid} points; the limit is {most}: use fewer values, or search: {{random: N, seed: S}}"
+        Method::Grid if is_simple && grid > u64::from(max) => Err(format!(
+            "the grid has {grid} points; the limit is {max}: use fewer values, or search: {{random: N, seed: S}}"
         )),
         Method::Grid if is_simple => Ok(Search::Grid),
         Method::Random(points) if is_simple => Ok(Search::Random {
@@ -100,29 +104,29 @@ fn simplest(mut plan: Plan, space: &Space) -> Result<Search, String> {
             seed: plan.seed,
         }),
         _ => {
-            spelt_alike(&plan, space)?;
+            check_number_spelling(&plan, space)?;
             plan.list(space)?;
-            takes_list(&plan, space)?;
+            check_listed_points(&plan, space)?;
             Ok(Search::Planned(Box::new(plan)))
         }
     }
 }
 
-/// Refuses a listed number that would miss a condition only by how it is written.
-fn spelt_alike(plan: &Plan, space: &Space) -> Result<(), String> {
+/// Rejects a listed number that fails a `when` condition only because it is spelled differently.
+fn check_number_spelling(plan: &Plan, space: &Space) -> Result<(), String> {
     let number = |text: &str| text.parse::<f64>().ok();
     for point in plan.given.iter().map(|point| values(point)) {
-        for (name, among) in plan.conditions.iter().flat_map(|c| &c.when) {
+        for (name, allowed) in plan.conditions.iter().flat_map(|c| &c.when) {
             let Some(value) = get(&point, name)
-                .filter(|v| number(v).is_some() && among.iter().all(|one| one != v))
+                .filter(|v| number(v).is_some() && allowed.iter().all(|one| one != v))
             else {
                 continue;
             };
-            // `3.1` beside `3.10` is meant.
+            // If the value is a declared choice, a difference such as `3.1` and `3.10` is intentional.
             let is_choice = space.iter().any(|(n, d)| {
                 n == name && matches!(d, Dimension::Choice(_)) && d.unit_of(value).is_some()
             });
-            if let Some(other) = among
+            if let Some(other) = allowed
                 .iter()
                 .find(|one| number(one) == number(value) && !is_choice)
             {
@@ -135,20 +139,20 @@ fn spelt_alike(plan: &Plan, space: &Space) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a search that draws can begin with the points that the file lists.
-fn takes_list(plan: &Plan, space: &Space) -> Result<(), String> {
-    let room = match plan.method {
+/// Checks that a sampling search can start with the listed points.
+fn check_listed_points(plan: &Plan, space: &Space) -> Result<(), String> {
+    let initial_count = match plan.method {
         Method::Grid => return Ok(()),
-        _ => plan.open_beams(0).unwrap_or(plan.point_count()),
+        _ => plan.runnable_beams(0).unwrap_or(plan.point_count()),
     };
-    if plan.given.len() > room as usize {
+    if plan.given.len() > initial_count as usize {
         return Err(format!(
-            "the list has {} points, but the search starts only {room}",
+            "the list has {} points, but the search starts only {initial_count}",
             plan.given.len()
         ));
     }
     let is_known = |name: &str| {
-        space.iter().any(|(n, _)| n == name) || plan.method.own_parameter() == Some(name)
+        space.iter().any(|(n, _)| n == name) || plan.method.injected_parameter() == Some(name)
     };
     match plan.parameters.iter().find(|name| !is_known(name)) {
         Some(name) => Err(format!(
@@ -158,7 +162,7 @@ fn takes_list(plan: &Plan, space: &Space) -> Result<(), String> {
     }
 }
 
-fn given(list: &Cursor<'_>, parameters: &mut Parameters) -> Result<Vec<String>, SpecError> {
+fn listed_points(list: &Cursor<'_>, parameters: &mut Parameters) -> Result<Vec<String>, SpecError> {
     let mut points = Vec::new();
     for item in list.items("a list of points", limits::CHOICES_MAX)? {
         let mut point = Vec::new();
@@ -176,14 +180,14 @@ fn given(list: &Cursor<'_>, parameters: &mut Parameters) -> Result<Vec<String>, 
 }
 
 fn method(c: &Cursor<'_>, space: &Space) -> Result<Method, SpecError> {
-    match (c.get("grid"), DRAWING.map(|name| c.get(name))) {
+    match (c.get("grid"), SAMPLING_METHODS.map(|name| c.get(name))) {
         (Some(on), [None, None, None, None]) if on.is_true() => Ok(Method::Grid),
         (None, [None, None, None, None]) if c.get("list").is_some() => Ok(Method::Grid),
         (None, [Some(n), None, None, None]) => n.count(1, limits::POINTS_MAX).map(Method::Random),
         (None, [None, Some(n), None, None]) => n.count(1, ADAPTIVE_BEAMS_MAX).map(Method::Bayes),
         (None, [None, None, Some(h), None]) => hyperband(&h).map(Method::Hyperband),
         (None, [None, None, None, Some(p)]) => population(&p, space).map(Method::Population),
-        _ => Err(c.error(format!("expected {WHAT}"))),
+        _ => Err(c.error(format!("expected {EXPECTED_FORMS}"))),
     }
 }
 
@@ -224,7 +228,8 @@ fn population(c: &Cursor<'_>, space: &Space) -> Result<Population, SpecError> {
             .items("a list of parameters", limits::PARAMETERS_MAX)?
             .map(known)
             .collect::<Result<_, _>>()?,
-        // Whole numbers and choices are often the shape of the model, which a checkpoint fixes.
+        // By default, mutate only continuous parameters. Integers and choices often define the
+        // model's shape, which must match the checkpoint.
         None => {
             let is_real = |d: &Dimension| {
                 matches!(d, Dimension::Uniform { .. } | Dimension::LogUniform { .. })

@@ -2,7 +2,7 @@
 
 use prism_types::Name;
 
-use super::attachments::each;
+use super::attachments::one_or_many;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::{DependencyCondition, ServiceSpec, WorkloadDependency, limits};
@@ -12,7 +12,7 @@ pub(super) fn service(top: &Cursor<'_>, name: &Name) -> Result<ServiceSpec, Spec
     Ok(ServiceSpec {
         ports: match all_ports {
             true => Vec::new(),
-            false => each(top, "ports", |c| c.parse("a port such as 8000 or 53/udp"))?,
+            false => one_or_many(top, "ports", |c| c.parse("a port such as 8000 or 53/udp"))?,
         },
         all_ports,
         isolated: is_word(top, "services", "none"),
@@ -30,7 +30,7 @@ pub(super) fn grants(top: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
     if is_word(top, "services", "none") {
         return Ok(Vec::new());
     }
-    let mut grants = each(top, "services", grant)?;
+    let mut grants = one_or_many(top, "services", grant)?;
     grants.sort();
     grants.dedup();
     Ok(grants)
@@ -50,7 +50,7 @@ fn grant(c: &Cursor<'_>) -> Result<String, SpecError> {
 }
 
 fn dependencies(top: &Cursor<'_>, own: &Name) -> Result<Vec<WorkloadDependency>, SpecError> {
-    let all = each(top, "depends_on", dependency)?;
+    let all = one_or_many(top, "depends_on", dependency)?;
     for (index, WorkloadDependency { workload, .. }) in all.iter().enumerate() {
         let problem = if workload == own {
             "cannot depend on itself"

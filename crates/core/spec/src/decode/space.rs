@@ -12,28 +12,28 @@ use crate::search::Condition;
 use crate::sweep::Dimension;
 use crate::values::unquoted;
 
-/// The parameters of a sweep, as far as they were read.
+/// The sweep parameters decoded so far.
 #[derive(Default)]
 pub(super) struct Parameters {
     pub space: Vec<(String, Dimension)>,
     pub conditions: Vec<Condition>,
-    /// Names by their variables.
+    /// Parameter names, keyed by their environment variable.
     names: BTreeMap<String, String>,
 }
 
 impl Parameters {
-    /// Reads `space`. A parameter that `is_free` of the grid needs no steps.
+    /// Decodes `space`. Parameters for which `is_off_grid` returns true need no `steps`.
     pub fn read(
         &mut self,
         (table, order): (&Cursor<'_>, Option<Cursor<'_>>),
-        is_free: impl Fn(&str) -> bool,
+        is_off_grid: impl Fn(&str) -> bool,
     ) -> Result<(), SpecError> {
         let entries = table.entries("a table of parameters")?;
         if entries.len() > limits::PARAMETERS_MAX {
-            let most = limits::PARAMETERS_MAX;
-            return Err(table.error(format!("{} parameters; the limit is {most}", entries.len())));
+            let max = limits::PARAMETERS_MAX;
+            return Err(table.error(format!("{} parameters; the limit is {max}", entries.len())));
         }
-        // Draws go by the order of parameters, which many writers of JSON do not keep.
+        // Sampling depends on the parameter order, which many JSON encoders do not preserve.
         let mut rest: Vec<_> = entries.iter().collect();
         if let Some(order) = order {
             let names = order.items("a list of the names in space", limits::PARAMETERS_MAX)?;
@@ -57,7 +57,7 @@ impl Parameters {
                 .position(|entry| table.enter(entry).get("when").is_none_or(is_ready));
             let entry = rest.remove(next.unwrap_or(0));
             let c = table.enter(entry);
-            let dimension = dimension(&c, is_free(&entry.key))?;
+            let dimension = dimension(&c, is_off_grid(&entry.key))?;
             let otherwise = c.get_or_null("else").map(|c| value(&c)).transpose()?;
             match c.get("when") {
                 Some(when) => self.conditions.push(Condition {
@@ -80,7 +80,7 @@ impl Parameters {
             .is_some_and(|known| known == name)
     }
 
-    /// Takes the name of a parameter, which may be known.
+    /// Validates and registers a parameter name. Registering the same name again is allowed.
     pub fn name(&mut self, name: &str, c: &Cursor<'_>) -> Result<(), SpecError> {
         if !is_identifier(&name.replace(['.', '-'], "0"), 128) {
             return Err(c.error(format!(
@@ -104,7 +104,7 @@ impl Parameters {
         }
     }
 
-    /// `{optimizer: sgd}`, or with a list of values.
+    /// Decodes a condition such as `{optimizer: sgd}`. Each value may also be a list.
     fn when(&self, table: &Cursor<'_>) -> Result<Vec<(String, Vec<String>)>, SpecError> {
         let mut when = Vec::new();
         for entry in table.entries("a table such as {optimizer: sgd}")? {
@@ -117,57 +117,65 @@ impl Parameters {
                     quoted(&name)
                 )));
             }
-            let mut among = if c.is_list() {
-                listed(&c)?
+            let mut allowed = if c.is_list() {
+                value_list(&c)?
             } else {
                 vec![value(&c)?]
             };
             if let Some((_, other)) = self.space.iter().find(|(known, _)| *known == name) {
                 if let Dimension::Choice(all) = other {
-                    // `0.01` means the `1e-2` of the list.
-                    for one in among.iter_mut().filter(|one| !all.contains(one)) {
+                    // Match `0.01` to a choice that is written as `1e-2`.
+                    for candidate in allowed
+                        .iter_mut()
+                        .filter(|candidate| !all.contains(candidate))
+                    {
                         let is_same = |known: &&String| {
-                            format!("{known}{one}").contains(['e', 'E'])
-                                && known.parse::<f64>().is_ok_and(|n| one.parse() == Ok(n))
+                            format!("{known}{candidate}").contains(['e', 'E'])
+                                && known
+                                    .parse::<f64>()
+                                    .is_ok_and(|n| candidate.parse() == Ok(n))
                         };
                         if let Some(known) = all.iter().find(is_same) {
-                            one.clone_from(known);
+                            candidate.clone_from(known);
                         }
                     }
                 }
                 if other.is_real_valued() {
-                    // `1` means the `1.0` of a rule.
-                    for one in &mut among {
-                        if let Some(number) =
-                            one.parse().ok().and_then(serde_json::Number::from_f64)
+                    // Match `1` to the `1.0` that a continuous range generates.
+                    for candidate in &mut allowed {
+                        if let Some(number) = candidate
+                            .parse()
+                            .ok()
+                            .and_then(serde_json::Number::from_f64)
                         {
-                            *one = number.to_string();
+                            *candidate = number.to_string();
                         }
                     }
                 }
-                let has = |one: &String| {
+                let is_possible = |candidate: &String| {
                     other
-                        .unit_of(one)
-                        .is_some_and(|unit| other.at_unit(unit.clamp(0.0, 1.0)) == *one)
+                        .unit_of(candidate)
+                        .is_some_and(|unit| other.at_unit(unit.clamp(0.0, 1.0)) == *candidate)
                 };
-                if let Some(never) = among.iter().find(|one| !has(one)) {
-                    let spelt = spelt_otherwise(other, never).map_or(String::new(), |known| {
-                        format!(": its list of values spells it {known}")
-                    });
+                if let Some(impossible) = allowed.iter().find(|candidate| !is_possible(candidate)) {
+                    let hint = find_equal_choice(other, impossible)
+                        .map_or(String::new(), |known| {
+                            format!(": its list of values spells it {known}")
+                        });
                     return Err(c.error(format!(
-                        "{name} is never {}{spelt}",
-                        quoted(&unquoted(never))
+                        "{name} is never {}{hint}",
+                        quoted(&unquoted(impossible))
                     )));
                 }
             }
-            when.push((name, among));
+            when.push((name, allowed));
         }
         Ok(when)
     }
 }
 
-/// The value of a list that is the same number.
-fn spelt_otherwise<'a>(values: &'a Dimension, value: &str) -> Option<&'a String> {
+/// Finds a choice that is numerically equal to `value`.
+fn find_equal_choice<'a>(values: &'a Dimension, value: &str) -> Option<&'a String> {
     let (Dimension::Choice(all), Ok(number)) = (values, value.parse::<f64>()) else {
         return None;
     };
@@ -176,7 +184,7 @@ fn spelt_otherwise<'a>(values: &'a Dimension, value: &str) -> Option<&'a String>
 
 const FORMS: &str = "a value, a list of values, or one of {choice: [...]}, {range: [from, to, step]}, {log_range: [from, to]}, {uniform: [low, high]} and {log_uniform: [low, high]}";
 
-fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
+fn dimension(c: &Cursor<'_>, is_sampled: bool) -> Result<Dimension, SpecError> {
     if c.is_list() {
         return choice(c);
     }
@@ -198,7 +206,7 @@ fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
         ],
     )?;
     if let Some(form) = c.get("log_range") {
-        return spaced::log_range(c, &form, drawn);
+        return spaced::log_range(c, &form, is_sampled);
     }
     if let Some(step) = c.get("step") {
         return spaced::by_step(c, &step);
@@ -227,19 +235,19 @@ fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
 }
 
 fn choice(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
-    listed(c).map(Dimension::Choice)
+    value_list(c).map(Dimension::Choice)
 }
 
-/// One value, as JSON.
+/// Decodes one value to JSON text.
 pub(super) fn value(c: &Cursor<'_>) -> Result<String, SpecError> {
     match c.get("written") {
-        // As this product writes a number that JSON would write in another way.
-        Some(text) => written(&text),
+        // Prism uses `written` to preserve a number's spelling, which JSON encoders would change.
+        Some(text) => verbatim_value(&text),
         None => c.json_value("a string, number, boolean, null, or a list of these"),
     }
 }
 
-fn listed(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
+fn value_list(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
     let items = c.items("a list of values", limits::CHOICES_MAX)?;
     let values = items
         .map(|item| value(&item))
@@ -250,7 +258,7 @@ fn listed(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
     Ok(values)
 }
 
-fn written(c: &Cursor<'_>) -> Result<String, SpecError> {
+fn verbatim_value(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a number", 4_096)?;
     match serde_json::from_str::<serde_json::Value>(text) {
         Ok(value) if value.is_number() || value.is_array() => Ok(text.to_owned()),
@@ -259,19 +267,19 @@ fn written(c: &Cursor<'_>) -> Result<String, SpecError> {
 }
 
 fn range(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
-    let what = "[from, to] or [from, to, step] in whole numbers";
-    let items: Vec<Cursor<'_>> = c.items(what, 3)?.collect();
+    let expected = "[from, to] or [from, to, step] in whole numbers";
+    let items: Vec<Cursor<'_>> = c.items(expected, 3)?.collect();
     let (Some(from), Some(to)) = (items.first(), items.get(1)) else {
-        return Err(c.error(format!("expected {what}")));
+        return Err(c.error(format!("expected {expected}")));
     };
-    let edge = 1 << 53;
-    let (low, high) = (from.integer(-edge, edge)?, to.integer(-edge, edge)?);
+    let limit = 1 << 53;
+    let (low, high) = (from.integer(-limit, limit)?, to.integer(-limit, limit)?);
     if low > high {
         return Err(c.error(format!(
             "invalid range from {low} to {high}: expected the lower bound first"
         )));
     }
-    let step = items.get(2).map_or(Ok(1), |s| s.integer(1, edge))?;
+    let step = items.get(2).map_or(Ok(1), |s| s.integer(1, limit))?;
     Ok(Dimension::Range {
         from: low,
         to: high,

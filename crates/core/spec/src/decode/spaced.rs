@@ -6,11 +6,11 @@ use crate::limits;
 use crate::random::{exp, ln};
 use crate::sweep::Dimension;
 
-/// `{log_range: [1, 1024]}`, with `steps` for a grid.
+/// Decodes `{log_range: [1, 1024]}`. A grid also requires `steps`.
 pub(super) fn log_range(
     table: &Cursor<'_>,
     form: &Cursor<'_>,
-    drawn: bool,
+    is_sampled: bool,
 ) -> Result<Dimension, SpecError> {
     table.check_fields(
         "{log_range: [from, to], steps: N}",
@@ -28,7 +28,7 @@ pub(super) fn log_range(
     }
     let steps = match table.get("steps") {
         Some(steps) => steps.count(2, 10_000)?,
-        None if drawn => {
+        None if is_sampled => {
             return Ok(Dimension::LogRange {
                 from: low,
                 to: high,
@@ -42,8 +42,8 @@ pub(super) fn log_range(
     };
     let (from, to) = (ln(f64::from(low)), ln(f64::from(high)));
     let value = |step: u32| {
-        let part = f64::from(step) / f64::from(steps - 1);
-        let value = exp(from * (1.0 - part) + to * part).round();
+        let fraction = f64::from(step) / f64::from(steps - 1);
+        let value = exp(from * (1.0 - fraction) + to * fraction).round();
         value.clamp(f64::from(low), f64::from(high)).to_string()
     };
     let mut values: Vec<String> = (0..steps).map(value).collect();
@@ -51,7 +51,7 @@ pub(super) fn log_range(
     Ok(Dimension::Choice(values))
 }
 
-/// `{uniform: [0, 1], step: 0.25}`: both ends included.
+/// Expands `{uniform: [0, 1], step: 0.25}`, including both bounds.
 pub(super) fn by_step(table: &Cursor<'_>, step: &Cursor<'_>) -> Result<Dimension, SpecError> {
     table.check_fields(
         "{uniform: [low, high], step: S}",
@@ -62,22 +62,26 @@ pub(super) fn by_step(table: &Cursor<'_>, step: &Cursor<'_>) -> Result<Dimension
     let [low, high] = items.as_slice() else {
         return Err(form.error("expected [low, high]"));
     };
-    let by = step.number(1e-12, 1e12)?;
+    let step_size = step.number(1e-12, 1e12)?;
     let (low, high) = (low.number(-1e12, 1e12)?, high.number(-1e12, 1e12)?);
-    // A sum of tenths is not quite what it should be.
-    let count = ((high - low) / by + 1e-9).floor() + 1.0;
+    // The epsilon absorbs floating-point error in steps such as 0.1.
+    let count = ((high - low) / step_size + 1e-9).floor() + 1.0;
     if !(1.0..=limits::CHOICES_MAX as f64).contains(&count) {
-        let most = limits::CHOICES_MAX;
+        let max = limits::CHOICES_MAX;
         return Err(step.error(format!(
-            "this step gives {count} values from {low} to {high}; expected 1 to {most}"
+            "this step gives {count} values from {low} to {high}; expected 1 to {max}"
         )));
     }
     let value = |n: u32| {
-        let value = low + by * f64::from(n);
-        let value = if value.abs() < by * 1e-9 { 0.0 } else { value };
-        let short: f64 = format!("{value:.12e}").parse().unwrap_or(value);
-        serde_json::Value::from(short + 0.0).to_string()
+        let value = low + step_size * f64::from(n);
+        let value = if value.abs() < step_size * 1e-9 {
+            0.0
+        } else {
+            value
+        };
+        let rounded: f64 = format!("{value:.12e}").parse().unwrap_or(value);
+        serde_json::Value::from(rounded + 0.0).to_string()
     };
-    let last = (0u32..).take_while(|n| f64::from(*n) < count);
-    Ok(Dimension::Choice(last.map(value).collect()))
+    let indices = (0u32..).take_while(|n| f64::from(*n) < count);
+    Ok(Dimension::Choice(indices.map(value).collect()))
 }

@@ -202,7 +202,7 @@ fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
 /// Reads `checkpoints`, which must be the mount path of a writable volume.
 fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
     let text = c.text("the mount path of a volume in `volumes`", limits::PATH_MAX)?;
-    let mount_path = volumes::place(text).map_err(|why| c.error(why))?;
+    let mount_path = volumes::normalize_mount_path(text).map_err(|why| c.error(why))?;
     match spec.writable_volumes().any(|at| at == mount_path) {
         true => Ok(mount_path),
         false => Err(c.error(format!(

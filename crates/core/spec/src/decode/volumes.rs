@@ -7,19 +7,19 @@ use crate::job::VolumeSpec;
 use crate::paths::{clean, is_within};
 use crate::{KindSpec, NamedVolume, limits};
 
-const TABLE: &str =
+const EXPECTED_FORMS: &str =
     "a path such as data, PATH:AT or PATH:AT:ro, or a table of path or name, at and read_only";
 
-/// Where prism itself puts something, or the machine's programs are.
-const TAKEN: &[&str] = &["/dev", "/proc", "/run/prism", "/run/shm", "/sys", "/usr"];
+/// Paths reserved for Prism's own mounts and the host's programs.
+const RESERVED_PATHS: &[&str] = &["/dev", "/proc", "/run/prism", "/run/shm", "/sys", "/usr"];
 
-/// Where images keep their project, and people what they have installed by hand.
-const OF_PEOPLE: &[&str] = &["/usr/src/", "/usr/local/"];
+/// Exceptions to the reserved paths, which hold an image's project and locally installed software.
+const ALLOWED_USR_PREFIXES: &[&str] = &["/usr/src/", "/usr/local/"];
 
-/// Settings and secrets are shown one by one: tasks have accounts and shared memory of their own there.
-const ONLY_IN_PARTS: &[&str] = &["/etc", "/run", "/var/run"];
+/// Only subpaths of these can be mounted, because tasks have their own account files and shared memory there.
+const SUBPATHS_ONLY: &[&str] = &["/etc", "/run", "/var/run"];
 
-/// Those by path, and those by name.
+/// Decodes `volumes` into path volumes and named volumes.
 pub(super) fn volumes(
     top: &Cursor<'_>,
     allow_usr: bool,
@@ -31,12 +31,12 @@ pub(super) fn volumes(
     let mut names = Vec::new();
     for item in list.items("a list of directories", limits::VOLUMES_MAX)? {
         let mut volume = volume(&item, allow_usr)?;
-        // `train/images` and `test/images` keep their paths.
+        // If base names collide, as with `train/images` and `test/images`, mount each at its full relative path.
         let same_name = names.iter().position(|name| *name == volume.at);
         names.push(volume.at.clone());
-        if let Some((first, at)) = same_name.zip(own_place(&volume)) {
+        if let Some((first, at)) = same_name.zip(relative_mount_path(&volume)) {
             volume.at = at;
-            if let Some(at) = own_place(&out[first]) {
+            if let Some(at) = relative_mount_path(&out[first]) {
                 out[first].at = at;
             }
         }
@@ -91,11 +91,11 @@ fn named(c: &Cursor<'_>, at: String) -> Result<NamedVolume, SpecError> {
     })
 }
 
-/// The place of its relative path, of one that is seen by its name.
-fn own_place(volume: &VolumeSpec) -> Option<String> {
-    let is_by_name = place(name_of(&volume.path)).is_ok_and(|at| at == volume.at);
+/// Returns a mount point that preserves the volume's relative path, if the volume is mounted at its base name.
+fn relative_mount_path(volume: &VolumeSpec) -> Option<String> {
+    let is_by_name = normalize_mount_path(base_name(&volume.path)).is_ok_and(|at| at == volume.at);
     let is_relative = !volume.path.starts_with(['/', '~']);
-    place(&volume.path)
+    normalize_mount_path(&volume.path)
         .ok()
         .filter(|_| is_by_name && is_relative)
 }
@@ -116,7 +116,7 @@ fn volume(c: &Cursor<'_>, allow_usr: bool) -> Result<VolumeSpec, SpecError> {
             true => &["name", "at", "read_only", "size", "keep"],
             false => &["path", "name", "at", "read_only"],
         };
-        c.check_fields(TABLE, fields)?;
+        c.check_fields(EXPECTED_FORMS, fields)?;
         let at = c.get("at");
         let at = at.as_ref().map(|at| at.text("a path", limits::PATH_MAX));
         let read_only = c.get("read_only").map(|c| c.boolean()).transpose()?;
@@ -125,7 +125,7 @@ fn volume(c: &Cursor<'_>, allow_usr: bool) -> Result<VolumeSpec, SpecError> {
     };
     if path.is_empty() || path.len() > limits::PATH_MAX || path.contains('\0') {
         return Err(c.error(format!(
-            "{} is not a valid path: expected {TABLE}",
+            "{} is not a valid path: expected {EXPECTED_FORMS}",
             quoted(path)
         )));
     }
@@ -137,20 +137,20 @@ fn volume(c: &Cursor<'_>, allow_usr: bool) -> Result<VolumeSpec, SpecError> {
     }
     Ok(VolumeSpec {
         path: path.to_owned(),
-        at: mount_path(at.unwrap_or_else(|| name_of(path)), allow_usr)
+        at: mount_path(at.unwrap_or_else(|| base_name(path)), allow_usr)
             .map_err(|why| c.error(why))?,
         read_only,
     })
 }
 
-/// Where it is seen unless said: by its own name.
-fn name_of(path: &str) -> &str {
+/// Returns the last path component, which is the default mount point.
+fn base_name(path: &str) -> &str {
     let path = path.trim_end_matches('/');
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// An absolute path, in one spelling.
-pub fn place(at: &str) -> Result<String, String> {
+/// Validates a mount path and returns its normalised absolute form.
+pub fn normalize_mount_path(at: &str) -> Result<String, String> {
     mount_path(at, false)
 }
 
@@ -171,26 +171,27 @@ pub(crate) fn container_path(at: &str, kind: &KindSpec) -> Result<String, String
     }
 }
 
-/// `allow_usr` is for service images, which keep data in paths such as `/usr/share/nginx/html`.
+/// Validates and normalises a mount path. `allow_usr` is for service images, which keep data in
+/// paths such as `/usr/share/nginx/html`.
 fn mount_path(at: &str, allow_usr: bool) -> Result<String, String> {
     if let Some(rest) = at.strip_prefix("~/") {
         return Err(format!(
             "expected an absolute path: /work/{rest} in a job, /root/{rest} in a sandbox"
         ));
     }
-    let whole = match at.starts_with('/') {
+    let absolute = match at.starts_with('/') {
         true => at.to_owned(),
         false => format!("{TASK_DIR}/{at}"),
     };
-    let parts: Vec<&str> = whole
+    let parts: Vec<&str> = absolute
         .split('/')
         .filter(|part| !part.is_empty() && *part != ".")
         .collect();
-    let place = format!("/{}", parts.join("/"));
+    let normalized = format!("/{}", parts.join("/"));
     let bad = parts.iter().any(|part| *part == ".." || part.len() > 255)
         || at.chars().any(|c| c.is_control() || c == ':')
         || at.len() > limits::PATH_MAX;
-    if place == TASK_DIR {
+    if normalized == TASK_DIR {
         return Err(format!(
             "cannot mount over {TASK_DIR}, the task's working directory: use a subdirectory, as in `.:project`, and start the command with `cd project`"
         ));
@@ -201,22 +202,28 @@ fn mount_path(at: &str, allow_usr: bool) -> Result<String, String> {
             quoted(at)
         ));
     }
-    if ONLY_IN_PARTS.contains(&place.as_str()) {
+    if SUBPATHS_ONLY.contains(&normalized.as_str()) {
         return Err(format!(
-            "tasks have their own {place}: mount only the part they need, such as {place}/NAME"
+            "tasks have their own {normalized}: mount only the part they need, such as {normalized}/NAME"
         ));
     }
-    if allow_usr && place.starts_with("/usr/") {
-        return Ok(place);
+    if allow_usr && normalized.starts_with("/usr/") {
+        return Ok(normalized);
     }
-    let taken = TAKEN.iter().find(|taken| is_within(&place, taken));
-    match taken.filter(|_| !OF_PEOPLE.iter().any(|own| place.starts_with(own))) {
+    let reserved = RESERVED_PATHS
+        .iter()
+        .find(|reserved| is_within(&normalized, reserved));
+    match reserved.filter(|_| {
+        !ALLOWED_USR_PREFIXES
+            .iter()
+            .any(|prefix| normalized.starts_with(prefix))
+    }) {
         Some(&"/dev") => Err(format!(
-            "{place} is in /dev, which cannot be mounted: request devices with `resources: {{gpu}}` or `devices`, or use `isolation: none`"
+            "{normalized} is in /dev, which cannot be mounted: request devices with `resources: {{gpu}}` or `devices`, or use `isolation: none`"
         )),
-        Some(taken) => Err(format!(
-            "{place} is in {taken}, which is reserved inside the sandbox"
+        Some(reserved) => Err(format!(
+            "{normalized} is in {reserved}, which is reserved inside the sandbox"
         )),
-        None => Ok(place),
+        None => Ok(normalized),
     }
 }

@@ -1,22 +1,23 @@
 //! Scans backwards from the end of a JSON value to its opening bracket, across lines.
 
-/// So much that looks like JSON up to the first byte is the end of something longer.
-const LONG: usize = 4_096;
+/// Unmatched JSON-like text longer than this many bytes is treated as the tail of a truncated value.
+const TRUNCATION_THRESHOLD: usize = 4_096;
 
-/// What the last bracket of a text belongs to.
+/// The location of the bracket that matches the text's final bracket.
 pub(super) enum OpeningBracket {
-    /// That at this place.
+    /// At this byte offset.
     At(usize),
-    /// One before the text.
+    /// Before the start of the text.
     Before,
 }
 
-/// None if that is no JSON, or takes more than the bytes that are `left` to go over.
-pub(super) fn opening(text: &[u8], left: &mut usize) -> Option<OpeningBracket> {
+/// Finds the matching opening bracket, deducting scanned bytes from `budget`. Returns `None` if the
+/// text is not JSON or the budget runs out.
+pub(super) fn find_opening_bracket(text: &[u8], budget: &mut usize) -> Option<OpeningBracket> {
     text.last().filter(|last| b"]}".contains(last))?;
     let (mut depth, mut in_string) = (0_usize, false);
     for (at, byte) in text.iter().enumerate().rev() {
-        *left = left.checked_sub(1)?;
+        *budget = budget.checked_sub(1)?;
         match byte {
             b'"' => {
                 let slashes = text[..at].iter().rev().take_while(|b| **b == b'\\');
@@ -31,5 +32,5 @@ pub(super) fn opening(text: &[u8], left: &mut usize) -> Option<OpeningBracket> {
             _ => return None,
         }
     }
-    (text.len() > LONG).then_some(OpeningBracket::Before)
+    (text.len() > TRUNCATION_THRESHOLD).then_some(OpeningBracket::Before)
 }

@@ -2,38 +2,39 @@
 
 use std::collections::BTreeSet;
 
-use super::brackets::{OpeningBracket, opening};
+use super::brackets::{OpeningBracket, find_opening_bracket};
 use super::object::{self, Object};
 use crate::values::{get, hoist_metric, values};
 
-/// How often the bytes of an output may be gone over for objects on several lines.
-const WALKS: usize = 8;
-/// Most of a line that is shown to people.
-pub(super) const SHOWN: usize = 60;
+/// Scan budget for multi-line objects, as a multiple of the output's length.
+const SCAN_PASSES_MAX: usize = 8;
+/// Maximum length of a line excerpt in messages.
+pub(super) const EXCERPT_MAX: usize = 60;
 #[doc(hidden)]
-pub const A_LIST: &str = "it is a list; wrap it in an object";
+pub const LIST_ERROR: &str = "it is a list; wrap it in an object";
 #[doc(hidden)]
-pub const BEHIND_TEXT: &str =
+pub const LEADING_TEXT_ERROR: &str =
     "there is text before the opening brace; print the object on its own line";
 
-/// What an output ends with.
+/// The last object in a program's output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrailingObject {
-    /// An object.
+    /// A valid object.
     Object(Object),
-    /// Something that looks like one: what of it cannot be read.
-    Broken(String),
-    /// None of these.
+    /// Text that resembles an object, with the reason it could not be parsed.
+    Invalid(String),
+    /// The output has no object.
     None,
 }
 
-/// The last object; one that is written as JSON comes before those that only Python reads, unless the last of those has all its fields:
-/// that is the same line, printed again with `None` or `True` in it.
+/// Returns the last object. JSON takes precedence over later Python dicts, unless the last dict has
+/// all the JSON object's fields: it is then the same record, printed again with `None` or `True` in
+/// it.
 pub fn last_object(output: &[u8]) -> TrailingObject {
     last_object_for(output, None)
 }
 
-/// The same for a beam: no JSON comes before a later object of Python's that has the metric.
+/// Like [`last_object`], but a later Python dict that contains `metric` takes precedence over JSON.
 pub fn last_object_for(output: &[u8], metric: Option<&str>) -> TrailingObject {
     let has_metric = |found: &Object| {
         metric.is_some_and(|name| {
@@ -43,11 +44,11 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> TrailingObject {
     let mut python: Option<Object> = None;
     let mut broken = None;
     let mut very_last = None;
-    let taken = |found: Object, very_last: Option<Result<Object, String>>| {
-        let passed_over = match very_last {
+    let accept = |found: Object, very_last: Option<Result<Object, String>>| {
+        let skip_reason = match very_last {
             Some(Ok(last)) if last.text != found.text => Some(format!(
                 "the last object is a Python dict, and JSON takes precedence: {}",
-                &last.text[..last.text.floor_char_boundary(SHOWN)]
+                &last.text[..last.text.floor_char_boundary(EXCERPT_MAX)]
             )),
             Some(Err(why)) => Some(format!(
                 "the last line that looks like an object is not valid: {why}"
@@ -55,7 +56,7 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> TrailingObject {
             _ => None,
         };
         TrailingObject::Object(Object {
-            passed_over,
+            skip_reason,
             ..found
         })
     };
@@ -63,7 +64,7 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> TrailingObject {
         very_last.get_or_insert_with(|| found.clone());
         match found {
             Ok(found) if found.is_json => {
-                let is_again = |later: &Object| {
+                let has_all_fields = |later: &Object| {
                     let later: BTreeSet<String> = values(&later.text)
                         .into_iter()
                         .map(|(name, _)| name)
@@ -72,52 +73,52 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> TrailingObject {
                         .iter()
                         .all(|(name, _)| later.contains(name))
                 };
-                return taken(python.filter(is_again).unwrap_or(found), very_last);
+                return accept(python.filter(has_all_fields).unwrap_or(found), very_last);
             }
-            Ok(found) if has_metric(&found) => return taken(python.unwrap_or(found), very_last),
+            Ok(found) if has_metric(&found) => return accept(python.unwrap_or(found), very_last),
             Ok(found) => drop(python.get_or_insert(found)),
             Err(line) => drop(broken.get_or_insert(line)),
         }
     }
     match (python, broken) {
-        (Some(found), _) => taken(found, very_last),
-        (None, Some(line)) => TrailingObject::Broken(line),
+        (Some(found), _) => accept(found, very_last),
+        (None, Some(line)) => TrailingObject::Invalid(line),
         (None, None) if ends_unclosed(output) => {
-            TrailingObject::Broken("it is incomplete".to_owned())
+            TrailingObject::Invalid("it is incomplete".to_owned())
         }
         (None, None) => TrailingObject::None,
     }
 }
 
-/// Whether the last line begins an object and closes nothing.
+/// Whether the last line opens an object without closing it.
 fn ends_unclosed(output: &[u8]) -> bool {
     let output = output.trim_ascii_end();
     let line = &output[start_of_line(output, output.len())..];
     line.starts_with(b"{\"") && !line.contains(&b'}')
 }
 
-/// The last line after an output's last object in which one stands beside other text.
-pub fn object_beside_text(output: &[u8]) -> Option<String> {
+/// Returns an excerpt of the last line that mixes an object with other text, unless a standalone object follows it.
+pub fn embedded_object_line(output: &[u8]) -> Option<String> {
     let lines = output.rsplit(|b| matches!(b, b'\n' | b'\r'));
     let line = lines.take(100).find(|line| line.contains(&b'}'))?;
     let line = std::str::from_utf8(line).ok()?.trim();
-    // The end of an object of several lines.
+    // This is the last line of a multi-line object.
     if line.starts_with(['"', '\'', ',']) || line.ends_with([']', ',']) {
         return None;
     }
     let end = line.rfind('}')?;
-    let start = match opening(&line.as_bytes()[..=end], &mut line.len()) {
+    let start = match find_opening_bracket(&line.as_bytes()[..=end], &mut line.len()) {
         Some(OpeningBracket::At(start)) => start,
         _ => line.find('{')?,
     };
     let object = line.get(start..=end)?;
-    let is_beside =
-        object.len() < line.len() && object.contains(':') && object::read(object).is_ok();
-    let is_own = matches!(
+    let is_embedded =
+        object.len() < line.len() && object.contains(':') && object::parse(object).is_ok();
+    let is_standalone = matches!(
         last_object(line.as_bytes()),
-        TrailingObject::Object(_) | TrailingObject::Broken(_)
+        TrailingObject::Object(_) | TrailingObject::Invalid(_)
     );
-    (is_beside && !is_own).then(|| line.chars().take(SHOWN).collect())
+    (is_embedded && !is_standalone).then(|| line.chars().take(EXCERPT_MAX).collect())
 }
 
 /// The value of a field, as JSON, in the last object that has it.
@@ -127,16 +128,17 @@ pub fn last_with(output: &[u8], field: &str) -> Option<String> {
         .find_map(|found| get(&values(&hoist_metric(found.text, field)), field).map(str::to_owned))
 }
 
-/// Longest value that is taken over from an earlier object.
-const CARRIED_MAX: usize = 256;
+/// Maximum length in bytes of a value copied from an earlier object.
+const MERGED_VALUE_MAX: usize = 256;
 
-/// A result that lacks a metric, with the short fields of the objects from the last one on that has it: of each the last value.
+/// Completes a result that lacks `metric` by merging in short fields from earlier objects, back to
+/// the last one with the metric. The latest value of each field wins.
 pub fn with_metric(result: &str, output: &[u8], metric: &str) -> Option<String> {
     let mut all = values(result);
     let mut known: BTreeSet<String> = all.iter().map(|(name, _)| name.clone()).collect();
     for found in Objects::of(output, Some(metric)).filter_map(Result::ok) {
         for (name, value) in values(&hoist_metric(found.text, metric)) {
-            let fits = value.len() <= CARRIED_MAX && all.len() < 64;
+            let fits = value.len() <= MERGED_VALUE_MAX && all.len() < 64;
             if (fits || name == metric) && known.insert(name.clone()) {
                 all.push((name, value));
             }
@@ -148,16 +150,16 @@ pub fn with_metric(result: &str, output: &[u8], metric: &str) -> Option<String> 
     None
 }
 
-/// Everything in an output that is an object or looks like one, the last first; of the latter what of it cannot be read.
+/// Iterates backwards over the objects in the output. Yields a parse error for text that only resembles an object.
 struct Objects<'a> {
     output: &'a [u8],
-    /// The field that counts also where the rest of its object cannot be read.
+    /// A field to extract even if the rest of its object is invalid.
     metric: Option<&'a str>,
-    /// What is above has not been looked at.
+    /// End offset of the part not yet scanned.
     end: usize,
-    /// How many bytes may still be gone over for objects on several lines.
-    left: usize,
-    is_whole: bool,
+    /// Remaining scan budget for multi-line objects, in bytes.
+    scan_budget: usize,
+    is_complete: bool,
 }
 
 impl<'a> Objects<'a> {
@@ -166,18 +168,18 @@ impl<'a> Objects<'a> {
             output,
             metric,
             end: output.len(),
-            left: output.len().saturating_mul(WALKS),
-            is_whole: true,
+            scan_budget: output.len().saturating_mul(SCAN_PASSES_MAX),
+            is_complete: true,
         }
     }
 
-    /// The JSON that ends with this line and begins above it. Nothing in it is looked at by itself afterwards.
-    fn json_over_lines(&mut self, from: usize, end: usize) -> Option<Result<Object, String>> {
+    /// Parses multi-line JSON that ends on this line, and skips past it so that nested objects are not yielded.
+    fn multiline_json(&mut self, from: usize, end: usize) -> Option<Result<Object, String>> {
         let text = &self.output[..from + self.output[from..end].trim_ascii_end().len()];
-        let start = match opening(text, &mut self.left)? {
+        let start = match find_opening_bracket(text, &mut self.scan_budget)? {
             OpeningBracket::At(start) => Some(start).filter(|start| *start < from)?,
             OpeningBracket::Before => {
-                self.is_whole = false;
+                self.is_complete = false;
                 return None;
             }
         };
@@ -185,20 +187,20 @@ impl<'a> Objects<'a> {
         let found = if text[start] == b'[' {
             text[start..]
                 .contains(&b'{')
-                .then(|| Err(A_LIST.to_owned()))?
+                .then(|| Err(LIST_ERROR.to_owned()))?
         } else {
-            let found = object::read(&String::from_utf8_lossy(&text[start..])).ok()?;
+            let found = object::parse(&String::from_utf8_lossy(&text[start..])).ok()?;
             if found.text == "{}" {
-                // A block of a program: nothing prints an empty object so.
+                // This is a code block: no serialiser prints an empty object across lines.
                 return None;
             }
             let line = text[first..=start].trim_ascii_start();
-            match begins_object(line) == Some(line.len() - 1) {
+            match object_offset(line) == Some(line.len() - 1) {
                 true => Ok(Object {
-                    is_whole: self.is_whole,
+                    is_complete: self.is_complete,
                     ..found
                 }),
-                false => Err(BEHIND_TEXT.to_owned()),
+                false => Err(LEADING_TEXT_ERROR.to_owned()),
             }
         };
         self.end = first.saturating_sub(1);
@@ -216,7 +218,7 @@ impl Iterator for Objects<'_> {
             self.end = from.saturating_sub(1);
             let end = from + without_reset(&output[from..end]).len();
             let line = output[from..end].trim_ascii();
-            if let Some(found) = self.json_over_lines(from, end) {
+            if let Some(found) = self.multiline_json(from, end) {
                 return Some(found);
             }
             if line == b"]"
@@ -226,45 +228,48 @@ impl Iterator for Objects<'_> {
                 match block_start(output, from, b"[") {
                     Some(start) => {
                         self.end = start.saturating_sub(1);
-                        return Some(Err(A_LIST.to_owned()));
+                        return Some(Err(LIST_ERROR.to_owned()));
                     }
-                    None => self.is_whole = false,
+                    None => self.is_complete = false,
                 }
             }
-            // The last line of one that `pprint` has folded is indented.
+            // `pprint` indents the last line of a wrapped list.
             let is_folded = output.get(from) == Some(&b' ')
                 && (line.starts_with(b"{'") || line.starts_with(b"'"));
             if (line.starts_with(b"[{") || is_folded) && line.ends_with(b"}]") {
-                return Some(Err(A_LIST.to_owned()));
+                return Some(Err(LIST_ERROR.to_owned()));
             }
             if let Some(text) = printed_by_r(line) {
-                return Some(object::read(&text).map_err(|at| shown(&text, at)));
+                return Some(object::parse(&text).map_err(|at| syntax_error(&text, at)));
             }
             if !line.ends_with(b"}") {
                 continue;
             }
-            // Nothing in it is the result either.
-            if let Some(start) = start_behind_text(output, from).filter(|_| line == b"}") {
+            // Skip the objects nested in it too.
+            if let Some(start) = labelled_object_start(output, from).filter(|_| line == b"}") {
                 self.end = start.saturating_sub(1);
-                return Some(Err(BEHIND_TEXT.to_owned()));
+                return Some(Err(LEADING_TEXT_ERROR.to_owned()));
             }
-            let whole = match begins_object(line) {
+            let candidate = match object_offset(line) {
                 Some(skip) => Some(&line[skip..]),
-                None => over_lines(output, from, &mut self.left)
+                None => multiline_start(output, from, &mut self.scan_budget)
                     .map(|start| output[start..end].trim_ascii()),
             };
-            // What closes here was opened further up than this output goes.
-            self.is_whole &= whole.is_some() || line != b"}";
-            let text = whole.map(String::from_utf8_lossy);
-            match text.as_deref().map(|text| (text, object::read(text))) {
+            // An unmatched closing brace means that the object starts before the captured output.
+            self.is_complete &= candidate.is_some() || line != b"}";
+            let text = candidate.map(String::from_utf8_lossy);
+            match text.as_deref().map(|text| (text, object::parse(text))) {
                 Some((text, Ok(found))) if found.text == "{}" && text.contains('\n') => {}
                 Some((_, Ok(found))) => {
-                    let is_whole = self.is_whole || !found.is_json;
-                    return Some(Ok(Object { is_whole, ..found }));
+                    let is_complete = self.is_complete || !found.is_json;
+                    return Some(Ok(Object {
+                        is_complete,
+                        ..found
+                    }));
                 }
                 Some((text, Err(at))) if text.contains(':') => {
-                    let alone = self.metric.and_then(|metric| metric_alone(text, metric));
-                    return Some(alone.ok_or_else(|| shown(text, at)));
+                    let salvaged = self.metric.and_then(|metric| salvage_metric(text, metric));
+                    return Some(salvaged.ok_or_else(|| syntax_error(text, at)));
                 }
                 _ => {}
             }
@@ -283,10 +288,11 @@ fn printed_by_r(line: &[u8]) -> Option<String> {
         .filter(|text: &String| text.contains(':'))
 }
 
-/// An object with only the metric of one that cannot be read, as a text if it is no number: an earlier value must not stand in for it.
-fn metric_alone(text: &str, metric: &str) -> Option<Object> {
+/// Extracts only the metric from an invalid object, so that an earlier value is not used in its
+/// place. A non-numeric value is kept as a string.
+fn salvage_metric(text: &str, metric: &str) -> Option<Object> {
     let names = ['"', '\''].map(|quote| format!("{quote}{metric}{quote}:"));
-    // That is an object of its own, and other text with a brace came after it.
+    // The first line is a complete object, followed by unrelated text with a brace.
     if text
         .split_once('\n')
         .is_some_and(|(first, _)| first.trim_end().ends_with('}'))
@@ -298,15 +304,15 @@ fn metric_alone(text: &str, metric: &str) -> Option<Object> {
         return None;
     }
     let value = after.split([',', '}']).next()?.trim();
-    // `0,5` is a number of another language, and not 0.
+    // `0,5` uses a decimal comma and must not be read as 0.
     let rest = after.trim_start()[value.len()..].trim_start_matches([',', ' ', '\n']);
-    let is_whole = !rest.starts_with(|c: char| c.is_ascii_digit());
+    let is_full_number = !rest.starts_with(|c: char| c.is_ascii_digit());
     let number = value
         .parse()
         .ok()
         .and_then(serde_json::Number::from_f64)
-        .filter(|_| is_whole);
-    let written = || {
+        .filter(|_| is_full_number);
+    let raw_text = || {
         after
             .split(['}', '"', '\''])
             .next()
@@ -314,19 +320,19 @@ fn metric_alone(text: &str, metric: &str) -> Option<Object> {
             .trim()
             .trim_end_matches(',')
             .chars()
-            .take(SHOWN)
+            .take(EXCERPT_MAX)
             .collect::<String>()
     };
-    let value = number.map_or_else(|| written().into(), serde_json::Value::Number);
+    let value = number.map_or_else(|| raw_text().into(), serde_json::Value::Number);
     Some(Object {
-        passed_over: None,
+        skip_reason: None,
         text: serde_json::json!({ metric: value }).to_string(),
         is_json: false,
-        is_whole: true,
+        is_complete: true,
     })
 }
 
-/// A line without what ends its colour on a terminal.
+/// Strips a trailing ANSI colour reset.
 pub(super) fn without_reset(line: &[u8]) -> &[u8] {
     let text = line.trim_ascii_end();
     let ends = [&b"\x1b[0m"[..], b"\x1b[m", b"\x1b[39m"];
@@ -335,8 +341,8 @@ pub(super) fn without_reset(line: &[u8]) -> &[u8] {
         .unwrap_or(line)
 }
 
-/// Where the first line is of an object that is closed at `last`, if that has a label, as in `Result: {`.
-fn start_behind_text(output: &[u8], last: usize) -> Option<usize> {
+/// Returns the start of the object that closes at `last`, if its first line has a label, as in `Result: {`.
+fn labelled_object_start(output: &[u8], last: usize) -> Option<usize> {
     let start = (output[last] == b'}').then(|| block_start(output, last, b"{"))??;
     let block = &output[start..last];
     let first = block.iter().position(|b| matches!(b, b'\n' | b'\r'))?;
@@ -344,7 +350,7 @@ fn start_behind_text(output: &[u8], last: usize) -> Option<usize> {
     (has_field && block[0] != b'{').then_some(start)
 }
 
-/// Where the line begins that ends with `opening` and whose block, indented, is closed at `last`.
+/// Returns the start of the line that opens the indented block closed at `last`, if that line ends with `opening`.
 fn block_start(output: &[u8], mut last: usize, opening: &[u8]) -> Option<usize> {
     loop {
         let end = last.checked_sub(1)?;
@@ -355,7 +361,7 @@ fn block_start(output: &[u8], mut last: usize, opening: &[u8]) -> Option<usize> 
     }
 }
 
-/// Where the line begins that ends here. A progress bar writes its lines over each other.
+/// Returns the start of the line that ends at `end`. Carriage returns, as used by progress bars, also separate lines.
 fn start_of_line(output: &[u8], end: usize) -> usize {
     let newline = output[..end]
         .iter()
@@ -363,14 +369,14 @@ fn start_of_line(output: &[u8], end: usize) -> usize {
     newline.map_or(0, |at| at + 1)
 }
 
-/// Where in a line an object begins, behind nothing but a progress bar, or what moves a terminal's cursor.
-pub(super) fn begins_object(line: &[u8]) -> Option<usize> {
+/// Returns the offset of an object in a line, if only a progress bar or ANSI escape sequences precede it.
+pub(super) fn object_offset(line: &[u8]) -> Option<usize> {
     let mut at = 0;
     while line[at..].starts_with(b"\x1b[") {
         at += 2 + line[at + 2..].iter().position(u8::is_ascii_alphabetic)? + 1;
     }
     let open = at + line[at..].iter().position(|b| *b == b'{')?;
-    // A bar ends no line, so what is printed next stands right behind it. These are of tqdm and Keras, or made by hand.
+    // Progress bars print no newline, so the next output shares their line. Recognise tqdm, Keras and custom bars.
     let before = String::from_utf8_lossy(&line[at..open]);
     let is_bar = ["%|", "it/s", "s/it", "s/step", "ETA:"]
         .iter()
@@ -378,8 +384,9 @@ pub(super) fn begins_object(line: &[u8]) -> Option<usize> {
     (open == at || before == "\u{feff}" || is_bar || before.ends_with('%')).then_some(open)
 }
 
-/// Where the object begins whose last line begins here: at the nearest line that opens one and is indented no deeper.
-fn over_lines(output: &[u8], last: usize, left: &mut usize) -> Option<usize> {
+/// Returns the start of the object whose last line starts at `last`: the nearest earlier line that
+/// opens an object and is indented no deeper.
+fn multiline_start(output: &[u8], last: usize, scan_budget: &mut usize) -> Option<usize> {
     let indented = |from: usize| {
         output[from..]
             .iter()
@@ -390,7 +397,7 @@ fn over_lines(output: &[u8], last: usize, left: &mut usize) -> Option<usize> {
     let mut end = last.saturating_sub(1);
     while end > 0 {
         let from = start_of_line(output, end);
-        *left = left.checked_sub(end - from + 1)?;
+        *scan_budget = scan_budget.checked_sub(end - from + 1)?;
         let indent = indented(from);
         if indent <= depth && output.get(from + indent) == Some(&b'{') {
             return Some(from);
@@ -400,14 +407,14 @@ fn over_lines(output: &[u8], last: usize, left: &mut usize) -> Option<usize> {
     None
 }
 
-fn shown(text: &str, at: usize) -> String {
+fn syntax_error(text: &str, at: usize) -> String {
     let rest = text.get(at..).unwrap_or_default();
-    let some: String = rest.chars().take(SHOWN).collect();
-    match some.is_empty() {
+    let excerpt: String = rest.chars().take(EXCERPT_MAX).collect();
+    match excerpt.is_empty() {
         true => "it is incomplete".to_owned(),
         false if text.starts_with("{'") => {
-            format!("invalid syntax at: {some}; print it with json.dumps(…, default=str)")
+            format!("invalid syntax at: {excerpt}; print it with json.dumps(…, default=str)")
         }
-        false => format!("invalid syntax at: {some}"),
+        false => format!("invalid syntax at: {excerpt}"),
     }
 }

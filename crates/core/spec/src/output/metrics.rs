@@ -99,8 +99,8 @@ impl MetricScanner {
             Some((text, open)) => (text + "\n" + line.trim_end(), open + opens),
             None => {
                 let line = line.trim();
-                let line = &line[super::find::begins_object(line.as_bytes())?..];
-                if let Ok(parsed) = object::read(line) {
+                let line = &line[super::find::object_offset(line.as_bytes())?..];
+                if let Ok(parsed) = object::parse(line) {
                     return Some((line.to_owned(), parsed));
                 }
                 (line.to_owned(), opens)
@@ -110,7 +110,7 @@ impl MetricScanner {
             self.partial_object = Some((text, open));
             return None;
         }
-        let parsed = object::read(&text).ok()?;
+        let parsed = object::parse(&text).ok()?;
         Some((text, parsed))
     }
 

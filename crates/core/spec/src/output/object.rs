@@ -1,54 +1,54 @@
 //! Converts a printed object to JSON, preserving the digits of numbers. Accepts JSON with `NaN` and `Infinity`, and
 //! Python dicts with NumPy and PyTorch wrappers.
 
-/// Deepest nesting.
+/// Maximum nesting depth.
 const DEPTH_MAX: u32 = 100;
 
-/// Longest value that is kept as the text which shows it.
+/// Maximum length in bytes of a Python `repr` that is kept as a string.
 const REPR_MAX: usize = 4 << 10;
 
-/// An object as JSON.
+/// A printed object, converted to JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// The text.
+    /// The JSON text.
     pub text: String,
-    /// Whether it was written as JSON; `NaN` and `Infinity` count as that and are null.
+    /// Whether the source was JSON. `NaN` and `Infinity` are accepted as JSON and become null.
     pub is_json: bool,
-    /// Whether nothing around it was opened before the part of the output that was looked at.
-    pub is_whole: bool,
-    /// Why something later that looks like an object does not count.
-    pub passed_over: Option<String>,
+    /// False if the object may be nested in a value that starts before the captured output.
+    pub is_complete: bool,
+    /// Why later text that resembles an object was skipped.
+    pub skip_reason: Option<String>,
 }
 
-/// Reads text that is one object and nothing else.
+/// Parses text that contains exactly one object.
 ///
 /// # Errors
-/// Where it is none, in bytes.
-pub fn read(text: &str) -> Result<Object, usize> {
-    let mut reader = Reader {
+/// Returns the byte offset of the syntax error.
+pub fn parse(text: &str) -> Result<Object, usize> {
+    let mut parser = Parser {
         text,
         at: 0,
         out: String::with_capacity(text.len()),
         is_json: true,
         depth: 0,
     };
-    reader.skip_space();
-    if reader.peek() != Some(b'{') || reader.value().is_none() {
-        return Err(reader.at);
+    parser.skip_space();
+    if parser.peek() != Some(b'{') || parser.value().is_none() {
+        return Err(parser.at);
     }
-    reader.skip_space();
-    match reader.peek() {
+    parser.skip_space();
+    match parser.peek() {
         None => Ok(Object {
-            is_whole: true,
-            passed_over: None,
-            text: reader.out,
-            is_json: reader.is_json,
+            is_complete: true,
+            skip_reason: None,
+            text: parser.out,
+            is_json: parser.is_json,
         }),
-        Some(_) => Err(reader.at),
+        Some(_) => Err(parser.at),
     }
 }
 
-struct Reader<'a> {
+struct Parser<'a> {
     text: &'a str,
     at: usize,
     out: String,
@@ -56,7 +56,7 @@ struct Reader<'a> {
     depth: u32,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> Parser<'a> {
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
@@ -67,14 +67,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Goes past this byte, if it is next.
-    fn takes(&mut self, byte: u8) -> bool {
+    /// Consumes `byte` if it is next.
+    fn consume(&mut self, byte: u8) -> bool {
         let is_next = self.peek() == Some(byte);
         self.at += usize::from(is_next);
         is_next
     }
 
-    /// Copies a value; `None` where it is none.
+    /// Copies a value to the output. Returns `None` on a syntax error.
     fn value(&mut self) -> Option<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
@@ -87,13 +87,13 @@ impl<'a> Reader<'a> {
             }
             b'{' => self.members()?,
             b'b' if self.text[self.at + 1..].starts_with(['\'', '"']) => {
-                let begin = self.at;
+                let start = self.at;
                 self.at += 1;
                 self.quoted(&mut String::new())?;
-                self.keep_text(begin..self.at);
+                self.emit_as_string(start..self.at);
             }
-            _ if let Some(length) = complex(&self.text[self.at..]) => {
-                self.keep_text(self.at..self.at + length)
+            _ if let Some(length) = complex_len(&self.text[self.at..]) => {
+                self.emit_as_string(self.at..self.at + length)
             }
             b'[' => self.elements(b']')?,
             b'(' => {
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// Whether the `{` here opens a set of texts or numbers: no colon follows its first value.
+    /// Whether the current `{` opens a Python set of strings or numbers: no colon follows its first value.
     fn is_set(&mut self) -> bool {
         let before = (self.at, self.out.len(), self.is_json);
         self.at += 1;
@@ -124,21 +124,21 @@ impl<'a> Reader<'a> {
         is_set
     }
 
-    /// Keeps this part as text, and goes on behind it.
-    fn keep_text(&mut self, part: std::ops::Range<usize>) {
-        (self.at, self.is_json) = (part.end, false);
+    /// Emits this range as a JSON string and advances past it.
+    fn emit_as_string(&mut self, range: std::ops::Range<usize>) {
+        (self.at, self.is_json) = (range.end, false);
         self.out
-            .push_str(&serde_json::Value::from(&self.text[part]).to_string());
+            .push_str(&serde_json::Value::from(&self.text[range]).to_string());
     }
 
     fn members(&mut self) -> Option<()> {
         self.at += 1;
         self.out.push('{');
-        self.listed(b'}', |r| {
+        self.comma_separated(b'}', |r| {
             match r.peek()? {
                 b'"' | b'\'' => r.string()?,
                 b'{' | b'[' => return None,
-                // A dictionary's keys may be other values, and those of an object are text.
+                // Python dict keys need not be strings, but JSON keys must be.
                 _ => {
                     r.is_json = false;
                     let from = r.out.len();
@@ -147,7 +147,7 @@ impl<'a> Reader<'a> {
                         r.at = at;
                         return None;
                     }
-                    // A key within a key would be escaped once more at each depth.
+                    // Reject dicts inside keys, because each nesting level would escape them again.
                     if r.out[from..].contains('{') {
                         return None;
                     }
@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
                 }
             }
             r.skip_space();
-            if !r.takes(b':') {
+            if !r.consume(b':') {
                 return None;
             }
             r.out.push(':');
@@ -172,18 +172,22 @@ impl<'a> Reader<'a> {
     fn elements(&mut self, end: u8) -> Option<()> {
         self.at += 1;
         self.out.push('[');
-        self.listed(end, Self::value)?;
+        self.comma_separated(end, Self::value)?;
         self.out.push(']');
         Some(())
     }
 
-    /// What is between commas, up to `end`.
-    fn listed(&mut self, end: u8, one: impl Fn(&mut Self) -> Option<()>) -> Option<()> {
+    /// Parses comma-separated items up to `end`.
+    fn comma_separated(
+        &mut self,
+        end: u8,
+        parse_item: impl Fn(&mut Self) -> Option<()>,
+    ) -> Option<()> {
         let mut first = true;
         loop {
             self.skip_space();
-            if self.takes(end) {
-                // Behind a comma only Python allows it.
+            if self.consume(end) {
+                // Only Python allows a trailing comma.
                 self.is_json &= first || !self.out.ends_with(',');
                 if self.out.ends_with(',') {
                     self.out.pop();
@@ -193,16 +197,16 @@ impl<'a> Reader<'a> {
             if !first && !self.out.ends_with(',') {
                 return None;
             }
-            one(self)?;
+            parse_item(self)?;
             first = false;
             self.skip_space();
-            if self.takes(b',') {
+            if self.consume(b',') {
                 self.out.push(',');
             }
         }
     }
 
-    /// Copies a text. `pprint` breaks a long one into pieces, each in quotes on a line of its own.
+    /// Copies a string. `pprint` splits long strings into adjacent literals, one per line.
     fn string(&mut self) -> Option<()> {
         let mut text = String::new();
         loop {
@@ -247,15 +251,15 @@ impl<'a> Reader<'a> {
             b'n' => '\n',
             b'r' => '\r',
             b't' => '\t',
-            b'u' => return self.unit_pair(),
+            b'u' => return self.utf16_escape(),
             b'x' => char::from_u32(self.digits(2)?)?,
             b'U' => char::from_u32(self.digits(8)?)?,
             _ => return None,
         })
     }
 
-    /// A character in one or two units of UTF-16. Half of a pair is no character.
-    fn unit_pair(&mut self) -> Option<char> {
+    /// Decodes one UTF-16 code unit or a surrogate pair. A lone surrogate becomes U+FFFD.
+    fn utf16_escape(&mut self) -> Option<char> {
         let first = u16::try_from(self.digits(4)?).ok()?;
         let mut units = vec![first];
         if (0xd800..0xdc00).contains(&first) && self.text.get(self.at..)?.starts_with("\\u") {
@@ -275,7 +279,7 @@ impl<'a> Reader<'a> {
         u32::from_str_radix(digits, 16).ok()
     }
 
-    /// Copies a number. What other languages leave out, as in `.5` and `1.`, is put in.
+    /// Copies a number, adding the zeros that JSON requires in `.5` and `1.`.
     fn number(&mut self) -> Option<()> {
         let sign = match self.peek()? {
             b'-' => "-",
@@ -287,15 +291,15 @@ impl<'a> Reader<'a> {
             return self.word();
         }
         let whole = self.run_of_digits();
-        let fraction = self.takes(b'.').then(|| self.run_of_digits());
+        let fraction = self.consume(b'.').then(|| self.run_of_digits());
         let mut exponent = String::new();
         if self.peek().is_some_and(|b| b.eq_ignore_ascii_case(&b'e')) {
             self.at += 1;
             exponent.push('e');
-            if self.takes(b'-') {
+            if self.consume(b'-') {
                 exponent.push('-');
             } else {
-                self.takes(b'+');
+                self.consume(b'+');
             }
             let digits = self.run_of_digits();
             if digits.is_empty() {
@@ -318,9 +322,9 @@ impl<'a> Reader<'a> {
             text.push_str(&or_zero(fraction));
         }
         text.push_str(&exponent);
-        // What no number can hold is none.
-        let holds = text.parse::<f64>().is_ok_and(f64::is_finite);
-        self.out.push_str(if holds { &text } else { "null" });
+        // Numbers that overflow `f64` become null.
+        let is_finite = text.parse::<f64>().is_ok_and(f64::is_finite);
+        self.out.push_str(if is_finite { &text } else { "null" });
         Some(())
     }
 
@@ -333,12 +337,12 @@ impl<'a> Reader<'a> {
         &text[from..self.at]
     }
 
-    /// A value that is a word, or one in a wrapper, as in `np.float64(0.5)` and `tensor(0.5, device='cuda:0')`.
+    /// Copies a keyword or a wrapped value, such as `np.float64(0.5)` or `tensor(0.5, device='cuda:0')`.
     fn word(&mut self) -> Option<()> {
         let rest = self.text.get(self.at..)?;
-        let part = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
-        let word = &rest[..rest.find(part).unwrap_or(rest.len())];
-        let begin = self.at;
+        let is_delimiter = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
+        let word = &rest[..rest.find(is_delimiter).unwrap_or(rest.len())];
+        let start = self.at;
         self.at += word.len();
         let json = match word {
             "true" | "false" | "null" | "NaN" | "Infinity" | "Inf" | "NA" | "nan" | "inf" => true,
@@ -352,10 +356,10 @@ impl<'a> Reader<'a> {
                 }
                 self.out.truncate(written);
                 self.depth = depth;
-                return self.repr_as_text(begin);
+                return self.repr_as_text(start);
             }
             _ => {
-                self.at = begin;
+                self.at = start;
                 return None;
             }
         };
@@ -368,9 +372,10 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// Keeps as text what is no data, such as `SVC(C=10)`, `<class 'int'>` or an array with `...` in it: the fields beside it count.
-    fn repr_as_text(&mut self, begin: usize) -> Option<()> {
-        let rest = &self.text[begin..];
+    /// Emits a `repr` such as `SVC(C=10)`, `<class 'int'>` or an array with `...` as a string, so
+    /// that the other fields remain usable.
+    fn repr_as_text(&mut self, start: usize) -> Option<()> {
+        let rest = &self.text[start..];
         let (open, close) = match rest.starts_with('<') {
             true => (b'<', b'>'),
             false => (b'(', b')'),
@@ -391,18 +396,18 @@ impl<'a> Reader<'a> {
             }
             false
         })?;
-        self.keep_text(begin..begin + end + 1);
+        self.emit_as_string(start..start + end + 1);
         Some(())
     }
 
-    /// The first argument; the others say where and how it is kept.
+    /// Copies a wrapper's first argument and skips the rest, such as `device` and `dtype`.
     fn wrapped(&mut self) -> Option<()> {
         self.at += 1;
         self.skip_space();
         self.value()?;
         self.skip_space();
         let end = self.out.len();
-        if self.takes(b',') {
+        if self.consume(b',') {
             loop {
                 self.skip_space();
                 let rest = self.text.get(self.at..)?;
@@ -419,18 +424,18 @@ impl<'a> Reader<'a> {
                     self.value()?;
                 }
                 self.skip_space();
-                if !self.takes(b',') {
+                if !self.consume(b',') {
                     break;
                 }
             }
             self.out.truncate(end);
         }
-        self.takes(b')').then_some(())
+        self.consume(b')').then_some(())
     }
 }
 
-/// The length of the complex number that a text begins with: `(1+2j)` or `2j`.
-fn complex(text: &str) -> Option<usize> {
+/// Returns the length of a leading complex number: `(1+2j)` or `2j`.
+fn complex_len(text: &str) -> Option<usize> {
     let (open, end) = if text.starts_with('(') {
         (1, "j)")
     } else {
@@ -440,7 +445,7 @@ fn complex(text: &str) -> Option<usize> {
     (digits > 0 && text[open + digits..].starts_with(end)).then_some(open + digits + end.len())
 }
 
-/// Whether what is called so shows one value, which is what it holds.
+/// Whether `name(…)` merely wraps a single value.
 fn is_wrapper(name: &str) -> bool {
     let name = name.rsplit('.').next().unwrap_or(name);
     let kinds = ["float", "int", "uint", "complex"];

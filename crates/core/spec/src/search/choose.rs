@@ -15,11 +15,11 @@ use crate::values::object;
 /// A point that a search has chosen.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChosenPoint {
-    /// A JSON object.
+    /// The parameter values, as a JSON object.
     pub point: Arc<str>,
-    /// The task from whose checkpoint it goes on.
+    /// The task whose checkpoint this point resumes from.
     pub parent: Option<u32>,
-    /// Its value of the objective, once it has completed with one.
+    /// The objective value, once the beam has completed and reported one.
     pub value: Option<f64>,
 }
 
@@ -29,17 +29,17 @@ pub struct PointChooser<'a> {
     work: &'a SweepWork,
     pub(super) plan: &'a Plan,
     pub(super) space: &'a Space,
-    /// By number of the point.
+    /// Earlier choices, keyed by point number.
     pub(super) history: BTreeMap<u32, ChosenPoint>,
 }
 
 impl<'a> PointChooser<'a> {
-    /// That of a sweep with what was chosen for its tasks; `None` if it does not learn.
+    /// Creates a chooser from a sweep's earlier choices. Returns `None` if the search is not adaptive.
     pub fn new(
         work: &'a SweepWork,
         history: impl Iterator<Item = (u32, ChosenPoint)>,
     ) -> Option<Self> {
-        let plan = work.plan().filter(|plan| plan.method.learns())?;
+        let plan = work.plan().filter(|plan| plan.method.is_adaptive())?;
         let history = history.filter_map(|(task, chosen)| Some((work.beam(task)?.0, chosen)));
         Some(Self {
             work,
@@ -49,10 +49,10 @@ impl<'a> PointChooser<'a> {
         })
     }
 
-    /// Chooses for a task; `None` if it is no beam. Later choices know of this one.
+    /// Chooses a task's point and adds it to the history. Returns `None` if the task is not a beam (trial).
     pub fn choose(&mut self, task: u32) -> Option<ChosenPoint> {
         let (number, _) = self.work.beam(task)?;
-        // Another stream than that of the random point of this number.
+        // Invert the seed to get a different stream from the random point with this number.
         let mut random = Random::new(!self.plan.seed, number.into());
         let (point, parent) = match &self.plan.method {
             Method::Bayes(_) => (tpe::choose(self, number, &mut random), None),
@@ -69,7 +69,7 @@ impl<'a> PointChooser<'a> {
         Some(chosen)
     }
 
-    /// Those of some points that have a value, the best first.
+    /// Returns the points in `numbers` that have an objective value, best first.
     pub(super) fn ranked(&self, numbers: Range<u32>) -> Vec<(u32, &ChosenPoint)> {
         let direction = self.work.objective.as_ref().map(|o| o.direction);
         let sign = if direction == Some(Direction::Minimize) {

@@ -7,15 +7,15 @@ use crate::points::Space;
 use crate::sweep::Dimension;
 use crate::values::{Values, get, values};
 
-/// When a parameter is searched.
+/// The condition under which a parameter is searched.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Condition {
-    /// The parameter.
+    /// The conditional parameter's name.
     pub parameter: String,
-    /// Parameters before it, each with the values, as JSON, of which it must have one.
+    /// Earlier parameters, each with the JSON values that satisfy the condition.
     pub when: Vec<(String, Vec<String>)>,
-    /// Its value in other points; `None`: they lack it.
+    /// The value to use if the condition is not met. `None` omits the parameter.
     pub otherwise: Option<String>,
 }
 
@@ -29,7 +29,7 @@ impl Plan {
                 .iter()
                 .any(|c| c.parameter == *name && c.otherwise.is_none()),
             false => {
-                self.method.own_parameter() != Some(name)
+                self.method.injected_parameter() != Some(name)
                     && given.iter().any(|point| get(point, name).is_none())
             }
         };
@@ -40,16 +40,17 @@ impl Plan {
             .collect()
     }
 
-    /// The condition that keeps a parameter from being searched in a point.
+    /// Returns the parameter's condition if `point` does not satisfy it.
     pub(super) fn unmet(&self, name: &str, point: &Values) -> Option<&Condition> {
-        let holds = |(other, among): &(String, Vec<String>)| {
-            get(point, other).is_some_and(|value| among.iter().any(|one| one == value))
+        let holds = |(other, allowed): &(String, Vec<String>)| {
+            get(point, other).is_some_and(|value| allowed.iter().any(|one| one == value))
         };
-        let own = self.conditions.iter().find(|c| c.parameter == name);
-        own.filter(|condition| !condition.when.iter().all(holds))
+        let found = self.conditions.iter().find(|c| c.parameter == name);
+        found.filter(|condition| !condition.when.iter().all(holds))
     }
 
-    /// Adds to a point what it lacks of the space. `value` is asked, with its place, for each parameter that is searched there.
+    /// Fills in a point's missing parameters. Calls `value` with the index and dimension of each
+    /// one whose condition is met.
     pub(super) fn complete(
         &self,
         space: &Space,

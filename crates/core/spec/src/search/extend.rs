@@ -2,25 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use super::listing::{PointList, of_reals};
+use super::listing::{PointList, real_parameters};
 use super::{Condition, ExtendError, Method, Plan, SpecChange};
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
 use crate::values::{get, identity, identity_with, values};
 
-/// What becomes of points that a sweep has and the file that extends it has not.
+/// How to treat a sweep's existing points that the new spec file omits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExtendPolicy {
-    /// They stay.
-    Others,
-    /// The file must have all of the one before it. Those that were added on request stay.
-    OnlyItsOwn,
+    /// Keep the omitted points.
+    KeepOmitted,
+    /// Require every point of the previous file. Points that were added on request are kept.
+    RequireSuperset,
 }
 
 const NO_SWEEP: &str = "the job is not a sweep";
 
 impl JobSpec {
-    /// How often it was extended, or got other limits.
+    /// Returns how many times the job was extended or had its limits changed.
     pub fn revision(&self) -> u32 {
         match self.sweep() {
             Some(sweep) => sweep.plan().map_or(0, |plan| plan.revision),
@@ -32,14 +32,14 @@ impl JobSpec {
         }
     }
 
-    /// The sweep with at least so many more points of its own search.
+    /// Extends the sweep by at least `more` points from its existing search.
     ///
     /// # Errors
-    /// Why it has no more.
-    pub fn with_more(&self, more: u32) -> Result<Self, String> {
+    /// Fails if the job is not a sweep or the search cannot produce that many points.
+    pub fn with_more_points(&self, more: u32) -> Result<Self, String> {
         let old = self.sweep().ok_or(NO_SWEEP)?;
         let mut plan = plan_of(old);
-        let all = old.point_count().saturating_add(more);
+        let total = old.point_count().saturating_add(more);
         match &mut plan.method {
             Method::Grid => {
                 return Err(
@@ -48,53 +48,55 @@ impl JobSpec {
                 );
             }
             Method::Random(_) => {}
-            Method::Bayes(points) => *points = all,
-            Method::Hyperband(h) => h.passes = all.div_ceil(h.pass()),
-            Method::Population(p) => p.generations = all.div_ceil(p.size.max(1)),
+            Method::Bayes(points) => *points = total,
+            Method::Hyperband(h) => h.passes = total.div_ceil(h.beams_per_pass()),
+            Method::Population(p) => p.generations = total.div_ceil(p.size.max(1)),
         }
-        if plan.method.learns() {
+        if plan.method.is_adaptive() {
             plan.list(&old.space)?;
             plan.added += plan.point_count() - old.point_count();
         } else {
-            let mut listing = listed(old, old)?;
-            plan.draw(&old.space, all, &mut listing)?;
+            let mut listing = point_list(old, old)?;
+            plan.draw(&old.space, total, &mut listing)?;
             plan.points = listing.points;
         }
         self.revised(self, plan)
     }
 
-    /// The sweep with the points of a file that it lacks, and with the file's aggregate, resources and limits.
+    /// Extends the sweep with the new points of `file`, and adopts the file's aggregate, resources and limits.
     ///
     /// # Errors
-    /// Why the results that it has are none of that file.
-    pub fn extended(&self, file: &Self, keep: ExtendPolicy) -> Result<Self, ExtendError> {
+    /// Fails if the existing results are not valid for `file`.
+    pub fn extended(&self, file: &Self, policy: ExtendPolicy) -> Result<Self, ExtendError> {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
-        self.same_work(file)?;
+        self.check_compatible(file)?;
         let mut plan = plan_of(new);
         if old.is_adaptive() || new.is_adaptive() {
-            goes_on(old, new, keep)?;
+            check_continuation(old, new, policy)?;
             plan.added = old.point_count().saturating_sub(new.point_count());
             if plan.added > 0 {
                 plan.method = plan_of(old).method;
             }
         } else {
-            let (mut listing, theirs) = (listed(old, new)?, listed(new, new)?);
-            if keep == ExtendPolicy::OnlyItsOwn
-                && let Some(point) = of_its_file(old)?.iter().find(|point| !theirs.has(point))
+            let (mut listing, new_points) = (point_list(old, new)?, point_list(new, new)?);
+            if policy == ExtendPolicy::RequireSuperset
+                && let Some(point) = file_points(old)?
+                    .iter()
+                    .find(|point| !new_points.has(point))
             {
                 let message = format!(
                     "the file no longer includes the point {point} (use `prismctl sweep extend` to continue anyway)"
                 );
                 return Err(message.into());
             }
-            listing.merge(theirs.points)?;
+            listing.merge(new_points.points)?;
             plan.points = listing.points;
         }
         Ok(self.revised(file, plan)?)
     }
 
-    /// Refuses a file whose results could not stand beside those of the sweep.
-    fn same_work(&self, file: &Self) -> Result<(), ExtendError> {
+    /// Rejects a file whose results would not be comparable with the sweep's.
+    fn check_compatible(&self, file: &Self) -> Result<(), ExtendError> {
         use SpecChange::{Command, Env, Other, Project};
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
@@ -111,7 +113,7 @@ impl JobSpec {
                 names(old) == names(new),
             ),
             (Command, "script or command", old.runners == new.runners),
-            (Other, "files", are_same(&self.files, &file.files)),
+            (Other, "files", same_elements(&self.files, &file.files)),
             (
                 Other,
                 "installed packages",
@@ -143,9 +145,13 @@ impl JobSpec {
                 self.attached.as_written() == file.attached.as_written(),
             ),
             (Other, "isolation", self.isolation == file.isolation),
-            (Other, "volumes", are_same(&self.volumes, &file.volumes)),
+            (
+                Other,
+                "volumes",
+                same_elements(&self.volumes, &file.volumes),
+            ),
             (Other, "checkpoints", self.checkpoints == file.checkpoints),
-            (Other, "after", are_same(&self.after, &file.after)),
+            (Other, "after", same_elements(&self.after, &file.after)),
             (Other, "objective", old.objective == new.objective),
             (
                 Other,
@@ -158,18 +164,22 @@ impl JobSpec {
                 old.aggregate.is_none() || new.aggregate.is_some(),
             ),
         ];
-        if let Some(&(change, what, _)) = same.iter().find(|(_, _, same)| !same) {
-            let message = format!("the file differs from the sweep in its {what}");
+        if let Some(&(change, field, _)) = same.iter().find(|(_, _, same)| !same) {
+            let message = format!("the file differs from the sweep in its {field}");
             return Err(ExtendError { change, message });
         }
         Ok(())
     }
 
-    /// A Bayesian search that asks for no more points than were `chosen`, with those outside of its space not counted.
-    pub fn counted_within(&self, chosen: &[String]) -> Option<Self> {
+    /// Enlarges a Bayesian search by the number of `chosen` points outside its space. Returns
+    /// `None` for other methods, or if the search already asks for more points than were chosen.
+    pub fn with_replacement_points(&self, chosen: &[String]) -> Option<Self> {
         let work = self.sweep()?;
         let mut plan = plan_of(work);
-        let outside = chosen.iter().filter(|point| !self.can_have(point)).count();
+        let outside = chosen
+            .iter()
+            .filter(|point| !self.contains_point(point))
+            .count();
         match &mut plan.method {
             Method::Bayes(points) if *points as usize <= chosen.len() => {
                 *points += u32::try_from(outside).ok()?
@@ -186,28 +196,29 @@ impl JobSpec {
         })
     }
 
-    /// The beams of a sweep whose points its last file has.
+    /// Returns the beams (trials) whose points are in the sweep's latest spec file.
     pub fn beams_of_file(&self) -> Vec<u32> {
         let Some(work) = self.sweep() else {
             return Vec::new();
         };
-        let own = of_its_file(work).unwrap_or_default();
-        let reals = of_reals(&work.space);
+        let file_point_ids = file_points(work).unwrap_or_default();
+        let reals = real_parameters(&work.space);
         let identity = |point: &str| identity_with(point, &reals);
-        let own: BTreeSet<String> = own.iter().map(|point| identity(point)).collect();
+        let file_point_ids: BTreeSet<String> =
+            file_point_ids.iter().map(|point| identity(point)).collect();
         let has = |index: &u32| {
             work.beam(*index).is_some_and(|(point, _)| {
                 work.is_adaptive()
                     || work
                         .point_text(point)
-                        .is_some_and(|point| own.contains(&identity(&point)))
+                        .is_some_and(|point| file_point_ids.contains(&identity(&point)))
             })
         };
         (0..self.task_count()).filter(has).collect()
     }
 
-    /// Whether each value of a point that was chosen is one of its space, its list or an `else`.
-    pub fn can_have(&self, point: &str) -> bool {
+    /// Whether every value of a chosen point comes from the space, the point list or an `else`.
+    pub fn contains_point(&self, point: &str) -> bool {
         let Some((work, plan)) = self.sweep().and_then(|work| Some((work, work.plan()?))) else {
             return true;
         };
@@ -216,7 +227,7 @@ impl JobSpec {
             let Some(value) = get(&point, name) else {
                 return true;
             };
-            // A number is rounded when it is written.
+            // Allow for the rounding of formatted numbers.
             dimension
                 .unit_of(value)
                 .is_some_and(|unit| (-1e-3..=1.001).contains(&unit))
@@ -224,11 +235,12 @@ impl JobSpec {
                 || plan
                     .given
                     .iter()
-                    .any(|given| get(&values(given), name) == Some(value))
+                    .any(|listed_point_ids| get(&values(listed_point_ids), name) == Some(value))
         })
     }
 
-    /// What `file` says, with this plan, and where this one is found and waits.
+    /// Builds the next revision from `file` and `plan`, keeping this job's name, namespace, group,
+    /// image and attachments.
     fn revised(&self, file: &Self, mut plan: Plan) -> Result<Self, String> {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         plan.revision = self.revision() + 1;
@@ -251,14 +263,14 @@ impl JobSpec {
             labels,
             image: self.image.clone(),
             attached: self.attached.clone(),
-            project: prism_types::Keyed(self.project.going_on_as(&file.project)),
+            project: prism_types::Keyed(self.project.with_beam_versions_of(&file.project)),
             ..file.clone()
         })
     }
 }
 
-/// Whether two lists have the same, in whatever order.
-fn are_same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+/// Whether two lists have the same elements in any order.
+fn same_elements<T: PartialEq>(one: &[T], other: &[T]) -> bool {
     one == other
         || one.len() == other.len()
             && one.iter().all(|each| other.contains(each))
@@ -279,31 +291,31 @@ fn plan_of(work: &SweepWork) -> Plan {
     }
 }
 
-/// The points of a sweep, to be compared with those of `file`.
-fn listed(work: &SweepWork, file: &SweepWork) -> Result<PointList, String> {
-    let mut listing = PointList::beside(&file.space);
+/// Lists a sweep's points for comparison with those of `file`.
+fn point_list(work: &SweepWork, file: &SweepWork) -> Result<PointList, String> {
+    let mut listing = PointList::for_space(&file.space);
     for point in (0..work.point_count()).filter_map(|index| work.point_text(index)) {
         listing.push(point)?;
     }
     Ok(listing)
 }
 
-/// The points that its last file has.
-fn of_its_file(work: &SweepWork) -> Result<Vec<String>, String> {
+/// Returns the points of the sweep's latest spec file.
+fn file_points(work: &SweepWork) -> Result<Vec<String>, String> {
     let mut plan = plan_of(work);
     match plan.list(&work.space) {
         Ok(()) => Ok(plan.points),
-        // A random search that repeats points.
-        Err(_) => Ok(listed(work, work)?.points),
+        // Listing fails for a random search that repeats points.
+        Err(_) => Ok(point_list(work, work)?.points),
     }
 }
 
-fn given(plan: &Plan) -> Vec<String> {
+fn listed_point_ids(plan: &Plan) -> Vec<String> {
     plan.given.iter().map(|point| identity(point)).collect()
 }
 
-fn is_same_method(was: &Plan, is: &Plan) -> bool {
-    match (&was.method, &is.method) {
+fn is_same_method(old_plan: &Plan, new_plan: &Plan) -> bool {
+    match (&old_plan.method, &new_plan.method) {
         (Method::Bayes(_), Method::Bayes(_)) => true,
         (Method::Hyperband(a), Method::Hyperband(b)) => {
             (&a.resource, a.min, a.max, a.factor) == (&b.resource, b.min, b.max, b.factor)
@@ -313,13 +325,14 @@ fn is_same_method(was: &Plan, is: &Plan) -> bool {
     }
 }
 
-/// Whether two files have one method with the same settings, and the same first points.
-fn same_search(old: &SweepWork, new: &SweepWork, keep: ExtendPolicy) -> Result<(), String> {
-    let (was, is) = (plan_of(old), plan_of(new));
-    let same = is_same_method(&was, &is);
-    let (listed, lists) = (given(&was), given(&is));
-    let has_list = listed.iter().all(|point| lists.contains(point)) || keep == ExtendPolicy::Others;
-    let fixed = match (&was.method, &is.method) {
+/// Checks that both sweeps have the same method, settings and initial points.
+fn check_same_search(old: &SweepWork, new: &SweepWork, policy: ExtendPolicy) -> Result<(), String> {
+    let (old_plan, new_plan) = (plan_of(old), plan_of(new));
+    let same = is_same_method(&old_plan, &new_plan);
+    let (old_list, new_list) = (listed_point_ids(&old_plan), listed_point_ids(&new_plan));
+    let has_list = old_list.iter().all(|point| new_list.contains(point))
+        || policy == ExtendPolicy::KeepOmitted;
+    let fixed = match (&old_plan.method, &new_plan.method) {
         (Method::Hyperband(_), Method::Hyperband(_)) => {
             "Hyperband `resource`, `min`, `max` or `factor`, but only `passes` can be increased"
         }
@@ -331,7 +344,7 @@ fn same_search(old: &SweepWork, new: &SweepWork, keep: ExtendPolicy) -> Result<(
     if !same && !fixed.is_empty() {
         return Err(format!("the file has a different {fixed}"));
     }
-    if same && (!has_list || old.has_stages() && listed != lists) {
+    if same && (!has_list || old.has_stages() && old_list != new_list) {
         return Err(
             "the file has a different search: its `list` does not match the sweep's".to_owned(),
         );
@@ -342,17 +355,21 @@ fn same_search(old: &SweepWork, new: &SweepWork, keep: ExtendPolicy) -> Result<(
     Ok(())
 }
 
-/// Whether a search that learns is the same one, only longer.
-fn goes_on(old: &SweepWork, new: &SweepWork, keep: ExtendPolicy) -> Result<(), String> {
-    same_search(old, new, keep)?;
-    let (was, is) = (plan_of(old), plan_of(new));
-    if is.point_count() < was.point_count() - was.added {
+/// Checks that `new` continues the adaptive search of `old`.
+fn check_continuation(
+    old: &SweepWork,
+    new: &SweepWork,
+    policy: ExtendPolicy,
+) -> Result<(), String> {
+    check_same_search(old, new, policy)?;
+    let (old_plan, new_plan) = (plan_of(old), plan_of(new));
+    if new_plan.point_count() < old_plan.point_count() - old_plan.added {
         return Err(format!(
             "the search size includes the sweep's {} existing beams, but the file asks for fewer",
-            was.point_count()
+            old_plan.point_count()
         ));
     }
-    let has = |(name, d): &(String, Dimension)| {
+    let is_covered = |(name, d): &(String, Dimension)| {
         new.space
             .iter()
             .any(|(n, wide)| n == name && (wide == d || covers(wide, d)))
@@ -363,42 +380,44 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: ExtendPolicy) -> Result<(), S
             .find(|c| c.parameter == name)
             .cloned()
     };
-    let before = |name: &str| {
+    let old_dimension = |name: &str| {
         old.space
             .iter()
             .find(|(known, _)| known == name)
             .map(|(_, d)| d)
     };
-    let is_new = |(name, among): &(String, Vec<String>)| {
-        before(name).is_none_or(|d| among.iter().all(|value| d.unit_of(value).is_none()))
+    let is_new = |(name, allowed): &(String, Vec<String>)| {
+        old_dimension(name).is_none_or(|d| allowed.iter().all(|value| d.unit_of(value).is_none()))
     };
-    // What a condition says of the earlier points.
-    let of_old = |mut condition: Condition| {
-        for (name, among) in &mut condition.when {
-            among.retain(|value| before(name).is_none_or(|d| d.unit_of(value).is_some()));
-            among.sort();
+    // Restrict a condition to the values that earlier points could have.
+    let restrict_to_old = |mut condition: Condition| {
+        for (name, allowed) in &mut condition.when {
+            allowed.retain(|value| old_dimension(name).is_none_or(|d| d.unit_of(value).is_some()));
+            allowed.sort();
         }
         condition
     };
-    // A new parameter is one that no earlier point would have.
-    let fits = |(name, _): &(String, Dimension)| match before(name) {
-        Some(_) => condition(&was, name).map(of_old) == condition(&is, name).map(of_old),
-        None => {
-            condition(&is, name).is_some_and(|c| c.otherwise.is_none() && c.when.iter().any(is_new))
+    // A new parameter is allowed only if no earlier point would have it.
+    let fits = |(name, _): &(String, Dimension)| match old_dimension(name) {
+        Some(_) => {
+            condition(&old_plan, name).map(restrict_to_old)
+                == condition(&new_plan, name).map(restrict_to_old)
         }
+        None => condition(&new_plan, name)
+            .is_some_and(|c| c.otherwise.is_none() && c.when.iter().any(is_new)),
     };
-    let other = old
+    let changed = old
         .space
         .iter()
-        .find(|one| !has(one))
+        .find(|one| !is_covered(one))
         .or_else(|| new.space.iter().find(|one| !fits(one)));
-    let why = match other {
-        _ if keep == ExtendPolicy::Others => return Ok(()),
+    let why = match changed {
+        _ if policy == ExtendPolicy::KeepOmitted => return Ok(()),
         Some((name, _)) => {
             format!("the file's space excludes earlier points because {name} changed")
         }
-        None if was.seed != is.seed => "the file has a different seed".to_owned(),
-        None if old.space != new.space && is.point_count() <= was.point_count() => {
+        None if old_plan.seed != new_plan.seed => "the file has a different seed".to_owned(),
+        None if old.space != new.space && new_plan.point_count() <= old_plan.point_count() => {
             "the file widens the space but adds no points to the search".to_owned()
         }
         None => return Ok(()),

@@ -19,54 +19,55 @@ pub use hyperband::Hyperband;
 pub use population::Population;
 use serde::{Deserialize, Serialize};
 
-/// Such a search.
+/// A search whose points are stored rather than computed from their index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// How points are taken.
+    /// How points are selected.
     pub method: Method,
-    /// Of all that is drawn.
+    /// Seed for all random sampling.
     pub seed: u64,
     /// Parameters that only some points have.
     pub conditions: Vec<Condition>,
-    /// Points that the file lists, as JSON objects. They come first, and the space adds what they leave out.
+    /// Points listed in the spec file, as JSON objects. They run first, and their missing
+    /// parameters come from the space.
     pub given: Vec<String>,
-    /// Every point as a JSON object, unless the method learns.
+    /// Every point as a JSON object. Empty for adaptive methods.
     pub points: Vec<String>,
-    /// The names that points have.
+    /// Names of all parameters.
     pub parameters: Vec<String>,
-    /// How often the sweep was extended.
+    /// Number of times the sweep was extended.
     pub revision: u32,
-    /// Of a search that learns, the points that it has got beyond those of its file.
+    /// For an adaptive search, the number of points added beyond those in the spec file.
     pub added: u32,
-    /// The aggregate's task, once beams were added after it.
+    /// The aggregate's task index, once beams have been appended after it.
     pub aggregate_at: Option<u32>,
 }
 
-/// How its points are taken.
+/// How a search selects points.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Method {
     /// Every combination.
     #[default]
     Grid,
-    /// So many at random.
+    /// Random search with this many points.
     Random(u32),
-    /// So many, each where the results before it promise most.
+    /// Bayesian search with this many points, each chosen from earlier results.
     Bayes(u32),
-    /// Many with little of a resource, and the best again with more.
+    /// Runs many points on a small budget, then reruns the best on larger budgets.
     Hyperband(Hyperband),
-    /// Generations, in which the worst go on from the checkpoints of the best.
+    /// Population based training: in each generation, the worst members resume from the checkpoints of the best.
     Population(Population),
 }
 
 impl Method {
     /// Whether a point depends on the results of others.
-    pub fn learns(&self) -> bool {
+    pub fn is_adaptive(&self) -> bool {
         !matches!(self, Self::Grid | Self::Random(_))
     }
 
-    /// The parameter that it adds to each point.
-    pub(crate) fn own_parameter(&self) -> Option<&str> {
+    /// Returns the parameter that the method adds to each point.
+    pub(crate) fn injected_parameter(&self) -> Option<&str> {
         match self {
             Self::Hyperband(hyperband) => Some(&hyperband.resource),
             Self::Population(_) => Some(population::GENERATION),
@@ -87,17 +88,17 @@ impl Plan {
         }
     }
 
-    /// How many of the first beams may run when so many are `over`, if later ones wait for earlier ones.
-    pub fn open_beams(&self, over: u32) -> Option<u32> {
+    /// For a staged search, returns how many of the first beams may run once `finished` beams have finished.
+    pub fn runnable_beams(&self, finished: u32) -> Option<u32> {
         match &self.method {
-            Method::Hyperband(hyperband) => Some(hyperband.stage_end(over)),
-            Method::Population(p) => Some((over / p.size.max(1) + 1).saturating_mul(p.size)),
+            Method::Hyperband(hyperband) => Some(hyperband.stage_end(finished)),
+            Method::Population(p) => Some((finished / p.size.max(1) + 1).saturating_mul(p.size)),
             Method::Grid | Method::Random(_) | Method::Bayes(_) => None,
         }
     }
 
-    /// Whether no later stage could go on from a beam, however good it is.
-    pub fn is_at_top(&self, beam: u32) -> bool {
-        matches!(&self.method, Method::Hyperband(h) if h.is_at_top(beam))
+    /// Whether a beam is on the last rung of its Hyperband bracket, and so cannot be promoted.
+    pub fn is_final_rung(&self, beam: u32) -> bool {
+        matches!(&self.method, Method::Hyperband(h) if h.is_final_rung(beam))
     }
 }

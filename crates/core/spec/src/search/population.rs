@@ -9,27 +9,27 @@ use crate::random::Random;
 use crate::sweep::Dimension;
 use crate::values::{Values, get, values};
 
-/// The parameter that counts them, from 1.
+/// The parameter that holds the generation number, starting at 1.
 pub(super) const GENERATION: &str = "generation";
-/// How often a parameter is drawn anew rather than moved.
-const ANEW: f64 = 0.25;
-/// How far it is moved at most, of its whole range.
-const MOVE: f64 = 0.15;
+/// Probability of resampling a parameter instead of perturbing it.
+const RESAMPLE_PROBABILITY: f64 = 0.25;
+/// Maximum perturbation, as a fraction of the parameter's range.
+const PERTURBATION_MAX: f64 = 0.15;
 
-/// Its settings.
+/// Settings for population based training.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Population {
-    /// Members.
+    /// Number of members.
     pub size: u32,
-    /// Beams of each member, one after the other.
+    /// Number of consecutive beams (trials) per member.
     pub generations: u32,
-    /// The parameters that can change under a checkpoint.
+    /// The parameters that may change when resuming from a checkpoint.
     pub mutate: Vec<String>,
 }
 
 impl Population {
-    /// The point of a beam, and the beam that it goes on from.
+    /// Returns a beam's point and the parent beam that it resumes from.
     pub(super) fn choose(
         &self,
         c: &PointChooser<'_>,
@@ -38,19 +38,19 @@ impl Population {
     ) -> (Values, Option<u32>) {
         let size = self.size.max(1);
         let generation = number / size;
-        // Where a whole generation failed, the one before it has the checkpoints.
+        // If a whole generation failed, use the checkpoints of the one before it.
         let mut before = (0..generation)
             .rev()
             .map(|g| c.ranked(g * size..(g + 1) * size));
         let (mut point, parent) = match before.find(|ranked| !ranked.is_empty()) {
-            None => (c.plan.drawn(c.space, number), None),
+            None => (c.plan.sample_point(c.space, number), None),
             Some(ranked) => {
                 let quarter = (size as usize).div_ceil(4);
                 let last_kept = (size as usize - quarter).clamp(1, ranked.len()) - 1;
-                let own = ranked.iter().position(|(n, _)| n % size == number % size);
-                let stays =
+                let rank = ranked.iter().position(|(n, _)| n % size == number % size);
+                let survives =
                     |at: &usize| *at <= last_kept || ranked[*at].1.value == ranked[0].1.value;
-                match own.filter(stays) {
+                match rank.filter(survives) {
                     Some(at) => (values(&ranked[at].1.point), Some(ranked[at].0)),
                     None => {
                         let (parent, better) =
@@ -65,13 +65,13 @@ impl Population {
         };
         // An extension may have changed the space.
         if parent.is_some() && c.plan.revision > 0 {
-            point = fitted(c, &point, &self.mutate, random);
+            point = clamp_to_space(c, &point, &self.mutate, random);
         }
-        let parents = parent.and_then(|parent| c.history.get(&parent));
-        let before_it =
-            parents.and_then(|p| get(&values(&p.point), GENERATION)?.parse::<u32>().ok());
-        // It says how often the model was trained, also after generations that failed.
-        let generation = before_it.unwrap_or(0);
+        let parent_point = parent.and_then(|parent| c.history.get(&parent));
+        let parent_generation =
+            parent_point.and_then(|p| get(&values(&p.point), GENERATION)?.parse::<u32>().ok());
+        // Count from the parent, so that the number reflects actual training even after failed generations.
+        let generation = parent_generation.unwrap_or(0);
         point.retain(|(name, _)| name != GENERATION);
         point.push((GENERATION.to_owned(), (generation + 1).to_string()));
         (point, parent)
@@ -82,15 +82,22 @@ impl Population {
             let name = &c.space[n].0;
             match get(parent, name) {
                 Some(value) if !self.mutate.contains(name) => value.to_owned(),
-                value => moved(dimension, value, random).unwrap_or_else(|| dimension.draw(random)),
+                value => {
+                    perturb(dimension, value, random).unwrap_or_else(|| dimension.draw(random))
+                }
             }
         })
     }
 }
 
-/// A point with the nearest values that the space has. What the file lists stays, and so does what a checkpoint depends on, unless the
-/// file fixes it.
-fn fitted(c: &PointChooser<'_>, point: &Values, mutate: &[String], random: &mut Random) -> Values {
+/// Clamps a point to the current space. Listed values are kept. So are immutable parameters, which
+/// checkpoints depend on, unless the spec pins them to one value.
+fn clamp_to_space(
+    c: &PointChooser<'_>,
+    point: &Values,
+    mutate: &[String],
+    random: &mut Random,
+) -> Values {
     c.plan.complete(c.space, Vec::new(), |n, dimension| {
         let name = &c.space[n].0;
         let value = get(point, name);
@@ -111,16 +118,16 @@ fn fitted(c: &PointChooser<'_>, point: &Values, mutate: &[String], random: &mut 
     })
 }
 
-fn moved(dimension: &Dimension, value: Option<&str>, random: &mut Random) -> Option<String> {
+fn perturb(dimension: &Dimension, value: Option<&str>, random: &mut Random) -> Option<String> {
     let unit = dimension.unit_of(value?)?;
-    // Of single values at least to a neighbour, and away from an end that it is at.
-    let least = match dimension {
+    // Move a discrete value at least to its neighbour, and reverse direction at a boundary.
+    let min_step = match dimension {
         Dimension::Choice(_) | Dimension::Range { .. } => 1.0 / dimension.grid_len() as f64,
         _ => 0.0,
     };
-    let step = MOVE * (2.0 * random.unit() - 1.0);
-    let step = step.abs().max(least).copysign(step);
-    let turns = least > 0.0 && !(0.0..=1.0).contains(&(unit + step));
-    let to = (if turns { unit - step } else { unit + step }).clamp(0.0, 1.0);
-    (dimension.is_ordered() && random.unit() >= ANEW).then(|| dimension.at_unit(to))
+    let step = PERTURBATION_MAX * (2.0 * random.unit() - 1.0);
+    let step = step.abs().max(min_step).copysign(step);
+    let reverses = min_step > 0.0 && !(0.0..=1.0).contains(&(unit + step));
+    let to = (if reverses { unit - step } else { unit + step }).clamp(0.0, 1.0);
+    (dimension.is_ordered() && random.unit() >= RESAMPLE_PROBABILITY).then(|| dimension.at_unit(to))
 }

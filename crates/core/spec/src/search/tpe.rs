@@ -10,15 +10,16 @@ use crate::random::{Random, exp, ln};
 use crate::sweep::Dimension;
 use crate::values::{Values, get, identity, object, values};
 
-/// Values that are needed before anything is learnt from them.
-const STARTUP: usize = 6;
+/// Number of results required before the model replaces random sampling.
+const STARTUP_RESULTS: usize = 6;
 const CANDIDATES: usize = 24;
-/// One in so many points is good, up to a number.
-const GOOD: (usize, usize) = (7, 25);
-/// Most other points that are looked at, the newest: the leader chooses between two commits.
+/// Size of the good set, as (divisor of the result count, maximum).
+const GOOD_SET_SIZE: (usize, usize) = (7, 25);
+/// Maximum number of other points to consider, newest first. Bounded because the leader chooses
+/// points between commits.
 const OTHERS_MAX: usize = 300;
 
-/// A point with each parameter from 0 to 1; `None` where it is not searched.
+/// A point with each parameter scaled to the range 0 to 1, or `None` if the parameter is inactive.
 type UnitPoint = Vec<Option<f64>>;
 
 pub(super) fn choose(c: &PointChooser<'_>, number: u32, random: &mut Random) -> Values {
@@ -44,26 +45,33 @@ pub(super) fn choose(c: &PointChooser<'_>, number: u32, random: &mut Random) -> 
         .collect();
     let is_new =
         |point: &Values| !taken.contains(&key(&object(point))) && !given.contains(&units(c, point));
-    // An extension may have listed more.
-    let mut listed = (0..).take(given.len()).map(|n| c.plan.drawn(c.space, n));
+    // An extension may have added points to the list.
+    let mut listed = (0..)
+        .take(given.len())
+        .map(|n| c.plan.sample_point(c.space, n));
     if let Some(point) = listed.find(|point| !taken.contains(&key(&object(point)))) {
         return point;
     }
-    let learnt = candidates(c, random).into_iter().find(is_new);
-    let mut drawn = (number..number + 3 * ADAPTIVE_BEAMS_MAX).map(|n| c.plan.drawn(c.space, n));
-    let found = learnt.or_else(|| drawn.find(is_new));
-    found.unwrap_or_else(|| c.plan.drawn(c.space, number))
+    let suggested = candidates(c, random).into_iter().find(is_new);
+    let mut drawn =
+        (number..number + 3 * ADAPTIVE_BEAMS_MAX).map(|n| c.plan.sample_point(c.space, n));
+    let found = suggested.or_else(|| drawn.find(is_new));
+    found.unwrap_or_else(|| c.plan.sample_point(c.space, number))
 }
 
-/// Points that promise much, the most first.
+/// Samples candidate points and returns the most promising first.
 fn candidates(c: &PointChooser<'_>, random: &mut Random) -> Vec<Values> {
     let mut best = c.ranked(0..u32::MAX);
-    let known = best.len();
-    if known < STARTUP {
+    let result_count = best.len();
+    if result_count < STARTUP_RESULTS {
         return Vec::new();
     }
-    best.truncate(known.div_ceil(GOOD.0).min(GOOD.1));
-    let kernels: Vec<Kernel> = c.space.iter().map(|(_, d)| Kernel::of(d, known)).collect();
+    best.truncate(result_count.div_ceil(GOOD_SET_SIZE.0).min(GOOD_SET_SIZE.1));
+    let kernels: Vec<Kernel> = c
+        .space
+        .iter()
+        .map(|(_, d)| Kernel::of(d, result_count))
+        .collect();
     let others = c.history.iter().rev();
     let others = others.filter(|(n, _)| best.iter().all(|(good, _)| good != *n));
     let others = others
@@ -75,7 +83,7 @@ fn candidates(c: &PointChooser<'_>, random: &mut Random) -> Vec<Values> {
         .map(|(_, one)| units(c, &values(&one.point)))
         .collect();
     let candidate = |_| {
-        // The better more often, and now and then anywhere.
+        // Favour better points, and occasionally sample from the whole space.
         let all = good.len() as u64 + 1;
         let around = good.get(random.below(all).min(random.below(all)) as usize);
         let point = c.plan.complete(c.space, Vec::new(), |n, dimension| {
@@ -100,7 +108,7 @@ fn units(c: &PointChooser<'_>, point: &Values) -> UnitPoint {
     c.space.iter().map(unit).collect()
 }
 
-/// Of a mixture of one kernel around each point and of an even spread, but for a constant.
+/// Returns the log density, up to a constant, of a mixture of one kernel per point and a uniform prior.
 fn log_density(kernels: &[Kernel], points: &[UnitPoint], at: &UnitPoint) -> f64 {
     let around = |point: &UnitPoint| {
         let each = kernels.iter().zip(point.iter().zip(at));
@@ -108,55 +116,61 @@ fn log_density(kernels: &[Kernel], points: &[UnitPoint], at: &UnitPoint) -> f64 
             .sum::<f64>()
     };
     let logs: Vec<f64> = points.iter().map(around).chain([0.0]).collect();
-    let most = logs.iter().copied().fold(0.0, f64::max);
-    let near = logs.iter().filter(|log| **log > most - 30.0);
-    most + ln(near.map(|log| exp(log - most)).sum())
+    let max_log = logs.iter().copied().fold(0.0, f64::max);
+    let near = logs.iter().filter(|log| **log > max_log - 30.0);
+    max_log + ln(near.map(|log| exp(log - max_log)).sum())
 }
 
-/// How one parameter is spread around a value.
+/// The distribution of one parameter around an observed value.
 enum Kernel {
-    /// A bell of this width, with the logarithm of its height.
-    Bell(f64, f64),
-    /// One of some names: the logarithms of the densities of the same one and of another.
-    Names(f64, f64),
+    /// A Gaussian: its standard deviation and the logarithm of its peak density.
+    Gaussian(f64, f64),
+    /// A categorical kernel: the log densities of the same category and of any other.
+    Categorical(f64, f64),
 }
 
-/// How often a name is drawn anew.
-const ANEW: f64 = 0.4;
+/// Probability of resampling a categorical value.
+const RESAMPLE_PROBABILITY: f64 = 0.4;
 
 impl Kernel {
-    /// The more points are `known`, the narrower.
-    fn of(dimension: &Dimension, known: usize) -> Self {
+    /// Creates a kernel that narrows as the number of results grows.
+    fn of(dimension: &Dimension, result_count: usize) -> Self {
         let values = dimension.grid_len() as f64;
         if !dimension.is_ordered() {
-            return Self::Names(ln(ANEW + (1.0 - ANEW) * values), ln(ANEW));
+            return Self::Categorical(
+                ln(RESAMPLE_PROBABILITY + (1.0 - RESAMPLE_PROBABILITY) * values),
+                ln(RESAMPLE_PROBABILITY),
+            );
         }
-        let least = match dimension {
+        let min_width = match dimension {
             Dimension::Uniform { .. } | Dimension::LogUniform { .. } => 0.0,
-            // Neighbours stay within reach.
+            // Keep neighbouring discrete values reachable.
             _ => 0.5 / values,
         };
-        let width = (0.5 / (known as f64).sqrt()).max(least);
-        Self::Bell(width, -ln(width * std::f64::consts::TAU.sqrt()))
+        let width = (0.5 / (result_count as f64).sqrt()).max(min_width);
+        Self::Gaussian(width, -ln(width * std::f64::consts::TAU.sqrt()))
     }
 
     fn log_density(&self, distance: f64) -> f64 {
         match self {
-            Self::Bell(width, height) => height - 0.5 * (distance / width) * (distance / width),
-            Self::Names(same, _) if distance == 0.0 => *same,
-            Self::Names(_, other) => *other,
+            Self::Gaussian(width, height) => height - 0.5 * (distance / width) * (distance / width),
+            Self::Categorical(same, _) if distance == 0.0 => *same,
+            Self::Categorical(_, other) => *other,
         }
     }
 
     fn draw(&self, around: Option<f64>, random: &mut Random) -> f64 {
         match (self, around) {
-            (Self::Bell(width, _), Some(around)) => {
-                // Twelve even draws sum up to nearly a normal one; what falls beyond an end is mirrored there.
+            (Self::Gaussian(width, _), Some(around)) => {
+                // The sum of twelve uniform samples is approximately normal. Reflect values that
+                // fall outside the range.
                 let normal = (0..12).map(|_| random.unit()).sum::<f64>() - 6.0;
                 let unit = (around.clamp(0.0, 1.0) + width * normal).abs();
                 unit.min(2.0 - unit).clamp(0.0, 1.0)
             }
-            (Self::Names(..), Some(around)) if random.unit() >= ANEW => around,
+            (Self::Categorical(..), Some(around)) if random.unit() >= RESAMPLE_PROBABILITY => {
+                around
+            }
             _ => random.unit(),
         }
     }

@@ -8,33 +8,36 @@ use crate::sweep::SweepWork;
 use crate::values::values;
 
 impl SweepWork {
-    /// The beams whose point has no value in a longer run that `is_over`, of all that were `chosen`.
-    pub fn withdrawn(
+    /// Returns the beams whose point later finished a longer run without an objective value.
+    pub fn disqualified(
         &self,
         chosen: &BTreeMap<u32, &ChosenPoint>,
-        is_over: impl Fn(u32) -> bool,
+        is_finished: impl Fn(u32) -> bool,
     ) -> BTreeSet<u32> {
-        let Some(length) = self.plan().and_then(|plan| plan.method.own_parameter()) else {
+        let Some(budget_parameter) = self
+            .plan()
+            .and_then(|plan| plan.method.injected_parameter())
+        else {
             return BTreeSet::new();
         };
         let point = |index: u32| {
             let mut point = values(&chosen.get(&index)?.point);
-            point.retain(|(name, _)| name != length);
+            point.retain(|(name, _)| name != budget_parameter);
             point.sort();
             Some(point)
         };
-        // A member of a population may go on from another's checkpoint, with other parameters.
-        let shorter = |index: &u32| {
+        // A population member may resume from another member's checkpoint with different parameters.
+        let previous_run = |index: &u32| {
             chosen
                 .get(index)?
                 .parent
                 .filter(|parent| point(*parent) == point(*index))
         };
-        let without = chosen
+        let valueless = chosen
             .iter()
-            .filter(|(index, beam)| beam.value.is_none() && is_over(**index));
-        without
-            .flat_map(|(index, _)| std::iter::successors(shorter(index), shorter))
+            .filter(|(index, beam)| beam.value.is_none() && is_finished(**index));
+        valueless
+            .flat_map(|(index, _)| std::iter::successors(previous_run(index), previous_run))
             .collect()
     }
 }

@@ -1,29 +1,29 @@
 //! Parses here-documents: the delimiter after `<<` and the body.
 
-/// A text for a program.
+/// The parser state of one here-document.
 #[derive(Debug, Default)]
 pub(super) struct HereDocument {
-    word: String,
-    /// `<<-`: tabs before its lines do not count.
-    tabs: bool,
-    /// A word with quotes: the shell changes nothing in the text.
+    delimiter: String,
+    /// Whether leading tabs are stripped (`<<-`).
+    strips_tabs: bool,
+    /// Whether the delimiter is quoted, which disables expansion in the body.
     pub quoted: bool,
-    begun: bool,
+    started: bool,
     quote: Option<char>,
-    /// How much was open around it; it begins after a line that ends there.
+    /// The nesting depth of the `<<`. The body starts after the next newline at this depth.
     pub depth: usize,
-    /// Where in the output the word ends, the text begins, and its current line.
-    pub at: [usize; 3],
+    /// Output offsets of the delimiter's end, the body's start and the current line's start.
+    pub offsets: [usize; 3],
 }
 
-/// What a character is to the word after `<<`.
+/// The role of a character in the delimiter after `<<`.
 pub(super) enum DelimiterChar {
     Part,
-    /// A backslash: the next character is part of the word, whatever it is.
+    /// A backslash: the next character is a literal part of the delimiter.
     Escape,
-    /// The third `<`: a word follows, and no text.
-    NoText,
-    /// The character after the word.
+    /// No body follows, as in a here-string (`<<<`).
+    NoBody,
+    /// The first character after the delimiter.
     End,
 }
 
@@ -35,24 +35,24 @@ impl HereDocument {
         }
     }
 
-    pub fn read(&mut self, c: char, before: char) -> DelimiterChar {
+    pub fn read(&mut self, c: char, previous: char) -> DelimiterChar {
         match (self.quote, c) {
             (Some(quote), c) if c == quote => self.quote = None,
-            (Some(_), c) => self.word.push(c),
-            (None, '<') if !self.begun && before == '<' => return DelimiterChar::NoText,
-            (None, '-') if !self.begun && before == '<' => self.tabs = true,
-            (None, ' ' | '\t') if !self.begun => {}
+            (Some(_), c) => self.delimiter.push(c),
+            (None, '<') if !self.started && previous == '<' => return DelimiterChar::NoBody,
+            (None, '-') if !self.started && previous == '<' => self.strips_tabs = true,
+            (None, ' ' | '\t') if !self.started => {}
             (None, '\'' | '"') => {
-                (self.quote, self.quoted, self.begun) = (Some(c), true, true);
+                (self.quote, self.quoted, self.started) = (Some(c), true, true);
             }
             (None, '\\') => {
                 self.quoted = true;
                 return DelimiterChar::Escape;
             }
             (None, c) if c.is_whitespace() || ";&|<>()`".contains(c) => {
-                return match self.begun {
+                return match self.started {
                     true => DelimiterChar::End,
-                    false => DelimiterChar::NoText,
+                    false => DelimiterChar::NoBody,
                 };
             }
             (None, c) => self.add(c),
@@ -61,28 +61,31 @@ impl HereDocument {
     }
 
     pub fn add(&mut self, c: char) {
-        self.begun = true;
-        self.word.push(c);
+        self.started = true;
+        self.delimiter.push(c);
     }
 
-    pub fn is_word(&self, line: &str) -> bool {
-        let line = match self.tabs {
+    pub fn is_delimiter(&self, line: &str) -> bool {
+        let line = match self.strips_tabs {
             true => line.trim_start_matches('\t'),
             false => line,
         };
-        line == self.word
+        line == self.delimiter
     }
 
-    /// What the word needs behind it so that no line of this text is the word: a value may hold such a line.
-    pub fn longer_word(&self, text: &str) -> String {
-        let mut more = String::new();
-        let ends = |more: &str| {
-            let mut lines = text.split('\n').filter_map(|line| line.strip_suffix(more));
-            lines.any(|line| self.is_word(line))
+    /// Returns a suffix that makes the delimiter differ from every line of `text`, because a
+    /// substituted value may contain the delimiter.
+    pub fn delimiter_suffix(&self, text: &str) -> String {
+        let mut suffix = String::new();
+        let collides = |suffix: &str| {
+            let mut lines = text
+                .split('\n')
+                .filter_map(|line| line.strip_suffix(suffix));
+            lines.any(|line| self.is_delimiter(line))
         };
-        while ends(&more) {
-            more.push('_');
+        while collides(&suffix) {
+            suffix.push('_');
         }
-        more
+        suffix
     }
 }

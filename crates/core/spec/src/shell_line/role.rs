@@ -1,35 +1,35 @@
 //! Detects words that the shell does not split: assignments, redirection targets, `case` subjects and `[[ ]]` operands.
 
-/// After these a command begins, or more is assigned.
+/// Words that can be followed by a command or an assignment.
 const BEFORE_ASSIGNMENT: &[&str] = &[
     "!", "{", "declare", "do", "elif", "else", "env", "export", "if", "local", "readonly", "then",
     "time", "until", "while",
 ];
 
-/// All that follows these is options, names and assignments.
-const DECLARES: &[&str] = &["declare", "export", "local", "readonly", "typeset"];
+/// Builtins whose arguments are only options, names and assignments.
+const DECLARATION_BUILTINS: &[&str] = &["declare", "export", "local", "readonly", "typeset"];
 
-/// A line goes on in the next; the shell reads it as nothing.
-const CONTINUED: &str = "\\\n";
+/// A line continuation, which the shell removes.
+const LINE_CONTINUATION: &str = "\\\n";
 
-/// What the current word is to its command.
+/// The role of the current word in its command.
 #[derive(Debug, Default)]
 pub(super) struct WordRole {
-    /// Where it begins, and where its command does.
+    /// The word's start offset. `command` is the start offset of its command.
     start: usize,
     command: usize,
-    /// Whether the program was named before it.
+    /// Whether the word follows the program name.
     is_argument: bool,
     is_redirected: bool,
     is_declared: bool,
     follows_case: bool,
     is_in_test: bool,
-    /// How many `case` are open.
+    /// Number of open `case` statements.
     cases: u32,
 }
 
 impl WordRole {
-    /// That of a command which begins here.
+    /// Creates the state for a command that begins at `start`.
     pub fn at(start: usize) -> Self {
         Self {
             start,
@@ -38,8 +38,8 @@ impl WordRole {
         }
     }
 
-    /// Reads a character outside of quotes, which follows `line`.
-    pub fn pass(&mut self, c: char, line: &str) {
+    /// Consumes an unquoted character that follows `line`.
+    pub fn feed(&mut self, c: char, line: &str) {
         let word = self.word(line);
         match (word, c) {
             ("]]", ' ' | '\t' | '\n' | ';' | '&' | '|' | ')') => self.is_in_test = false,
@@ -52,7 +52,7 @@ impl WordRole {
             _ => {}
         }
         match c {
-            // A command within the word has a role of its own.
+            // A command substitution is tracked by its own `WordRole`.
             '(' if line.ends_with('$') => return,
             '&' | '|' if line.ends_with(['<', '>']) => {}
             ';' | '&' | '|' | '(' | '\n' => self.begin_command(line),
@@ -64,7 +64,7 @@ impl WordRole {
                 let is_file = std::mem::take(&mut self.is_redirected);
                 let is_program = !is_file && !self.is_argument && !self.is_declared;
                 self.follows_case = is_program && word == "case";
-                self.is_declared |= is_program && DECLARES.contains(&word);
+                self.is_declared |= is_program && DECLARATION_BUILTINS.contains(&word);
                 self.is_argument |= !self.is_declared
                     && !is_file
                     && !is_assignment(word)
@@ -93,7 +93,7 @@ impl WordRole {
         self.cases > 0
     }
 
-    /// Whether what follows `line` is part of such a word.
+    /// Whether the text after `line` belongs to a word that the shell does not split.
     pub fn is_one_word(&self, line: &str) -> bool {
         self.is_redirected
             || self.follows_case
@@ -101,14 +101,14 @@ impl WordRole {
             || (!self.is_argument && is_assignment(self.word(line)))
     }
 
-    /// Whether what follows `line` is a line for another shell.
-    pub fn begins_line(&self, line: &str) -> bool {
-        const LONGEST: usize = 512;
+    /// Whether the text after `line` is a script for a nested shell or `trap`.
+    pub fn starts_nested_script(&self, line: &str) -> bool {
+        const COMMAND_BYTES_MAX: usize = 512;
         let before = line.get(self.command..).unwrap_or_default();
-        if before.len() > LONGEST || !self.word(line).is_empty() {
+        if before.len() > COMMAND_BYTES_MAX || !self.word(line).is_empty() {
             return false;
         }
-        let before = before.replace(CONTINUED, "");
+        let before = before.replace(LINE_CONTINUATION, "");
         let words = before
             .split_whitespace()
             .skip_while(|word| is_assignment(word));
@@ -119,13 +119,13 @@ impl WordRole {
             .iter()
             .filter(|word| !is_keyword(word))
             .eq(["trap", "line"]);
-        is_trap || super::lines_in(&words).any(|at| at == words.len() - 1)
+        is_trap || super::script_indices(&words).any(|at| at == words.len() - 1)
     }
 
     fn word<'a>(&self, line: &'a str) -> &'a str {
         let word = line.get(self.start..).unwrap_or_default();
-        word.trim_start_matches(CONTINUED)
-            .trim_end_matches(CONTINUED)
+        word.trim_start_matches(LINE_CONTINUATION)
+            .trim_end_matches(LINE_CONTINUATION)
     }
 }
 

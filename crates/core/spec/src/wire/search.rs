@@ -14,14 +14,14 @@ pub(super) fn space(work: &SweepWork) -> Value {
         .map(|(name, d)| (name, dimension(d)))
         .collect();
     for condition in work.plan().iter().flat_map(|plan| &plan.conditions) {
-        let own = &mut space[&condition.parameter];
-        own["when"] = condition
+        let entry = &mut space[&condition.parameter];
+        entry["when"] = condition
             .when
             .iter()
-            .map(|(name, among)| (name, list(among)))
+            .map(|(name, allowed)| (name, list(allowed)))
             .collect();
         if let Some(otherwise) = &condition.otherwise {
-            own["else"] = value(otherwise);
+            entry["else"] = value(otherwise);
         }
     }
     space
@@ -53,7 +53,7 @@ pub(super) fn search(search: &Search) -> Value {
     search
 }
 
-/// With its text where a number is written in another way than JSON would.
+/// Encodes a value, using `{"written": TEXT}` if JSON encoding would change a number's spelling.
 fn value(text: &str) -> Value {
     let value = value_of(text);
     let rewritten = (value.is_number() || value.is_array()).then(|| value.to_string());

@@ -1,9 +1,9 @@
 //! Tests of the `decode::volumes` module.
 
-use prism_spec::internals::place;
+use prism_spec::internals::normalize_mount_path;
 use prism_spec::parse_file;
 
-fn seen(text: &str) -> Result<Vec<(String, String, bool)>, String> {
+fn decode_volumes(text: &str) -> Result<Vec<(String, String, bool)>, String> {
     let text = format!("job: a\ncommand: [x]\nvolumes: {text}\n");
     let document = parse_file("a.yaml", text.as_bytes()).map_err(|e| e.to_string())?;
     let job = document
@@ -14,7 +14,7 @@ fn seen(text: &str) -> Result<Vec<(String, String, bool)>, String> {
 }
 
 #[test]
-fn each_way_to_write_one_is_read() {
+fn decodes_every_volume_syntax() {
     for (text, path, at, read_only) in [
         ("[data]", "data", "/work/data", false),
         ("['../big/data/']", "../big/data/", "/work/data", false),
@@ -24,18 +24,18 @@ fn each_way_to_write_one_is_read() {
         ("[{path: '/a:b', at: b}]", "/a:b", "/work/b", false),
     ] {
         let expected = vec![(path.to_owned(), at.to_owned(), read_only)];
-        assert_eq!(seen(text), Ok(expected), "{text}");
+        assert_eq!(decode_volumes(text), Ok(expected), "{text}");
     }
 }
 
 #[test]
-fn places_that_hide_something_else_are_refused() {
+fn rejects_reserved_and_overlapping_mount_paths() {
     for at in "/ . .. /work /usr/lib /proc ../x ~/x a:b /etc /run/shm/a".split(' ') {
-        assert!(place(at).is_err(), "{at}");
+        assert!(normalize_mount_path(at).is_err(), "{at}");
     }
     for at in ["/users", "/usr/src/app/out", "/etc/a.conf", "/run/secrets"] {
-        assert!(place(at).is_ok(), "{at}");
+        assert!(normalize_mount_path(at).is_ok(), "{at}");
     }
-    let why = seen("[data, 'x:data/y']").unwrap_err();
-    assert!(why.contains("overlap"), "{why}");
+    let error = decode_volumes("[data, 'x:data/y']").unwrap_err();
+    assert!(error.contains("overlap"), "{error}");
 }

@@ -1,23 +1,23 @@
 //! Tests of the `output::object` module.
 
 use prism_spec::Object;
-use prism_spec::internals::read;
+use prism_spec::internals::parse;
 
 #[track_caller]
-fn is(text: &str, json: &str, is_json: bool) {
+fn assert_parses(text: &str, json: &str, is_json: bool) {
     let text_of = |text: &str| text.to_owned();
     let expected = Object {
-        is_whole: true,
-        passed_over: None,
+        is_complete: true,
+        skip_reason: None,
         text: text_of(json),
         is_json,
     };
-    assert_eq!(read(text), Ok(expected), "{text}");
+    assert_eq!(parse(text), Ok(expected), "{text}");
 }
 
 #[test]
-fn sets_bytes_and_complex_numbers_cost_no_other_field() {
-    is(
+fn parses_sets_bytes_and_complex_numbers() {
+    assert_parses(
         "{'a': {'x', 'y'}, 'b': b'z', 'c': (1+2j), 'd': {1: 2}}",
         r#"{"a":["x","y"],"b":"b'z'","c":"(1+2j)","d":{"1":2}}"#,
         false,
@@ -25,24 +25,24 @@ fn sets_bytes_and_complex_numbers_cost_no_other_field() {
 }
 
 #[test]
-fn json_stays_as_it_is_but_for_spaces() {
-    is(
+fn preserves_json_except_whitespace() {
+    assert_parses(
         r#" {"a": 1, "b": [true, null, "x\ny\u00e9\ud83d\ude00"]} "#,
         r#"{"a":1,"b":[true,null,"x\nyé😀"]}"#,
         true,
     );
     let digits = "340282366920938463463374607431768211455";
-    is(
+    assert_parses(
         &format!("{{\"n\": {digits}}}"),
         &format!("{{\"n\":{digits}}}"),
         true,
     );
-    is("{}", "{}", true);
+    assert_parses("{}", "{}", true);
 }
 
 #[test]
-fn what_is_no_number_is_null() {
-    is(
+fn non_finite_numbers_become_null() {
+    assert_parses(
         r#"{"loss": NaN, "a": -Infinity, "b": 1e999}"#,
         r#"{"loss":null,"a":null,"b":null}"#,
         true,
@@ -50,18 +50,18 @@ fn what_is_no_number_is_null() {
 }
 
 #[test]
-fn dictionaries_of_python_are_read() {
-    is(
+fn parses_python_dicts() {
+    assert_parses(
         "{'acc': 0.93, 1: None, 'ok': True, 't': (1, 2,), 's': \"it's\"}",
         r#"{"acc":0.93,"1":null,"ok":true,"t":[1,2],"s":"it's"}"#,
         false,
     );
-    is(
+    assert_parses(
         "{'acc': np.float64(0.93), 'n': np.int64(3)}",
         r#"{"acc":0.93,"n":3}"#,
         false,
     );
-    is(
+    assert_parses(
         "{'loss': tensor(0.5, device='cuda:0', grad_fn=<MeanBackward0>), 'a': array([1., .5], dtype=float32)}",
         r#"{"loss":0.5,"a":[1.0,0.5]}"#,
         false,
@@ -69,13 +69,13 @@ fn dictionaries_of_python_are_read() {
 }
 
 #[test]
-fn long_texts_of_pprint_paths_and_keys_of_numpy_are_read() {
-    is(
+fn parses_wrapped_strings_paths_and_numpy_keys() {
+    assert_parses(
         "{'name': 'a long '\n         \"text's \"\n         'end',\n 'p': PosixPath('/a')}",
         r#"{"name":"a long text's end","p":"/a"}"#,
         false,
     );
-    is(
+    assert_parses(
         "{np.int64(0): np.True_, np.str_('a'): 1, (1, 2): 2, None: Counter({'x': 3})}",
         r#"{"0":true,"a":1,"[1,2]":2,"null":{"x":3}}"#,
         false,
@@ -83,8 +83,8 @@ fn long_texts_of_pprint_paths_and_keys_of_numpy_are_read() {
 }
 
 #[test]
-fn what_is_no_data_is_text_beside_the_numbers() {
-    is(
+fn reprs_become_strings() {
+    assert_parses(
         "{'acc': 0.97, 'm': SVC(C=10, kernel=')'), 'k': array([0, 1], dtype=uint8), 'p': array([0, ..., 9]), 't': <class 'int'>}",
         r#"{"acc":0.97,"m":"SVC(C=10, kernel=')')","k":[0,1],"p":"array([0, ..., 9])","t":"<class 'int'>"}"#,
         false,
@@ -92,7 +92,7 @@ fn what_is_no_data_is_text_beside_the_numbers() {
 }
 
 #[test]
-fn all_else_is_no_object() {
+fn rejects_invalid_objects() {
     for text in [
         "",
         "{",
@@ -113,7 +113,7 @@ fn all_else_is_no_object() {
         "{\"a\": \"\\q\"}",
         "{\"a\": [1 2]}",
     ] {
-        assert!(read(text).is_err(), "{text}");
+        assert!(parse(text).is_err(), "{text}");
     }
-    assert!(read(&format!("{{\"a\": {}", "[".repeat(60_000))).is_err());
+    assert!(parse(&format!("{{\"a\": {}", "[".repeat(60_000))).is_err());
 }

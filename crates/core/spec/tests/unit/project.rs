@@ -3,7 +3,7 @@
 use prism_spec::Manifest;
 
 #[test]
-fn a_manifest_that_leads_out_of_its_folder_is_refused() {
+fn rejects_a_manifest_that_escapes_its_directory() {
     for entries in [
         r#"{"path":"../a"}"#,
         r#"{"path":"/a"}"#,

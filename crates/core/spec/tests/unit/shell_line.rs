@@ -1,12 +1,12 @@
 //! Tests of the `shell_line` module.
 
-use prism_spec::internals::line_in;
+use prism_spec::internals::script_index;
 
 #[test]
 fn lines_for_a_shell_are_known() {
     let at = |command: &[&str]| {
         let command: Vec<String> = command.iter().map(|arg| (*arg).to_owned()).collect();
-        line_in(&command)
+        script_index(&command)
     };
     assert_eq!(at(&["sh", "-c", "x"]), Some(2));
     assert_eq!(at(&["/bin/bash", "-euo", "pipefail", "-c", "x"]), Some(4));

@@ -17,7 +17,7 @@ fn a_command_is_started_with_its_input() {
 }
 
 #[test]
-fn values_in_a_line_for_the_shell_stay_data() {
+fn shell_values_are_still_quoted() {
     let job = with_input("job: a\ncommand: 'wc -l {item}'\nmap: {lines: ['\"a b\" $(c)']}\n");
     let task = job.spec.command_of(0, prism_types::JobId::new(5, 6), 1);
     let argv = task.unwrap().argv;

@@ -109,7 +109,7 @@ fn apply_extension(workload: &mut WorkloadSpec, table: &KeyField<'_>, report: &m
             .attached
             .network
             .iter()
-            .any(EgressRule::opens_private)
+            .any(EgressRule::allows_private)
     {
         report.need(
             &field,

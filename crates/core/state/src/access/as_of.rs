@@ -5,50 +5,54 @@ use prism_types::{Id, TimeMs};
 use crate::{IDEMPOTENCY_KEY_TTL, RemovedKind, RemovedRecord, State, Visibility};
 
 impl State {
-    /// When a request was carried out under this key, if that is remembered.
-    pub fn key_used(&self, key: &str, now: TimeMs) -> Option<TimeMs> {
+    /// Returns when an idempotency key was used, unless its record has expired.
+    pub fn key_used_at(&self, key: &str, now: TimeMs) -> Option<TimeMs> {
         let known = self.keys.get(key).filter(|known| known.expires > now)?;
         Some(TimeMs(
             known.expires.0.saturating_sub(IDEMPOTENCY_KEY_TTL.0),
         ))
     }
 
-    /// The job that had a name then; it may be removed by now.
-    pub fn job_as_of(&self, name: &str, visibility: &Visibility, then: TimeMs) -> Option<Id> {
+    /// Returns the job that had `name` at `time`, even if it has since been removed.
+    pub fn job_as_of(&self, name: &str, visibility: &Visibility, time: TimeMs) -> Option<Id> {
         let namespace = &self.find_job(name, visibility).ok()?.spec().namespace;
         let mut named = self
             .jobs()
             .filter(|job| job.spec().name.as_str() == name && job.spec().namespace == *namespace);
-        let kept = named
-            .rfind(|job| job.record().created <= then)
+        let retained = named
+            .rfind(|job| job.record().created <= time)
             .map(|job| job.id().0);
-        let is_it = |gone: &&RemovedRecord| {
-            matches!(gone.kind, RemovedKind::Job(_))
-                && gone.namespace == *namespace
-                && gone.name.as_ref().is_some_and(|own| own.as_str() == name)
+        let is_match = |tombstone: &&RemovedRecord| {
+            matches!(tombstone.kind, RemovedKind::Job(_))
+                && tombstone.namespace == *namespace
+                && tombstone
+                    .name
+                    .as_ref()
+                    .is_some_and(|candidate| candidate.as_str() == name)
         };
         let removed = self
             .removed
             .values()
-            .filter(is_it)
-            .rfind(|gone| (gone.id.unix_ms()..=gone.at.0).contains(&then.0));
-        kept.max(removed.map(|gone| gone.id))
+            .filter(is_match)
+            .rfind(|tombstone| (tombstone.id.unix_ms()..=tombstone.at.0).contains(&time.0));
+        retained.max(removed.map(|tombstone| tombstone.id))
     }
 
-    /// The sandbox that had a name then.
-    pub fn sandbox_as_of(&self, name: &str, visibility: &Visibility, then: TimeMs) -> Option<Id> {
-        let now = &self
+    /// Returns the sandbox that had `name` at `time`.
+    pub fn sandbox_as_of(&self, name: &str, visibility: &Visibility, time: TimeMs) -> Option<Id> {
+        let current = &self
             .find_sandbox(name, visibility)
             .ok()
             .or_else(|| self.last_sandbox(name, visibility))?
             .spec;
-        let mut named = self.sandboxes().filter(|it| {
-            it.spec
+        let mut named = self.sandboxes().filter(|sandbox| {
+            sandbox
+                .spec
                 .name
                 .as_ref()
-                .is_some_and(|own| own.as_str() == name)
-                && it.spec.namespace == now.namespace
+                .is_some_and(|candidate| candidate.as_str() == name)
+                && sandbox.spec.namespace == current.namespace
         });
-        Some(named.rfind(|it| it.created <= then)?.id.0)
+        Some(named.rfind(|sandbox| sandbox.created <= time)?.id.0)
     }
 }

@@ -50,7 +50,7 @@ impl AreaChange for AccessChange {
             Self::NamespaceRemoved(name) => {
                 state.namespaces.0.remove(name);
                 state.index.clock.last_release_turn.remove(name);
-                state.index.cluster.footprints.of.remove(name);
+                state.index.cluster.footprints.by_namespace.remove(name);
             }
             Self::JoinToken(record) => state.put_join_token(record),
             Self::JoinTokenRemoved(id) => {

@@ -16,7 +16,7 @@ pub(crate) fn unpack_token(key: &[u8], value: &[u8]) -> Result<TokenRecord, Corr
     match value.split_first() {
         Some((&VERSION_3, body)) => read(key, body),
         Some((&VERSION_2, body)) => read_with(key, body, |deserializer| {
-            prism_types::without_last(deserializer, 1)
+            prism_types::without_trailing_fields(deserializer, 1)
         }),
         _ => unpack_v1_or_v2(key, value),
     }

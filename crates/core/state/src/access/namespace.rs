@@ -203,7 +203,7 @@ fn minus(a: MilliCpu, b: MilliCpu) -> MilliCpu {
 
 impl QuotaHeadroom {
     /// How many more slots of size `per_slot` fit, up to `max`.
-    pub fn lanes(&self, per_slot: &Resources, max: u32) -> u32 {
+    pub fn slots(&self, per_slot: &Resources, max: u32) -> u32 {
         per_slot.times_in(&self.resources, max.min(self.instances))
     }
 

@@ -8,14 +8,14 @@ use crate::State;
 /// `secrets/NAMESPACE/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretRecord {
-    /// Whose it is.
+    /// Owning namespace.
     pub namespace: Name,
-    /// Unique there.
+    /// Secret name, unique within the namespace.
     pub name: String,
-    /// Its value, as `prism-secrets` has sealed it.
+    /// The value, encrypted by `prism-secrets`.
     #[serde(with = "crate::codec::binary")]
     pub sealed: Vec<u8>,
-    /// When it was set last.
+    /// Time of the last update.
     pub updated: TimeMs,
     /// Set if the value is a copy from Vault.
     #[serde(default, with = "prism_types::named::only")]
@@ -32,12 +32,12 @@ pub struct VaultSource {
 }
 
 impl State {
-    /// A secret.
+    /// Looks up a secret by namespace and name.
     pub fn secret(&self, namespace: &Name, name: &str) -> Option<&SecretRecord> {
         self.secrets.get(&(namespace.clone(), name.to_owned()))
     }
 
-    /// All, by namespace and name.
+    /// Returns all secrets, ordered by namespace and name.
     pub fn secrets(&self) -> impl Iterator<Item = &SecretRecord> {
         self.secrets.values()
     }

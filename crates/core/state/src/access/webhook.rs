@@ -8,72 +8,72 @@ use crate::State;
 /// `webhooks/NAMESPACE/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookRecord {
-    /// Whose events it gets.
+    /// The namespace whose events are delivered.
     pub namespace: Name,
-    /// Unique there.
+    /// Webhook name, unique within the namespace.
     pub name: Name,
-    /// Tells it from an earlier one of its name.
+    /// Distinguishes this webhook from an earlier one with the same name.
     pub id: Id,
-    /// Where they go.
+    /// Destination URL.
     pub url: String,
-    /// Kinds, or families of them.
+    /// The event kinds, or families of kinds, to deliver.
     pub events: Vec<String>,
-    /// Only of work with these.
+    /// Only events of work with these labels are delivered.
     pub labels: Labels,
-    /// What messages are signed with, as `prism-secrets` has sealed it.
+    /// The signing key, encrypted by `prism-secrets`.
     #[serde(with = "crate::codec::binary")]
     pub sealed: Vec<u8>,
-    /// Whether the URL may lead to a private address.
+    /// Whether the URL may resolve to a private address.
     pub allow_private: bool,
-    /// Name of the token that set it last.
+    /// Name of the token that last updated the webhook.
     pub owner: String,
-    /// When.
+    /// Time of the last update.
     pub updated: TimeMs,
-    /// How far it is.
+    /// Delivery progress.
     pub progress: WebhookProgress,
 }
 
-/// What a webhook was told.
+/// A webhook's position in the event log and its delivery statistics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookProgress {
-    /// The first event that was not looked at.
+    /// Sequence number of the next event to examine.
     pub next: u64,
-    /// The last removed event of which it was told.
+    /// Sequence number of the last removed event that was reported as a gap.
     pub gap: u64,
-    /// Messages that are yet to arrive.
+    /// Messages that are not yet delivered.
     pub pending: Vec<Delivery>,
-    /// Until then its receiver has asked to be sent nothing.
+    /// Deliveries are paused until this time at the receiver's request.
     pub quiet_until: TimeMs,
-    /// How many have arrived.
+    /// Number of delivered messages.
     pub delivered: u64,
-    /// How many were given up.
+    /// Number of abandoned messages.
     pub dropped: u64,
-    /// Why the last one that failed did.
+    /// The error of the latest failed delivery.
     pub last_error: Option<String>,
 }
 
-/// A message that is yet to arrive.
+/// A pending webhook message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// Number of its event.
+    /// The event's sequence number.
     pub seq: u64,
-    /// Whether it only says that something up to that event is gone.
+    /// Whether the message only reports that events up to `seq` were removed from the log.
     pub is_gap: bool,
-    /// When it was taken from the log.
+    /// When the event was read from the log.
     pub since: TimeMs,
-    /// Attempts that have failed.
+    /// Number of failed attempts.
     pub failures: u32,
-    /// When the next is made.
+    /// Time of the next attempt.
     pub due: TimeMs,
 }
 
 impl State {
-    /// A webhook.
+    /// Looks up a webhook by namespace and name.
     pub fn webhook(&self, namespace: &Name, name: &Name) -> Option<&WebhookRecord> {
         self.webhooks.get(&(namespace.clone(), name.clone()))
     }
 
-    /// All, by namespace and name.
+    /// Returns all webhooks, ordered by namespace and name.
     pub fn webhooks(&self) -> impl Iterator<Item = &WebhookRecord> {
         self.webhooks.values()
     }

@@ -129,7 +129,7 @@ impl Area for Cluster {
         let backup_retention = builder
             .state
             .retention
-            .unwrap_or_else(|| RetentionRecord::first(true, builder.now));
+            .unwrap_or_else(|| RetentionRecord::initial(true, builder.now));
         builder.apply(vec![Change::Cluster(ClusterChange::Retention(
             RetentionRecord {
                 rule: target

@@ -54,7 +54,7 @@ pub enum ClusterCommand {
         /// Keys of the labels to remove.
         remove: Vec<String>,
     },
-    /// Removes the nodes that [`crate::State::long_gone`] returns.
+    /// Removes the nodes that [`crate::State::prunable_nodes`] returns.
     PruneOfflineNodes {
         /// How long a worker may stay offline. `None` means indefinitely.
         after: Option<Millis>,
@@ -186,14 +186,16 @@ impl AreaCommand for ClusterCommand {
             Self::UpgradeFormat => Ok(data_format::upgrade(d)),
             Self::StepClock { by } => Ok(clock::step(d, *by)),
             Self::LabelNode { id, set, remove } => labels::change(d, *id, set, remove),
-            Self::PruneOfflineNodes { after } => forget::long_gone(d, *after),
+            Self::PruneOfflineNodes { after } => forget::prune_offline_nodes(d, *after),
             Self::Cordon { id, on } => node::cordon(d, *id, *on),
             Self::Drain { id, limit } => drain::start(d, *id, *limit),
             Self::RemoveNode { id } => node::remove(d, *id),
             Self::Expire(expiry) => Ok(expire::expire(d, expiry)),
             Self::SetDefaultRetention(rule) => Ok(expire::set_default(d, *rule)),
             Self::SetRetention { name, rule } => expire::set(d, name, *rule),
-            Self::RecordSnapshotRemoval(sandbox, record) => Ok(expire::note(d, *sandbox, record)),
+            Self::RecordSnapshotRemoval(sandbox, record) => {
+                Ok(expire::record_snapshot_removal(d, *sandbox, record))
+            }
             Self::Tick => Ok(tick::tick(d)),
             Self::AddFirstServer { member, address } => join::add_first_server(d, member, address),
             Self::MoveServer { id, address } => join::move_server(d, *id, address),

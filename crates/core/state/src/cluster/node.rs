@@ -52,7 +52,7 @@ impl Node {
     }
 
     /// Concurrency slots by job.
-    pub fn lanes(&self) -> &BTreeMap<JobId, u32> {
+    pub fn slots(&self) -> &BTreeMap<JobId, u32> {
         &self.slots
     }
 

@@ -8,12 +8,13 @@ use prism_types::{JobId, Millis, Name, NodeId, NodeNo, TimeMs};
 use crate::state::Index;
 use crate::{Job, Node};
 
-/// So many jobs show that it is the node.
-const SEVERAL: usize = 3;
-/// Jobs that are submitted so long after the last of them try it again: it may have been mended.
-const TRIED_AGAIN: Millis = Millis(60_000);
+/// Number of affected jobs at which the node is considered faulty.
+const FAILING_JOBS_MIN: usize = 3;
+/// Jobs submitted this long after the last recorded failure try the node again, in case it was repaired.
+const RETRY_AFTER: Millis = Millis(60_000);
 
-/// The jobs, and when the last was added. By namespace: what one team's jobs lack must not keep another from a node.
+/// The affected jobs and the time of the latest entry. Tracked per namespace, so that one team's
+/// missing dependency does not exclude the node for others.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeFailures(BTreeMap<Name, (BTreeSet<JobId>, TimeMs)>);
 
@@ -23,21 +24,22 @@ impl PartialEq for NodeFailures {
     }
 }
 
-/// A task has completed on a node: that speaks for this one, and against the one where it failed before.
-pub(crate) fn note_completed(
+/// Records a completed task: clears its node's failures, and counts one against any node on which
+/// the task failed earlier.
+pub(crate) fn record_completion(
     nodes: &mut BTreeMap<NodeId, Node>,
     index: &Index,
     job: &Job,
-    (task, on): (u32, NodeNo),
+    (task, completed_on): (u32, NodeNo),
 ) {
     let namespace = &job.spec.namespace;
-    let before = job
+    let failed_node = job
         .stats
-        .blames(task)
+        .suspect_node(task)
         .and_then(|no| index.cluster.node_by_no.get(&no));
-    if let Some(node) = before.and_then(|id| nodes.get_mut(id)) {
+    if let Some(node) = failed_node.and_then(|id| nodes.get_mut(id)) {
         let (jobs, last) = node.failures.0.entry(namespace.clone()).or_default();
-        if jobs.len() < SEVERAL {
+        if jobs.len() < FAILING_JOBS_MIN {
             jobs.insert(job.id());
         }
         *last = index.clock.now;
@@ -45,7 +47,7 @@ pub(crate) fn note_completed(
     if let Some(node) = index
         .cluster
         .node_by_no
-        .get(&on)
+        .get(&completed_on)
         .and_then(|id| nodes.get_mut(id))
     {
         node.failures.0.remove(namespace);
@@ -58,17 +60,18 @@ impl Node {
         self.failures
             .0
             .values()
-            .any(|(jobs, _)| jobs.len() >= SEVERAL)
+            .any(|(jobs, _)| jobs.len() >= FAILING_JOBS_MIN)
     }
 
-    /// Whether a job is to keep away for that. One that has completed tasks here knows better.
+    /// Whether a job should avoid this node because of recorded failures. A job that has completed
+    /// tasks here ignores them.
     pub fn is_failing_for(&self, job: &Job) -> bool {
         self.failures
             .0
             .get(&job.spec.namespace)
             .is_some_and(|(jobs, last)| {
-                jobs.len() >= SEVERAL
-                    && job.record.created <= last.after(TRIED_AGAIN)
+                jobs.len() >= FAILING_JOBS_MIN
+                    && job.record.created <= last.after(RETRY_AFTER)
                     && !job.stats.has_completed_on(self.record.no)
             })
     }

@@ -174,7 +174,7 @@ impl<'a> ChangeBuilder<'a> {
         record
             .quota
             .headroom(&self.usage(namespace))
-            .lanes(each, limit)
+            .slots(each, limit)
     }
 
     /// Whether a namespace's quota allows another instance with these resources.

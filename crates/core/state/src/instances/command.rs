@@ -111,7 +111,7 @@ impl AreaCommand for InstanceCommand {
                 copies,
                 timeout,
             } => fork::fork(d, *id, snapshot, copies, *timeout),
-            Self::StopSandbox { id } => sandbox::park(d, *id),
+            Self::StopSandbox { id } => sandbox::stop(d, *id),
             Self::StartSandbox { id } => sandbox::start(d, *id),
             Self::DeleteSandbox { id } => sandbox::delete(d, *id),
             Self::UpdateSandbox {

@@ -128,7 +128,7 @@ impl Area for Jobs {
 /// Removes as many of the namespace's jobs as fit in one decision, and returns the number remaining.
 pub(crate) fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
     let state = d.state;
-    let Some(footprint) = state.index.cluster.footprints.of.get(name) else {
+    let Some(footprint) = state.index.cluster.footprints.by_namespace.get(name) else {
         return 0;
     };
     let (mut remaining, mut keys) = (footprint.finished.len(), 0);
@@ -137,10 +137,10 @@ pub(crate) fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
         .iter()
         .filter_map(|(_, id)| state.job(*id))
     {
-        if keys >= remove::KEYS_AT_ONCE {
+        if keys >= remove::BATCH_KEYS_MAX {
             break;
         }
-        keys += remove::untold(d, job);
+        keys += remove::without_tombstone(d, job);
         remaining -= 1;
     }
     remaining

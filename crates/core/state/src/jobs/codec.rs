@@ -9,14 +9,14 @@ use crate::{CorruptRecord, ResultRecord};
 /// Encodes a spec, with its layout number as the version byte.
 pub(crate) fn pack_spec(spec: &JobSpec) -> Vec<u8> {
     let mut bytes = pack_as(VERSION, spec);
-    bytes[0] = spec.form();
-    JobSpec::cut(bytes[0], &mut bytes);
+    bytes[0] = spec.min_layout();
+    JobSpec::truncate_to_layout(bytes[0], &mut bytes);
     bytes
 }
 
 pub(crate) fn unpack_spec(key: &[u8], value: &[u8]) -> Result<JobSpec, CorruptRecord> {
     match value.split_first() {
-        Some((form @ 1..=JobSpec::FORMS, body)) => {
+        Some((form @ 1..=JobSpec::LAYOUT_COUNT, body)) => {
             read_with(key, body, |deserializer| JobSpec::read(*form, deserializer))
         }
         _ => body_of(key, value).and_then(|body| read(key, body)),

@@ -6,7 +6,7 @@ use prism_spec::JobSpec;
 use prism_types::{JobId, NodeId, Rejection, TaskRef, TimeMs};
 
 use super::decide::{
-    assign, extend, finish, finish_sweep, job, progress, remove, some_tasks, submit, task,
+    assign, cancel_tasks, extend, finish, finish_sweep, job, progress, remove, submit, task,
 };
 use crate::access::audit::{AuditSubject, with_namespace};
 use crate::area::AreaCommand;
@@ -123,8 +123,8 @@ impl AreaCommand for JobCommand {
         match self {
             Self::Submit(submission) => submit::submit(d, submission),
             Self::Cancel { id } => job::cancel(d, *id),
-            Self::Remove { id } => remove::by_hand(d, *id),
-            Self::CancelTasks { id, tasks } => some_tasks::cancel(d, *id, tasks),
+            Self::Remove { id } => remove::on_request(d, *id),
+            Self::CancelTasks { id, tasks } => cancel_tasks::cancel(d, *id, tasks),
             Self::FinishSweep { id } => finish_sweep::finish(d, *id),
             Self::ExtendSweep { to, incomplete } => extend::extend(d, to, incomplete),
             Self::Pause { id } => job::pause(d, *id),

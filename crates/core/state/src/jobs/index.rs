@@ -88,7 +88,7 @@ impl State {
         // The job's queue position depends on its spec, so dequeue it first.
         self.set_queued(id, false);
         if let Some(job) = self.jobs.get_mut(&id) {
-            self.index.cluster.footprints.take_spec(job);
+            self.index.cluster.footprints.remove_spec(job);
             job.revise(Arc::clone(spec));
             self.index.cluster.footprints.add_spec(job);
         }
@@ -114,10 +114,16 @@ impl State {
         for (index, (old, new)) in (start..).zip(old.iter().zip(&new)) {
             if old != new {
                 if let (TaskState::Completed, Some(no)) = (new.state, old.placed_on()) {
-                    node_failures::note_completed(&mut self.nodes, &self.index, job, (index, no));
+                    node_failures::record_completion(
+                        &mut self.nodes,
+                        &self.index,
+                        job,
+                        (index, no),
+                    );
                 }
-                job.stats.note(index, *old, *new);
-                job.stats.note_run(index, *old, *new, self.index.clock.now);
+                job.stats.record_transition(index, *old, *new);
+                job.stats
+                    .record_timing(index, *old, *new, self.index.clock.now);
                 reindex_task_state(job, &mut self.index.jobs.retry_timers, index, *old, *new);
                 reindex_task_node(
                     job,

@@ -124,7 +124,7 @@ impl Job {
         };
         let beams = sweep.beams().iter();
         let chosen = beams.filter_map(|(index, beam)| Some((*index, beam.chosen.as_ref()?)));
-        work.withdrawn(&chosen.collect(), |index| {
+        work.disqualified(&chosen.collect(), |index| {
             self.cell(index).is_some_and(Cell::has_run)
         })
     }
@@ -170,7 +170,7 @@ impl Job {
         let aggregate = self.aggregate_reserves.as_ref();
         let per_task = aggregate.filter(|_| self.aggregate_node == Some(node));
         let per_task = per_task.unwrap_or(&self.reserves);
-        Resources::default().plus(per_task, self.lanes_on(node))
+        Resources::default().plus(per_task, self.slots_on(node))
     }
 
     /// Task counts by state. For a job on another cluster, these are the last reported counts.
@@ -277,17 +277,17 @@ impl Job {
     }
 
     /// Concurrency slots by node. Each slot runs one task at a time.
-    pub fn lanes(&self) -> &BTreeMap<NodeNo, u32> {
+    pub fn slots(&self) -> &BTreeMap<NodeNo, u32> {
         &self.slots
     }
 
     /// The number of concurrency slots on one node.
-    pub fn lanes_on(&self, node: NodeNo) -> u32 {
+    pub fn slots_on(&self, node: NodeNo) -> u32 {
         self.slots.get(&node).copied().unwrap_or(0)
     }
 
     /// The number of concurrency slots on all nodes.
-    pub fn lanes_total(&self) -> u32 {
+    pub fn slots_total(&self) -> u32 {
         self.slots_total
     }
 
@@ -341,7 +341,7 @@ pub(crate) fn unblocked_tasks(spec: &JobSpec, counts: &Counts) -> [std::ops::Ran
     };
     let unblocked = sweep
         .plan()
-        .and_then(|plan| plan.open_beams(counts.finished()));
+        .and_then(|plan| plan.runnable_beams(counts.finished()));
     let end = unblocked.map_or(u32::MAX, |beams| sweep.task_of(beams));
     let aggregate = sweep.aggregate_index().unwrap_or(end);
     [0..end.min(aggregate), aggregate.saturating_add(1)..end]

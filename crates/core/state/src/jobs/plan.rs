@@ -52,7 +52,7 @@ pub struct Placement {
     /// The node.
     pub node: NodeId,
     /// The job's total concurrency slots on the node. Never lowers the current number.
-    pub lanes: u32,
+    pub slots: u32,
     /// Indices of the tasks to assign. May be empty if only the slots increase.
     pub tasks: Vec<u32>,
 }

@@ -7,63 +7,66 @@ use prism_types::{Millis, NodeNo, Reason, TaskState, TimeMs};
 
 use crate::{Cell, Job};
 
-/// So many attempts fail on a node, and none completes, before it is left out.
-const ENOUGH: u32 = 4;
-/// Elsewhere so many complete for each that fails.
-const MOSTLY: u32 = 4;
+/// Number of failed attempts, with none completed, after which a node is excluded.
+const EXCLUDE_AFTER_FAILURES: u32 = 4;
+/// Minimum ratio of completions to failures on the other nodes before a node is excluded.
+const SUCCESS_RATIO_MIN: u32 = 4;
 
-/// What fails within this time may have lacked something on its node.
-const AT_ONCE: Millis = Millis(5_000);
+/// A failure within this time suggests that the node lacks something the task needs.
+const FAST_FAILURE: Millis = Millis(5_000);
 
-/// So long a retry waits for another node, unless its own is known to be the cause.
-const PATIENCE: Millis = Millis(30_000);
+/// How long a retry waits for another node. The wait is unlimited if its node is known to be at fault.
+const OTHER_NODE_WAIT: Millis = Millis(30_000);
 
-/// Attempts that are over.
+/// A job's finished attempts on one node.
 #[derive(Clone, Copy, Debug, Default)]
 struct AttemptStats {
     completed: u32,
     failed: u32,
-    /// Whether one of those had run for some time.
-    has_run: bool,
-    /// When the first of them was over.
-    first: Option<TimeMs>,
+    /// Whether any attempt ran for longer than `FAST_FAILURE`.
+    has_long_run: bool,
+    /// When the first attempt finished.
+    first_finished: Option<TimeMs>,
     /// Whether the node is known to be the cause: a program did not start there, or a task that failed there completed elsewhere.
-    is_to_blame: bool,
-    /// How many had completed on all nodes at its last failure, and how many trials it has failed.
-    failed_at: u32,
+    is_at_fault: bool,
+    /// The job's completed count at this node's last failure. `trials` counts the node's failed trial runs.
+    completed_at_failure: u32,
     trials: u32,
 }
 
 impl AttemptStats {
-    fn fails_at_once(&self) -> bool {
-        self.failed > 0 && self.completed == 0 && !self.has_run
+    fn fails_fast(&self) -> bool {
+        self.failed > 0 && self.completed == 0 && !self.has_long_run
     }
 
-    /// Whether a node that only failed is tried again: its tasks may have been bad ones. Each trial comes four times later.
-    fn has_trial(&self, completed: u32) -> bool {
+    /// Whether an excluded node is due for a trial run, since the tasks may have been at fault. The
+    /// interval quadruples after each trial.
+    fn is_trial_due(&self, completed: u32) -> bool {
         let wait = self
             .failed
             .saturating_mul(4_u32.saturating_pow(self.trials));
-        self.failed >= ENOUGH && !self.is_to_blame && completed - self.failed_at >= wait
+        self.failed >= EXCLUDE_AFTER_FAILURES
+            && !self.is_at_fault
+            && completed - self.completed_at_failure >= wait
     }
 }
 
-/// What was seen.
+/// Scheduling statistics for one job.
 #[derive(Clone, Debug, Default)]
 pub struct JobStats {
-    /// Grows from job to job: who came into the queue, or gave up its last lane, later has a larger one.
+    /// A sequence number, assigned when the job enters the queue or releases its last task slot.
     pub(crate) ticket: u64,
-    /// When it came into the queue, got another lane, or gave up its last.
+    /// When the job last entered the queue, gained a task slot or released its last one.
     pub(crate) waits_since: TimeMs,
-    /// When its running tasks began, by their number and by their node.
-    began: BTreeMap<u32, TimeMs>,
+    /// Start times of running tasks by index. `running` orders the same tasks by node.
+    started: BTreeMap<u32, TimeMs>,
     running: BTreeSet<(NodeNo, TimeMs, u32)>,
-    /// How long the task ran that completed last.
-    took: Millis,
-    ended: BTreeMap<NodeNo, AttemptStats>,
+    /// Duration of the most recently completed task.
+    last_duration: Millis,
+    attempts: BTreeMap<NodeNo, AttemptStats>,
     /// How many tasks have completed, on any node.
     completed: u32,
-    /// Where the last attempt failed of tasks that are to be tried again.
+    /// The node of the last failed attempt, for each task that will be retried.
     failed_on: BTreeMap<u32, NodeNo>,
 }
 
@@ -74,20 +77,20 @@ impl PartialEq for JobStats {
 }
 
 impl JobStats {
-    /// A task of the job is somewhere else from now on.
+    /// Updates the failure statistics for a task's state change.
     #[doc(hidden)]
-    pub fn note(&mut self, index: u32, old: Cell, new: Cell) {
+    pub fn record_transition(&mut self, index: u32, old: Cell, new: Cell) {
         if old.state.is_final() && !new.state.is_final() {
-            // Who asks for another try may have mended the cause.
-            self.ended.clear();
+            // A manual retry suggests that the user has fixed the cause.
+            self.attempts.clear();
         }
-        let Some(no) = old.placed_on() else {
+        let Some(node) = old.placed_on() else {
             if new.state.is_final() {
                 self.failed_on.remove(&index);
             }
             return;
         };
-        // A task's limit of memory is the same on every node.
+        // A task's memory limit is the same on every node, so exceeding it is not the node's fault.
         let is_failure = !matches!(
             new.reason,
             Some(Reason::Lost | Reason::Cancelled | Reason::OutOfMemory)
@@ -95,159 +98,179 @@ impl JobStats {
         match new.state {
             TaskState::Completed => {
                 self.completed = self.completed.saturating_add(1);
-                self.ended.entry(no).or_default().completed += 1;
-                let before = self.failed_on.get(&index).filter(|before| **before != no);
-                if let Some(before) = before.and_then(|before| self.ended.get_mut(before)) {
-                    before.is_to_blame = true;
+                self.attempts.entry(node).or_default().completed += 1;
+                let before = self.failed_on.get(&index).filter(|before| **before != node);
+                if let Some(before) = before.and_then(|before| self.attempts.get_mut(before)) {
+                    before.is_at_fault = true;
                 }
             }
             TaskState::Failed | TaskState::Retrying if is_failure => {
-                let here = self.ended.entry(no).or_default();
-                here.trials += u32::from(here.has_trial(self.completed));
-                (here.failed, here.failed_at) = (here.failed + 1, self.completed);
-                here.is_to_blame |= new.reason == Some(Reason::StartFailed);
+                let here = self.attempts.entry(node).or_default();
+                here.trials += u32::from(here.is_trial_due(self.completed));
+                (here.failed, here.completed_at_failure) = (here.failed + 1, self.completed);
+                here.is_at_fault |= new.reason == Some(Reason::StartFailed);
             }
             _ => {}
         }
         if new.state == TaskState::Retrying {
-            self.failed_on.insert(index, no);
+            self.failed_on.insert(index, node);
         } else if new.state.is_final() {
             self.failed_on.remove(&index);
         }
     }
 
-    /// A task of the job has begun, or runs no more.
-    pub(crate) fn note_run(&mut self, index: u32, old: Cell, new: Cell, now: TimeMs) {
-        let on = |cell: Cell| {
+    /// Updates the timing statistics when a task starts or stops running.
+    pub(crate) fn record_timing(&mut self, index: u32, old: Cell, new: Cell, now: TimeMs) {
+        let running_on = |cell: Cell| {
             cell.placed_on()
                 .filter(|_| cell.state == TaskState::Running)
         };
-        if let Some(ended) = old.placed_on().and_then(|no| self.ended.get_mut(&no)) {
-            ended.first.get_or_insert(now);
+        if let Some(attempts) = old
+            .placed_on()
+            .and_then(|node| self.attempts.get_mut(&node))
+        {
+            attempts.first_finished.get_or_insert(now);
         }
-        if on(old) == on(new) && new.state != TaskState::Completed {
+        if running_on(old) == running_on(new) && new.state != TaskState::Completed {
             return;
         }
-        let began = self.began.remove(&index);
-        if let Some((no, at)) = on(old).zip(began) {
-            self.running.remove(&(no, at, index));
+        let started = self.started.remove(&index);
+        if let Some((node, at)) = running_on(old).zip(started) {
+            self.running.remove(&(node, at, index));
         }
-        if let Some(ended) = on(old).and_then(|no| self.ended.get_mut(&no)) {
-            ended.has_run |= began.is_some_and(|at| now.since(at) > AT_ONCE);
+        if let Some(attempts) = running_on(old).and_then(|node| self.attempts.get_mut(&node)) {
+            attempts.has_long_run |= started.is_some_and(|at| now.since(at) > FAST_FAILURE);
         }
         if new.state == TaskState::Completed {
-            // The beginning of a short one is not told.
-            self.took = now.since(began.unwrap_or(now));
+            // Nodes do not report the start of short tasks.
+            self.last_duration = now.since(started.unwrap_or(now));
         }
-        if let Some(no) = on(new) {
-            self.began.insert(index, now);
-            self.running.insert((no, now, index));
+        if let Some(node) = running_on(new) {
+            self.started.insert(index, now);
+            self.running.insert((node, now, index));
         }
     }
 
-    /// Since when it has got no more lanes.
+    /// Returns when the job started waiting for more task slots.
     pub fn waits_since(&self) -> TimeMs {
         self.waits_since
     }
 
-    /// How many of its `lanes` on a node are likely to be taken for longer than `long`: those whose task has run as long already, and
-    /// all if its tasks take that.
-    pub fn slow_on(&self, no: NodeNo, lanes: u32, long: Millis, now: TimeMs) -> u32 {
-        if self.took > long {
-            return lanes;
+    /// Estimates how many of the job's `slots` on a node will stay busy for longer than
+    /// `threshold`: those whose task has already run that long, or all if the last completed task
+    /// did.
+    pub fn slow_on(&self, node: NodeNo, slots: u32, threshold: Millis, now: TimeMs) -> u32 {
+        if self.last_duration > threshold {
+            return slots;
         }
-        let before = TimeMs(now.0.saturating_sub(long.0));
-        let old = self.running.range((no, TimeMs(0), 0)..(no, before, 0));
-        u32::try_from(old.count()).map_or(lanes, |old| old.min(lanes))
+        let before = TimeMs(now.0.saturating_sub(threshold.0));
+        let old = self.running.range((node, TimeMs(0), 0)..(node, before, 0));
+        u32::try_from(old.count()).map_or(slots, |old| old.min(slots))
     }
 
-    /// Among jobs without a place, who has waited longer for one has a smaller number.
+    /// Returns the job's order among jobs without a task slot. A lower number has waited longer.
     pub fn ticket(&self) -> u64 {
         self.ticket
     }
 
-    /// How many attempts failed on a node, also of tasks that completed elsewhere.
-    pub fn failures_on(&self, no: NodeNo) -> u32 {
-        self.ended.get(&no).map_or(0, |ended| ended.failed)
+    /// Returns the number of failed attempts on a node, including those of tasks that completed elsewhere.
+    pub fn failures_on(&self, node: NodeNo) -> u32 {
+        self.attempts
+            .get(&node)
+            .map_or(0, |attempts| attempts.failed)
     }
 
-    /// Whether a task has completed there.
-    pub(crate) fn has_completed_on(&self, no: NodeNo) -> bool {
-        self.ended.get(&no).is_some_and(|ended| ended.completed > 0)
+    /// Whether any task has completed on the node.
+    pub(crate) fn has_completed_on(&self, node: NodeNo) -> bool {
+        self.attempts
+            .get(&node)
+            .is_some_and(|attempts| attempts.completed > 0)
     }
 
-    /// The node on which a task failed last, if all of the job have failed at once there.
-    pub(crate) fn blames(&self, index: u32) -> Option<NodeNo> {
-        let no = *self.failed_on.get(&index)?;
-        self.ended.get(&no)?.fails_at_once().then_some(no)
+    /// Returns the node of a task's last failure, if all the job's attempts there failed quickly.
+    pub(crate) fn suspect_node(&self, index: u32) -> Option<NodeNo> {
+        let node = *self.failed_on.get(&index)?;
+        self.attempts.get(&node)?.fails_fast().then_some(node)
     }
 
-    /// Whether the last attempt of a task failed there.
-    pub fn failed_on(&self, index: u32, no: NodeNo) -> bool {
-        self.failed_on.get(&index) == Some(&no)
+    /// Whether a task's last attempt failed on the node.
+    pub fn failed_on(&self, index: u32, node: NodeNo) -> bool {
+        self.failed_on.get(&index) == Some(&node)
     }
 
-    /// Whether all that waits of the job are retries of what failed at once on this node, where nothing of it has completed or runs. These
-    /// had better wait for another node than use up their tries. `waiting`: how many wait, and `waits`: whether a task is one of them.
+    /// Whether every waiting task is a retry of a fast failure on this node, where none of the
+    /// job's tasks has completed or is running. Such tasks should wait for another node rather than
+    /// use up their retries. `waiting` is the number of tasks for which `is_waiting` is true.
     pub(crate) fn would_fail_again(
         &self,
-        no: NodeNo,
+        node: NodeNo,
         waiting: u32,
-        waits: impl Fn(u32) -> bool,
+        is_waiting: impl Fn(u32) -> bool,
     ) -> bool {
-        let is_suspect = |ended: &AttemptStats| ended.failed > 0 && ended.completed == 0;
-        let here = self.ended.get(&no).is_some_and(AttemptStats::fails_at_once);
-        // Where it has failed on several, it is more likely the job.
-        let is_alone = || {
-            self.ended
+        let is_suspect = |attempts: &AttemptStats| attempts.failed > 0 && attempts.completed == 0;
+        let here = self
+            .attempts
+            .get(&node)
+            .is_some_and(AttemptStats::fails_fast);
+        // If several nodes fail, the job is more likely at fault.
+        let is_only_suspect = || {
+            self.attempts
                 .values()
-                .filter(|ended| is_suspect(ended))
+                .filter(|attempts| is_suspect(attempts))
                 .count()
                 == 1
         };
         let runs = || {
             self.running
-                .range((no, TimeMs(0), 0)..)
+                .range((node, TimeMs(0), 0)..)
                 .next()
-                .is_some_and(|run| run.0 == no)
+                .is_some_and(|run| run.0 == node)
         };
-        let again = self
+        let retries = self
             .failed_on
             .iter()
-            .filter(|(index, on)| **on == no && waits(**index));
+            .filter(|(index, on)| **on == node && is_waiting(**index));
         let waiting = waiting as usize;
         here && (1..=self.failed_on.len()).contains(&waiting)
             && !runs()
-            && is_alone()
-            && again.count() == waiting
+            && is_only_suspect()
+            && retries.count() == waiting
     }
 
-    /// How many of its tasks failed on a node, if all did and those on others complete, or are not over yet.
-    pub fn only_fails_on(&self, no: NodeNo, others: bool) -> Option<u32> {
-        let here = self.ended.get(&no)?;
-        if here.failed < ENOUGH || here.completed > 0 || here.has_trial(self.completed) {
+    /// Returns a node's failure count if all attempts there failed, while those on other nodes
+    /// mostly complete or are still running.
+    pub fn only_fails_on(&self, node: NodeNo, runs_elsewhere: bool) -> Option<u32> {
+        let here = self.attempts.get(&node)?;
+        if here.failed < EXCLUDE_AFTER_FAILURES
+            || here.completed > 0
+            || here.is_trial_due(self.completed)
+        {
             return None;
         }
-        let elsewhere = self.ended.iter().filter(|(other, _)| **other != no);
+        let elsewhere = self.attempts.iter().filter(|(other, _)| **other != node);
         let (mut completed, mut failed) = (0_u32, 0_u32);
-        for (_, ended) in elsewhere {
-            completed = completed.saturating_add(ended.completed);
-            failed = failed.saturating_add(ended.failed);
+        for (_, attempts) in elsewhere {
+            completed = completed.saturating_add(attempts.completed);
+            failed = failed.saturating_add(attempts.failed);
         }
-        let known = completed > 0 || (failed == 0 && others);
-        (known && completed >= failed.saturating_mul(MOSTLY)).then_some(here.failed)
+        let has_evidence = completed > 0 || (failed == 0 && runs_elsewhere);
+        (has_evidence && completed >= failed.saturating_mul(SUCCESS_RATIO_MIN))
+            .then_some(here.failed)
     }
 }
 
 impl Job {
-    /// Whether all of it that waits has just failed on this node, and is to be tried on another.
-    pub fn would_fail_again_on(&self, no: NodeNo, now: TimeMs) -> bool {
-        let is_worth = |here: &AttemptStats| {
-            here.is_to_blame || here.first.is_some_and(|at| now < at.after(PATIENCE))
+    /// Whether all the job's waiting tasks just failed on this node and should be retried on another.
+    pub fn would_fail_again_on(&self, node: NodeNo, now: TimeMs) -> bool {
+        let should_wait = |here: &AttemptStats| {
+            here.is_at_fault
+                || here
+                    .first_finished
+                    .is_some_and(|at| now < at.after(OTHER_NODE_WAIT))
         };
         let waiting = self.counts.of(TaskState::Queued) + self.counts.of(TaskState::Retrying);
-        let waits = |index| self.cell(index).is_some_and(|cell| !cell.is_placed());
-        self.stats.ended.get(&no).is_some_and(is_worth)
-            && self.stats.would_fail_again(no, waiting, waits)
+        let is_waiting = |index| self.cell(index).is_some_and(|cell| !cell.is_placed());
+        self.stats.attempts.get(&node).is_some_and(should_wait)
+            && self.stats.would_fail_again(node, waiting, is_waiting)
     }
 }

@@ -216,14 +216,14 @@ impl State {
     pub(crate) fn put_scheduled_spec(&mut self, id: ScheduleId, spec: &Arc<JobSpec>) {
         self.index.cluster.footprints.add_scheduled(spec);
         if let Some(old) = self.scheduled_specs.insert(id, Arc::clone(spec)) {
-            self.index.cluster.footprints.take_scheduled(&old);
+            self.index.cluster.footprints.remove_scheduled(&old);
         }
     }
 
     pub(crate) fn take_schedule(&mut self, id: ScheduleId) {
         self.schedules.remove(&id);
         if let Some(spec) = self.scheduled_specs.remove(&id) {
-            self.index.cluster.footprints.take_scheduled(&spec);
+            self.index.cluster.footprints.remove_scheduled(&spec);
         }
     }
 

@@ -86,7 +86,7 @@ impl World {
         let placement = Placement {
             job,
             node: node_id(node),
-            lanes: u32::try_from(tasks.len()).unwrap(),
+            slots: u32::try_from(tasks.len()).unwrap(),
             tasks,
         };
         let reply = self.ok(JobCommand::Assign(Plan {

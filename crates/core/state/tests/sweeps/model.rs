@@ -19,26 +19,26 @@ enum Event {
 
 #[derive(Clone, Default)]
 struct Beam {
-    lines: Vec<f64>,
+    metrics: Vec<f64>,
     failures: u32,
-    is_over: bool,
+    is_finished: bool,
     value: Option<f64>,
 }
 
 struct Model {
     beams: Vec<Beam>,
-    /// 1 where less is better.
+    /// 1 when minimising, -1 when maximising.
     sign: f64,
     factor: usize,
     first: usize,
 }
 
 impl Model {
-    fn line_of(&self, rung: usize) -> usize {
+    fn rung_step(&self, rung: usize) -> usize {
         self.first * self.factor.pow(u32::try_from(rung).unwrap())
     }
 
-    fn in_order(&self, value: impl Fn(&Beam) -> Option<f64>) -> Vec<(f64, u32)> {
+    fn ranked(&self, value: impl Fn(&Beam) -> Option<f64>) -> Vec<(f64, u32)> {
         let mut all: Vec<_> = self
             .beams
             .iter()
@@ -49,10 +49,10 @@ impl Model {
         all
     }
 
-    /// Those that have come so far and have not diverged since.
+    /// Ranks the beams that reached this rung and have not diverged since.
     fn rung(&self, rung: usize) -> Vec<(f64, u32)> {
-        self.in_order(|beam| {
-            let since = beam.lines.get(self.line_of(rung) - 1..)?;
+        self.ranked(|beam| {
+            let since = beam.metrics.get(self.rung_step(rung) - 1..)?;
             since
                 .first()
                 .copied()
@@ -61,20 +61,21 @@ impl Model {
     }
 
     fn stops(&self, beam: u32) -> bool {
-        let lines = &self.beams[beam as usize].lines;
-        let Some(rung) = (0..ROUNDS).find(|rung| self.line_of(*rung) == lines.len()) else {
+        let metrics = &self.beams[beam as usize].metrics;
+        let Some(rung) = (0..ROUNDS).find(|rung| self.rung_step(*rung) == metrics.len()) else {
             return false;
         };
-        let (there, own) = (self.rung(rung), lines[lines.len() - 1]);
-        let all = there.len() + usize::from(!own.is_finite());
+        let (ranking, latest) = (self.rung(rung), metrics[metrics.len() - 1]);
+        let all = ranking.len() + usize::from(!latest.is_finite());
         all >= self.factor
-            && (!own.is_finite() || own * self.sign > there[all / self.factor - 1].0 * self.sign)
+            && (!latest.is_finite()
+                || latest * self.sign > ranking[all / self.factor - 1].0 * self.sign)
     }
 }
 
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
-        // Few values, so that many are equal.
+        // Use few distinct values to produce many ties.
         14 => (1..6).prop_map(|n| Event::Prints(f64::from(n) / 4.0)),
         1 => prop::sample::select(vec![f64::NAN, f64::INFINITY, f64::NEG_INFINITY]).prop_map(Event::Prints),
         1 => Just(Event::Ends),
@@ -82,29 +83,29 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn play(w: &mut World, job: JobId, model: &mut Model, index: u32, event: Event) {
+fn apply_event(w: &mut World, job: JobId, model: &mut Model, index: u32, event: Event) {
     let beam = &mut model.beams[index as usize];
     let end = match event {
-        _ if beam.is_over => return,
+        _ if beam.is_finished => return,
         Event::Fails => {
             *beam = Beam {
                 failures: beam.failures + 1,
-                is_over: beam.failures > 0,
+                is_finished: beam.failures > 0,
                 ..Beam::default()
             };
             w.finish(job, 0, index, killed_by(StopCause::OutOfMemory));
             w.advance(60_000);
-            assert_eq!(w.place(job, 0, [index]), u32::from(!beam.is_over));
+            assert_eq!(w.place(job, 0, [index]), u32::from(!beam.is_finished));
             return;
         }
         Event::Ends => success(),
         Event::Prints(value) => {
-            beam.lines.push(value);
+            beam.metrics.push(value);
             report(
                 w,
                 job,
                 index,
-                u32::try_from(beam.lines.len()).unwrap(),
+                u32::try_from(beam.metrics.len()).unwrap(),
                 value,
             );
             assert_eq!(
@@ -118,9 +119,9 @@ fn play(w: &mut World, job: JobId, model: &mut Model, index: u32, event: Event) 
         }
     };
     let beam = &mut model.beams[index as usize];
-    (beam.is_over, beam.value) = (true, beam.lines.last().copied().filter(|v| v.is_finite()));
+    (beam.is_finished, beam.value) = (true, beam.metrics.last().copied().filter(|v| v.is_finite()));
     let text = beam
-        .lines
+        .metrics
         .last()
         .map(|last| serde_json::json!({"acc": last}).to_string());
     let results = vec![result(w.task_ref(job, index), end, text.as_deref())];
@@ -134,23 +135,23 @@ proptest! {
     #![proptest_config(Config { rng_seed: RngSeed::Fixed(17), failure_persistence: None, ..Config::with_cases(300) })]
 
     #[test]
-    fn best_order_and_stops_are_those_of_a_plain_model(
-        (way, sign) in prop::sample::select(vec![("minimize", 1.0), ("maximize", -1.0)]),
+    fn ranking_and_early_stopping_match_the_model(
+        (direction, sign) in prop::sample::select(vec![("minimize", 1.0), ("maximize", -1.0)]),
         factor in 2..4_usize,
         first in 1..3_usize,
         events in prop::collection::vec((0..BEAMS, event()), 0..120),
     ) {
         let mut w = World::new(1, BEAMS);
         let job = w.submit(1, file(&format!(
-            "sweep: a\ncommand: [x]\nspace: {{x: {{range: [1, {BEAMS}]}}}}\nretries: 1\nobjective: {{{way}: acc}}\n\
+            "sweep: a\ncommand: [x]\nspace: {{x: {{range: [1, {BEAMS}]}}}}\nretries: 1\nobjective: {{{direction}: acc}}\n\
              early_stop: {{halving: {{rounds: {ROUNDS}, factor: {factor}, first: {first}}}}}\n"
         )));
         w.place(job, 0, 0..BEAMS);
         let mut model = Model { beams: vec![Beam::default(); BEAMS as usize], sign, factor, first };
         for (index, event) in events {
-            play(&mut w, job, &mut model, index, event);
+            apply_event(&mut w, job, &mut model, index, event);
             let sweep = w.job(job).sweep().unwrap();
-            let best = model.in_order(|beam| beam.value).first().copied();
+            let best = model.ranked(|beam| beam.value).first().copied();
             prop_assert_eq!(sweep.best().map(|best| (best.value, best.index)), best);
             prop_assert_eq!(sweep.rungs(), (0..ROUNDS).map(|rung| model.rung(rung)).collect::<Vec<_>>());
         }

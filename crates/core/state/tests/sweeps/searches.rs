@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn search(more: &str) -> JobSpec {
+fn search(extra: &str) -> JobSpec {
     file(&format!(
-        "sweep: search\ncommand: [x]\nobjective: {{minimize: loss}}\n{more}"
+        "sweep: search\ncommand: [x]\nobjective: {{minimize: loss}}\n{extra}"
     ))
 }
 
@@ -29,7 +29,7 @@ fn point(w: &World, job: JobId, index: u32) -> Value {
     row.map_or(Value::Null, |row| serde_json::from_str(&row.point).unwrap())
 }
 
-/// Runs a sweep whose loss is its `x` to the end; answers the tasks that were ready together.
+/// Runs a sweep to completion with `x` as the loss. Returns the batches of tasks that were ready together.
 fn run(w: &mut World, job: JobId) -> Vec<Vec<u32>> {
     let mut stages = Vec::new();
     while w.job(job).ready_len() > 0 {
@@ -66,7 +66,7 @@ fn extend<E: std::fmt::Debug>(
 }
 
 #[test]
-fn a_bayesian_search_takes_no_point_twice_and_keeps_each_for_the_next_attempt() {
+fn bayesian_points_are_distinct_and_stable_across_retries() {
     let mut w = World::new(1, 1);
     let job = w.submit(1, search("space: {x: {range: [1, 10]}, y: [a, b]}\nsearch: {bayes: 20, list: [{y: b, x: 7}]}\nretries: 1"));
     w.place(job, 0, [0, 1]);
@@ -90,26 +90,26 @@ fn a_bayesian_search_takes_no_point_twice_and_keeps_each_for_the_next_attempt() 
     assert!(
         w.job(job)
             .spec()
-            .with_more(1)
+            .with_more_points(1)
             .unwrap_err()
             .contains("has only 20")
     );
 }
 
 #[test]
-fn hyperband_gives_the_best_of_a_rung_more() {
+fn hyperband_promotes_the_best_of_each_rung() {
     let mut w = World::new(1, 1);
     let job = w.submit(1, search("space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 9}}\naggregate: sum"));
     let sizes = |stages: Vec<Vec<u32>>| stages.iter().map(Vec::len).collect::<Vec<_>>();
     assert_eq!(sizes(run(&mut w, job)), [9 + 5 + 3, 3 + 1, 1, 1]);
-    extend(&mut w, job, |spec| spec.with_more(1));
+    extend(&mut w, job, |spec| spec.with_more_points(1));
     assert_eq!(sizes(run(&mut w, job)), [17, 4, 1, 1]);
     // The aggregate is task 22.
     for pass in [0, 23] {
-        let least = (pass..pass + 9)
+        let best_x = (pass..pass + 9)
             .filter_map(|i| point(&w, job, i)["x"].as_f64())
             .reduce(f64::min);
-        assert_eq!(point(&w, job, pass + 21), json!({"x": least, "epochs": 9}));
+        assert_eq!(point(&w, job, pass + 21), json!({"x": best_x, "epochs": 9}));
         assert_eq!(
             w.job(job).chosen(pass + 21).unwrap().parent,
             Some(pass + 17)
@@ -124,21 +124,24 @@ fn later_brackets_are_stopped_later() {
     let rule = spec.sweep().unwrap().early_stop.clone().unwrap();
     let job = w.submit(1, spec);
     w.place(job, 0, 0..24);
-    let mut begun = BTreeSet::new();
+    let mut seen_brackets = BTreeSet::new();
     for beam in 0..24 {
         let stop = (1..4).find(|step| {
             report(&mut w, job, beam, *step, beam.into());
             stopped(&w) == [beam]
         });
         let bracket = rule.bracket(beam);
-        assert_eq!(stop, (!begun.insert(bracket)).then_some(bracket + 1));
+        assert_eq!(
+            stop,
+            (!seen_brackets.insert(bracket)).then_some(bracket + 1)
+        );
     }
-    assert_eq!(begun.len(), 2);
+    assert_eq!(seen_brackets.len(), 2);
     w.check();
 }
 
 #[test]
-fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
+fn a_wider_grid_runs_only_new_points_and_the_aggregate() {
     let mut w = World::new(1, 1);
     let grid = |from: u32| {
         search(&format!(
@@ -148,7 +151,7 @@ fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
     let job = w.submit(1, grid(599));
     run(&mut w, job);
     extend(&mut w, job, |spec| {
-        spec.extended(&grid(1), ExtendPolicy::OnlyItsOwn)
+        spec.extended(&grid(1), ExtendPolicy::RequireSuperset)
     });
     assert_eq!(run(&mut w, job), [(3..601).collect(), vec![2]]);
     assert_eq!(w.job(job).best().unwrap().point, r#"{"x":1}"#);
@@ -156,7 +159,7 @@ fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
     let fewer = w
         .job(job)
         .spec()
-        .extended(&grid(2), ExtendPolicy::OnlyItsOwn);
+        .extended(&grid(2), ExtendPolicy::RequireSuperset);
     assert!(
         fewer
             .unwrap_err()
@@ -166,7 +169,7 @@ fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
 }
 
 #[test]
-fn a_budget_runs_from_the_first_beam_and_anew_after_an_extension() {
+fn a_budget_starts_with_the_first_beam_and_resets_on_extension() {
     let mut w = World::new(1, 1);
     let job = w.submit(
         1,
@@ -183,12 +186,12 @@ fn a_budget_runs_from_the_first_beam_and_anew_after_an_extension() {
         assert_eq!((stopped(&w), w.state.next_timer()), (vec![beam], None));
         w.finish(job, 0, beam, killed_by(StopCause::Requested));
         assert_eq!(w.job_state(job), JobState::Completed);
-        extend(&mut w, job, |spec| spec.with_more(2));
+        extend(&mut w, job, |spec| spec.with_more_points(2));
     }
 }
 
 #[test]
-fn the_next_job_gets_the_best_or_does_not_run() {
+fn a_dependent_job_gets_the_best_values_or_is_cancelled() {
     let next = |name: &str| {
         file(&format!(
             "job: last\nafter: [search]\ncommand: [fit, '{{search.best.{name}}}']"
@@ -231,7 +234,7 @@ fn a_parameter_is_searched_only_where_its_condition_holds() {
 }
 
 #[test]
-fn a_beam_that_goes_on_from_its_checkpoint_has_no_other_stopped() {
+fn a_resumed_beam_does_not_stop_others_early() {
     let mut w = with_volumes();
     let job = w.submit(
         1,
@@ -251,7 +254,7 @@ fn a_beam_that_goes_on_from_its_checkpoint_has_no_other_stopped() {
 }
 
 #[test]
-fn a_generation_that_was_cut_off_is_neither_best_nor_gone_on_from() {
+fn an_interrupted_generation_is_neither_best_nor_a_parent() {
     let mut w = with_volumes();
     let job = w.submit(1, search("space: {x: {uniform: [0, 1]}}\nsearch: {population: {size: 2, generations: 1}}\nvolumes: [/saved]\ncheckpoints: saved"));
     w.place(job, 0, [0, 1]);
@@ -267,21 +270,21 @@ fn a_generation_that_was_cut_off_is_neither_best_nor_gone_on_from() {
         results,
     });
     assert_eq!(w.job(job).best().unwrap().index, 0);
-    extend(&mut w, job, |spec| spec.with_more(1));
+    extend(&mut w, job, |spec| spec.with_more_points(1));
     assert_eq!(run(&mut w, job), [vec![1], vec![2, 3]]);
 }
 
 #[test]
-fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended() {
+fn fixing_the_aggregate_preserves_skipped_and_added_beams() {
     for method in ["random", "bayes"] {
         let mut w = World::new(1, 1);
-        let with = |sum: &str| {
+        let spec_with = |sum: &str| {
             search(&format!(
                 "space: {{x: {{uniform: [0, 1]}}}}\nsearch: {{{method}: 2}}\naggregate: {sum}"
             ))
         };
-        let job = w.submit(1, with("smu"));
-        extend(&mut w, job, |spec| spec.with_more(2));
+        let job = w.submit(1, spec_with("smu"));
+        extend(&mut w, job, |spec| spec.with_more_points(2));
         w.place(job, 0, [0]);
         w.finish_with(job, 0, 0, r#"{"loss": 0.5}"#);
         w.ok(JobCommand::FinishSweep { id: job });
@@ -290,7 +293,7 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
         let spec = w
             .job(job)
             .spec()
-            .extended(&with("sum"), ExtendPolicy::OnlyItsOwn)
+            .extended(&spec_with("sum"), ExtendPolicy::RequireSuperset)
             .unwrap()
             .into();
         let to = Submission {
@@ -311,7 +314,7 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
 }
 
 #[test]
-fn generations_that_failed_together_go_on_from_each_other_when_they_are_retried() {
+fn retried_generations_resume_in_sequence() {
     let mut w = with_volumes();
     let job = w.submit(1, search("space: {x: {uniform: [0, 1]}}\nsearch: {population: {size: 2, generations: 3}}\nvolumes: [/saved]\ncheckpoints: saved"));
     for beam in 0..6 {
@@ -328,18 +331,21 @@ fn generations_that_failed_together_go_on_from_each_other_when_they_are_retried(
 }
 
 #[test]
-fn a_point_that_is_listed_later_is_all_that_runs() {
+fn adding_a_listed_point_runs_only_that_point() {
     for method in ["random", "bayes"] {
         let mut w = World::new(1, 1);
-        let with = |rest: &str| {
+        let spec_with = |rest: &str| {
             search(&format!(
                 "space: {{x: {{uniform: [0, 1]}}}}\nsearch: {{{method}: {rest}}}"
             ))
         };
-        let job = w.submit(1, with("3"));
+        let job = w.submit(1, spec_with("3"));
         run(&mut w, job);
         extend(&mut w, job, |spec| {
-            spec.extended(&with("4, list: [{x: 0.25}]"), ExtendPolicy::OnlyItsOwn)
+            spec.extended(
+                &spec_with("4, list: [{x: 0.25}]"),
+                ExtendPolicy::RequireSuperset,
+            )
         });
         assert_eq!(run(&mut w, job), [[3]]);
         assert_eq!(point(&w, job, 3)["x"], 0.25);
@@ -347,14 +353,14 @@ fn a_point_that_is_listed_later_is_all_that_runs() {
 }
 
 #[test]
-fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
+fn skipped_beams_run_if_the_new_file_includes_them() {
     let mut w = World::new(1, 1);
     let job = w.submit(1, search("space: {x: [1, 2]}"));
     w.ok(JobCommand::Cancel { id: job });
     let spec = w
         .job(job)
         .spec()
-        .extended(&search("space: {x: [2, 3]}"), ExtendPolicy::Others)
+        .extended(&search("space: {x: [2, 3]}"), ExtendPolicy::KeepOmitted)
         .unwrap();
     let wanted = spec.beams_of_file();
     let to = Submission {
@@ -374,44 +380,44 @@ fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
 }
 
 #[test]
-fn a_bayesian_search_goes_on_with_a_parameter_that_no_earlier_point_has() {
+fn a_bayesian_search_accepts_a_parameter_inactive_in_earlier_points() {
     let old = search("space: {opt: [adam, rms]}\nsearch: {bayes: 2}");
-    for (when, goes_on) in [("sgd", true), ("rms", false)] {
+    for (when, is_allowed) in [("sgd", true), ("rms", false)] {
         let new = search(&format!(
             "space: {{opt: [adam, rms, sgd], m: {{uniform: [0, 1], when: {{opt: {when}}}}}}}\nsearch: {{bayes: 4}}"
         ));
         assert_eq!(
-            old.extended(&new, ExtendPolicy::OnlyItsOwn).is_ok(),
-            goes_on
+            old.extended(&new, ExtendPolicy::RequireSuperset).is_ok(),
+            is_allowed
         );
     }
 }
 
 #[test]
 fn a_condition_may_gain_a_value_that_is_new() {
-    let with = |more: &str, points| {
+    let spec_with = |extra: &str, points| {
         search(&format!(
-            "space: {{opt: [adam, sgd{more}], m: {{uniform: [0, 1], when: {{opt: [sgd{more}]}}}}}}\nsearch: {{bayes: {points}}}"
+            "space: {{opt: [adam, sgd{extra}], m: {{uniform: [0, 1], when: {{opt: [sgd{extra}]}}}}}}\nsearch: {{bayes: {points}}}"
         ))
     };
-    let longer = with("", 2).extended(&with(", rms", 4), ExtendPolicy::OnlyItsOwn);
+    let longer = spec_with("", 2).extended(&spec_with(", rms", 4), ExtendPolicy::RequireSuperset);
     assert_eq!(longer.unwrap().task_count(), 4);
 }
 
 #[test]
-fn later_generations_keep_to_the_space_of_an_extension() {
-    let with = |space: &str, generations| {
+fn later_generations_use_the_new_space() {
+    let spec_with = |space: &str, generations| {
         search(&format!(
             "space: {space}\nsearch: {{population: {{size: 2, generations: {generations}}}}}\nvolumes: [/saved]\ncheckpoints: saved"
         ))
     };
     let mut w = with_volumes();
-    let job = w.submit(1, with("{x: {uniform: [5, 6]}, batch: 32}", 1));
+    let job = w.submit(1, spec_with("{x: {uniform: [5, 6]}, batch: 32}", 1));
     run(&mut w, job);
     extend(&mut w, job, |spec| {
         spec.extended(
-            &with("{x: {uniform: [0, 1]}, batch: 64}", 2),
-            ExtendPolicy::Others,
+            &spec_with("{x: {uniform: [0, 1]}, batch: 64}", 2),
+            ExtendPolicy::KeepOmitted,
         )
     });
     run(&mut w, job);
@@ -424,7 +430,7 @@ fn later_generations_keep_to_the_space_of_an_extension() {
 }
 
 #[test]
-fn a_beam_that_had_its_time_twice_is_named() {
+fn a_restarted_time_limit_is_reported() {
     let mut w = with_volumes();
     let job = w.submit(1, search("early_stop: {after: 1h}\nvolumes: [/saved]"));
     for cause in [StopCause::Lost, StopCause::Timeout] {
@@ -450,10 +456,10 @@ fn a_beam_that_had_its_time_twice_is_named() {
 }
 
 #[test]
-fn a_point_that_diverges_or_fails_in_a_longer_run_is_not_best_with_a_shorter_one() {
+fn a_point_that_later_diverges_or_fails_is_disqualified() {
     let mut w = World::new(1, 1);
-    let more = "space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 3}}";
-    let job = w.submit(1, search(more));
+    let extra = "space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 3}}";
+    let job = w.submit(1, search(extra));
     for (index, loss) in [
         (0, "1"),
         (1, "2,\"n\":7"),
@@ -468,7 +474,7 @@ fn a_point_that_diverges_or_fails_in_a_longer_run_is_not_best_with_a_shorter_one
     }
     let best = w.job(job).sweep().unwrap().best().unwrap().clone();
     assert_eq!((best.index, &*best.result), (1, r#"{"loss":2,"n":7}"#));
-    let job = w.submit(2, search(more));
+    let job = w.submit(2, search(extra));
     for index in 0..5 {
         w.place(job, 0, [index]);
         w.finish_with(job, 0, index, &format!("{{\"loss\":{index}}}"));
@@ -479,10 +485,10 @@ fn a_point_that_diverges_or_fails_in_a_longer_run_is_not_best_with_a_shorter_one
 }
 
 #[test]
-fn a_longer_run_that_is_cut_off_before_its_value_withdraws_nothing() {
+fn an_interrupted_longer_run_does_not_disqualify_its_point() {
     let mut w = World::new(1, 1);
-    let more = "space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 3}}\nbudget: 1s";
-    let job = w.submit(1, search(more));
+    let extra = "space: {x: {uniform: [0, 1]}}\nsearch: {hyperband: {resource: epochs, max: 3}}\nbudget: 1s";
+    let job = w.submit(1, search(extra));
     for index in 0..5 {
         w.place(job, 0, [index]);
         w.finish_with(job, 0, index, &format!("{{\"loss\":{index}}}"));

@@ -3,9 +3,9 @@
 use prism_state::has_image;
 
 #[test]
-fn an_image_is_found_by_the_names_that_people_give_it() {
+fn an_image_matches_its_short_and_qualified_names() {
     let images = ["debian:latest".to_owned(), "python:3".to_owned()].into();
-    for (name, there) in [
+    for (name, expected) in [
         ("debian", true),
         ("debian:latest", true),
         ("docker.io/library/debian", true),
@@ -13,6 +13,6 @@ fn an_image_is_found_by_the_names_that_people_give_it() {
         ("python", false),
         ("debian:13", false),
     ] {
-        assert_eq!(has_image(&images, name), there, "{name}");
+        assert_eq!(has_image(&images, name), expected, "{name}");
     }
 }

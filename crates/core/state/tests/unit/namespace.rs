@@ -25,11 +25,11 @@ fn a_quota_reports_its_headroom_and_exhausted_limits() {
         ..Resources::default()
     };
     let mut used = Usage::default();
-    assert_eq!(quota.headroom(&used).lanes(&need, 100), 2);
+    assert_eq!(quota.headroom(&used).slots(&need, 100), 2);
     assert_eq!(quota.exhausted_reason(&used, &need, 1), None);
     used.resources = need.plus(&need, 1);
     used.instances = 2;
-    assert_eq!(quota.headroom(&used).lanes(&need, 100), 0);
+    assert_eq!(quota.headroom(&used).slots(&need, 100), 0);
     let exhausted = quota.exhausted_reason(&used, &need, 1);
     assert_eq!(exhausted.as_deref(), Some("cpu 4 of 4 in use"));
     assert!(!quota.is_exceeded(&used));

@@ -3,7 +3,7 @@
 use prism_state::ServerRecord;
 use prism_state::quorum::{QuorumChange, Replica, next_step, successor};
 
-fn wanted(numbers: &[u64]) -> Vec<ServerRecord> {
+fn server_records(numbers: &[u64]) -> Vec<ServerRecord> {
     let record = |number: &u64| ServerRecord {
         id: prism_types::NodeId::new(1, u128::from(*number)),
         number: *number,
@@ -13,7 +13,8 @@ fn wanted(numbers: &[u64]) -> Vec<ServerRecord> {
     numbers.iter().map(record).collect()
 }
 
-/// A letter each: `v` votes, `a` votes and is away, `l` learns and has caught up, `b` is behind, `s` learns and is silent.
+/// Builds one replica per letter: `v` voter, `a` unreachable voter, `l` caught-up learner, `b`
+/// lagging learner, `s` unreachable learner.
 fn replicas(kinds: &str) -> Vec<Replica> {
     let replica = |(number, kind)| Replica {
         number,
@@ -26,8 +27,8 @@ fn replicas(kinds: &str) -> Vec<Replica> {
 }
 
 #[test]
-fn servers_come_and_go_one_step_at_a_time() {
-    for (want, are, step) in [
+fn membership_changes_one_step_at_a_time() {
+    for (desired, actual, step) in [
         (&[1][..], "v", None),
         (&[1, 2], "v", Some(QuorumChange::Add(2, "at-2".into()))),
         (&[1, 2], "vb", None),
@@ -40,16 +41,16 @@ fn servers_come_and_go_one_step_at_a_time() {
         (&[1, 3], "vva", None),
     ] {
         assert_eq!(
-            next_step(&wanted(want), &replicas(are), 1),
+            next_step(&server_records(desired), &replicas(actual), 1),
             step,
-            "{want:?} {are}"
+            "{desired:?} {actual}"
         );
     }
 }
 
 #[test]
-fn a_server_that_moved_is_followed() {
-    let mut moved = wanted(&[1, 2]);
+fn a_moved_server_is_readdressed() {
+    let mut moved = server_records(&[1, 2]);
     moved[1].address = "elsewhere".into();
     assert_eq!(
         next_step(&moved, &replicas("vv"), 1),
@@ -58,7 +59,7 @@ fn a_server_that_moved_is_followed() {
 }
 
 #[test]
-fn the_lead_goes_to_a_voter_with_room_or_stays() {
+fn leadership_transfers_only_to_an_eligible_voter() {
     assert_eq!(successor(&replicas("valvv"), 1, |n| n != 4), Some(5));
     assert_eq!(successor(&replicas("vvv"), 1, |_| false), None);
 }

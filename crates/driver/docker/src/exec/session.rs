@@ -49,7 +49,7 @@ impl DockerHost {
         let mut created = request(engine.api.create_exec(container, config.clone())).await;
         if matches!(created, Err(DriverError::Busy(_))) {
             // The container may be paused for a subpath mount.
-            let _resumed = self.pausing.read().await;
+            let _pause_guard = self.pausing.read().await;
             created = request(engine.api.create_exec(container, config)).await;
         }
         Ok(created?.id)
@@ -78,7 +78,8 @@ impl DockerHost {
         };
         if let Some(size) = command.tty {
             // API 1.41 ignores the initial size.
-            let _may_have_exited = target.resize(&engine, size).await;
+            // The command may have exited already.
+            let _ = target.resize(&engine, size).await;
         }
         let report = RunReport {
             cause: StopCause::Lost,
@@ -229,7 +230,8 @@ impl ExecInput {
                 return;
             }
             if eof && !is_terminal {
-                let _may_have_exited = self.0.shutdown().await;
+                // The command may have exited already.
+                let _ = self.0.shutdown().await;
                 return;
             }
         }

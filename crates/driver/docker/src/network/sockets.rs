@@ -43,7 +43,8 @@ pub fn maybe_share_sockets() {
         .is_some_and(|word| word == SUBCOMMAND)
     {
         if let Err(e) = serve(&Path::new(MOUNT_POINT).join(SOCKET_FILE)) {
-            let _stderr_may_be_closed = writeln!(io::stderr(), "cannot share sockets: {e}");
+            // Standard error may be closed.
+            let _ = writeln!(io::stderr(), "cannot share sockets: {e}");
         }
         std::process::exit(1);
     }
@@ -58,7 +59,8 @@ fn serve(path: &Path) -> io::Result<()> {
     // The directory admits only the daemon's account.
     fs::set_permissions(path, Permissions::from_mode(0o666))?;
     loop {
-        let _client_sees_the_close = send_socket(listener.accept()?.0);
+        // On failure, the client sees the connection close.
+        let _ = send_socket(listener.accept()?.0);
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use prism_runtime::{HostFiles, LAYER_LIST, LayerOp, make_own};
+use prism_runtime::{HostFiles, LAYER_LIST, LayerOp, create_dir_with_own_group};
 
 use super::list::LayerList;
 
@@ -102,7 +102,7 @@ impl LayerStore {
 
     /// Reserves the name of one new layer.
     pub(super) fn reserve(&self) -> io::Result<(HeldLayers, PathBuf)> {
-        make_own(&self.dir)?;
+        create_dir_with_own_group(&self.dir)?;
         fs::set_permissions(&self.dir, fs::Permissions::from_mode(0o700))?;
         let name = format!("{}-{}", self.boot_id, kernel_uuid("uuid")?);
         let path = self.path(&name);

@@ -33,7 +33,7 @@ pub fn copy_out(mux: &Mux, copy: &DirectoryCopy, machine: &Machine) -> io::Resul
     let room = sizes.sum::<u64>() + (machine.memory_mib << 20);
     let target = Target {
         path: copy.host.join(""),
-        room,
+        bytes_available: room,
         inherits_owner: false,
         renames_directory: false,
     };

@@ -15,19 +15,19 @@ use serde_json::{Value, json};
 
 use super::DOCUMENT_MAX;
 use crate::error::invalid;
-use crate::registry::{Repository, first_of};
+use crate::registry::{Repository, first_success};
 use crate::{Peers, Scope};
 use prism_http::Retry;
 
-const AT_ONCE: usize = 3;
+const CONCURRENT_DOWNLOADS: usize = 3;
 pub(super) const INDEX_DEPTH_MAX: usize = 3;
 
-/// How far a pull is, in bytes. When they are equal it is being unpacked.
+/// Progress of a pull, in bytes. When `done` equals `total`, the image is being unpacked.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// Here.
+    /// Bytes available locally.
     pub done: AtomicU64,
-    /// Of all its blobs; 0 until that is known.
+    /// Total size of the image's blobs; 0 until known.
     pub total: AtomicU64,
 }
 
@@ -58,15 +58,15 @@ impl Descriptor {
     }
 }
 
-fn platform(of: &Value) -> Option<String> {
+fn platform(value: &Value) -> Option<String> {
     Some(format!(
         "{}/{}",
-        of["os"].as_str()?,
-        of["architecture"].as_str()?
+        value["os"].as_str()?,
+        value["architecture"].as_str()?
     ))
 }
 
-fn own_platform() -> String {
+fn host_platform() -> String {
     format!(
         "linux/{}",
         std::env::consts::ARCH
@@ -75,27 +75,30 @@ fn own_platform() -> String {
     )
 }
 
-fn foreign(its: &str) -> io::Error {
-    let ours = own_platform();
+fn platform_mismatch(image_platform: &str) -> io::Error {
+    let node_platform = host_platform();
     invalid(format!(
-        "the image is built for {its}, but the node is {ours} (docker build --platform {ours})"
+        "the image is built for {image_platform}, but the node is {node_platform} (docker build --platform {node_platform})"
     ))
 }
 
 impl Document {
-    /// Refuses what is for another platform before its layers are fetched. A manifest says that in its settings.
-    pub(super) fn check_platform(&self, from: &Repository) -> io::Result<()> {
+    /// Rejects an image for another platform before its layers are downloaded. A manifest's
+    /// platform is in its config blob.
+    pub(super) fn check_platform(&self, repository: &Repository) -> io::Result<()> {
         let settings = self
             .config
             .as_ref()
             .filter(|config| prism_spec::is_digest(config.sha256()))
-            .and_then(|config| from.blob(config.sha256(), 0).ok());
+            .and_then(|config| repository.blob(config.sha256(), 0).ok());
         let settings = settings.and_then(|body| {
             serde_json::from_reader(io::BufReader::new(body.take(DOCUMENT_MAX))).ok()
         });
         match settings.as_ref().and_then(platform) {
-            Some(its) if its != own_platform() => Err(foreign(&its)),
-            _ => self.for_this_machine().map(drop),
+            Some(image_platform) if image_platform != host_platform() => {
+                Err(platform_mismatch(&image_platform))
+            }
+            _ => self.entry_for_host().map(drop),
         }
     }
 
@@ -108,14 +111,15 @@ impl Document {
         })
     }
 
-    /// Of an index, the entry for this machine: that of the lowest variant.
-    pub(super) fn for_this_machine(&self) -> io::Result<Option<&Descriptor>> {
-        let ours = own_platform();
-        let fitting = self
-            .manifests
-            .iter()
-            .filter(|entry| entry.platform().is_none_or(|platform| platform == ours));
-        match fitting
+    /// Selects the index entry for this node's platform, preferring the lowest variant.
+    pub(super) fn entry_for_host(&self) -> io::Result<Option<&Descriptor>> {
+        let node_platform = host_platform();
+        let matching = self.manifests.iter().filter(|entry| {
+            entry
+                .platform()
+                .is_none_or(|platform| platform == node_platform)
+        });
+        match matching
             .min_by_key(|entry| (entry.platform.is_null(), entry.platform["variant"].as_str()))
         {
             None if self.config.is_none() => {
@@ -126,7 +130,7 @@ impl Document {
                     .filter(|p| !p.contains("unknown"))
                     .take(8)
                     .collect();
-                Err(foreign(&others.join(", ")))
+                Err(platform_mismatch(&others.join(", ")))
             }
             found => Ok(found),
         }
@@ -142,14 +146,14 @@ pub(super) struct Download<'a> {
 }
 
 impl Download<'_> {
-    pub(super) fn layout(&self, top: &str, dir: &Path) -> io::Result<()> {
-        let (blobs, mut digest) = (dir.join("blobs/sha256"), top.to_owned());
+    pub(super) fn layout(&self, root_digest: &str, dir: &Path) -> io::Result<()> {
+        let (blobs, mut digest) = (dir.join("blobs/sha256"), root_digest.to_owned());
         private_dir(&blobs)?;
         for _ in 0..INDEX_DEPTH_MAX {
             let bytes = self.document(&digest)?;
             pin(&self.scope.object(&digest)?, &blobs.join(&digest))?;
             let document = Document::parse(&bytes)?;
-            if let Some(entry) = document.for_this_machine()? {
+            if let Some(entry) = document.entry_for_host()? {
                 digest = entry.sha256().to_owned();
                 continue;
             }
@@ -169,9 +173,10 @@ impl Download<'_> {
         self.scope
             .document(digest, DOCUMENT_MAX, self.peers)
             .or_else(|_| {
-                let (_, bytes) = first_of(&self.repositories, Retry::Transient, |repository| {
-                    repository.manifest(&format!("sha256:{digest}"))
-                })?;
+                let (_, bytes) =
+                    first_success(&self.repositories, Retry::Transient, |repository| {
+                        repository.manifest(&format!("sha256:{digest}"))
+                    })?;
                 self.scope
                     .write(&[ContentRange::rest(digest, bytes.len() as u64, 0)], &bytes)?;
                 Ok(bytes)
@@ -222,7 +227,7 @@ impl Download<'_> {
             Ok(())
         };
         std::thread::scope(|threads| {
-            let all = [(); AT_ONCE].map(|()| threads.spawn(work));
+            let all = [(); CONCURRENT_DOWNLOADS].map(|()| threads.spawn(work));
             all.into_iter().try_for_each(|thread| {
                 thread
                     .join()
@@ -252,6 +257,6 @@ impl Download<'_> {
             })
         };
         let from_peers = self.peers.fetch(self.scope, &[(sha256, size)], &count);
-        from_peers.or_else(|_| first_of(&self.repositories, Retry::Transient, from_registry))
+        from_peers.or_else(|_| first_success(&self.repositories, Retry::Transient, from_registry))
     }
 }

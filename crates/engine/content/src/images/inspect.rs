@@ -12,7 +12,7 @@ use super::download::{Document, INDEX_DEPTH_MAX};
 use super::{DOCUMENT_MAX, ImageCache};
 use crate::Reference;
 use crate::error::invalid;
-use crate::registry::first_of;
+use crate::registry::first_success;
 
 impl ImageCache {
     /// Returns the digest, in hexadecimal, and the settings of an image. A tag is always looked up
@@ -23,7 +23,7 @@ impl ImageCache {
     pub fn inspect(&self, image: &Reference) -> io::Result<(String, ImageConfig)> {
         let repositories = self.registries.repositories(image);
         let download =
-            |which: &str| first_of(&repositories, Retry::Busy, |from| from.manifest(which));
+            |which: &str| first_success(&repositories, Retry::Busy, |from| from.manifest(which));
         let manifest =
             |digest: &str| self.cached_or(digest, || Ok(download(&format!("sha256:{digest}"))?.1));
         let (digest, mut bytes) = match &image.digest {
@@ -32,12 +32,12 @@ impl ImageCache {
         };
         for _ in 0..INDEX_DEPTH_MAX {
             let document = Document::parse(&bytes)?;
-            if let Some(entry) = document.for_this_machine()? {
+            if let Some(entry) = document.entry_for_host()? {
                 bytes = manifest(entry.sha256())?;
             } else if let Some(config) = &document.config {
                 let sha256 = config.sha256();
                 let blob = self.cached_or(sha256, || {
-                    first_of(&repositories, Retry::Busy, |from| {
+                    first_success(&repositories, Retry::Busy, |from| {
                         read_verified(from.blob(sha256, 0)?, sha256)
                     })
                 })?;

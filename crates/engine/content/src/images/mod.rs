@@ -15,13 +15,13 @@ use prism_http::Retry;
 use prism_objects::{UseTime, pin, sha256_of};
 use prism_types::Bytes;
 
-use crate::registry::first_of;
+use crate::registry::first_success;
 use crate::{Peers, Reference, Registries, Scope, Store};
 
-/// The scope of all images' blobs; no namespace is called so.
+/// The content scope for all image blobs. No namespace can have this name.
 pub const IMAGES_SCOPE: &str = "_images";
 
-/// Largest manifest, as the distribution specification has it.
+/// Maximum manifest size in bytes, from the OCI distribution specification.
 pub(crate) const DOCUMENT_MAX: u64 = 4 << 20;
 
 /// The default of `--max-image-size`.
@@ -47,21 +47,21 @@ impl ImageCache {
 
     fn tag(&self, image: &Reference) -> io::Result<PathBuf> {
         self.scope
-            .at("tags", &sha256_of(image.name().as_bytes())?.0)
+            .digest_path("tags", &sha256_of(image.name().as_bytes())?.0)
     }
 
-    /// The digest that a name has: as it is known here, unless it is not or the registry is to be asked `anew`.
+    /// Resolves an image name to its digest. Uses the cache unless `refresh` is set.
     ///
     /// # Errors
-    /// What the registries say, or that the image is not for this platform.
-    pub fn resolve(&self, image: &Reference, anew: bool) -> io::Result<String> {
+    /// Fails if the registry request fails or the image is for another platform.
+    pub fn resolve(&self, image: &Reference, refresh: bool) -> io::Result<String> {
         let tag = self.tag(image)?;
-        let known = image
+        let cached = image
             .digest
             .clone()
             .or_else(|| fs::read_to_string(&tag).ok());
-        if let Some(digest) = known.clone().filter(|digest| {
-            !anew
+        if let Some(digest) = cached.clone().filter(|digest| {
+            !refresh
                 && self
                     .scope
                     .missing_from(digest)
@@ -69,26 +69,26 @@ impl ImageCache {
         }) {
             return Ok(digest);
         }
-        let which = image
+        let reference = image
             .digest
             .as_ref()
             .map_or(image.tag.clone(), |digest| format!("sha256:{digest}"));
         let repositories = self.registries.repositories(image);
-        let (digest, bytes) = first_of(&repositories, Retry::Busy, |repository| {
-            let (digest, bytes) = match known
+        let (digest, bytes) = first_success(&repositories, Retry::Busy, |repository| {
+            let (digest, bytes) = match cached
                 .as_ref()
-                .filter(|_| !anew)
+                .filter(|_| !refresh)
                 .map(|digest| repository.manifest(&format!("sha256:{digest}")))
             {
-                // The cache has lost it, and the tag still means it while the registry has it.
-                Some(before)
-                    if !before
+                // The manifest is no longer cached. Keep the tag on its old digest while the registry still has it.
+                Some(previous)
+                    if !previous
                         .as_ref()
                         .is_err_and(|e| e.kind() == io::ErrorKind::NotFound) =>
                 {
-                    before?
+                    previous?
                 }
-                _ => repository.manifest(&which)?,
+                _ => repository.manifest(&reference)?,
             };
             Document::parse(&bytes)?.check_platform(repository)?;
             Ok((digest, bytes))
@@ -107,10 +107,11 @@ impl ImageCache {
         Ok(digest)
     }
 
-    /// Gets an image by its digest and has its layout unpacked, unless it is here. It stays while there is a file `holder`. Answers whether it is new.
+    /// Downloads and unpacks an image by digest unless it is cached, and returns whether it was
+    /// new. The image is pinned while the file `holder` exists.
     ///
     /// # Errors
-    /// What the registries or `unpack` say; only checked blobs stay then, for a day.
+    /// Fails if the download or `unpack` fails. Only verified blobs are then retained, for a day.
     pub fn pull(
         &self,
         image: &Reference,
@@ -119,7 +120,7 @@ impl ImageCache {
         unpack: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<bool> {
         let digest = image.digest.as_deref().unwrap_or_default();
-        let dir = self.scope.at("pulled", digest)?;
+        let dir = self.scope.digest_path("pulled", digest)?;
         let (_lock, name) = (FileLock::directory(&dir)?, dir.join("name"));
         let is_new = !name.exists();
         if is_new {
@@ -131,7 +132,8 @@ impl ImageCache {
                 max_size: self.max_size,
             };
             if let Err(e) = download.layout(digest, &dir).and_then(|()| unpack(&dir)) {
-                let _asked_anew_next_time = fs::remove_file(self.tag(image)?);
+                // Make the next pull resolve the tag again.
+                let _ = fs::remove_file(self.tag(image)?);
                 fs::remove_dir_all(&dir)?;
                 return Err(e);
             }
@@ -144,55 +146,56 @@ impl ImageCache {
         Ok(is_new)
     }
 
-    /// Each as its name and digest.
+    /// Lists the cached images as (name, digest).
     pub fn list(&self) -> Vec<(String, String)> {
         let all = entries(&self.scope.0.join("pulled"));
         all.filter_map(|(digest, dir)| Some((fs::read_to_string(dir.join("name")).ok()?, digest)))
             .collect()
     }
 
-    /// From now on the registry is asked about a name again.
+    /// Drops a cached tag so that the next lookup queries the registry.
     pub fn untag(&self, image: &Reference) {
-        let _none_there = self
+        // The tag may not be cached.
+        let _ = self
             .tag(image)
             .ok()
             .filter(|_| image.digest.is_none())
             .map(fs::remove_file);
     }
 
-    /// Whether something runs on one.
-    pub fn is_held(&self, digest: &str) -> bool {
+    /// Whether a job or sandbox uses the image.
+    pub fn is_in_use(&self, digest: &str) -> bool {
         self.scope
-            .at("pulled", digest)
+            .digest_path("pulled", digest)
             .is_ok_and(|dir| UseTime::Changed.idle_for(&dir.join("name")).is_none())
     }
 
-    /// The digests that a name means here, or has meant.
+    /// Returns the cached digests that a name refers to now or referred to earlier.
     pub fn digests(&self, image: &Reference) -> Vec<String> {
         let tagged = image
             .digest
             .clone()
             .or_else(|| fs::read_to_string(self.tag(image).ok()?).ok());
-        let is_meant = |(name, digest): &(String, String)| {
+        let is_match = |(name, digest): &(String, String)| {
             Some(digest) == tagged.as_ref() || image.digest.is_none() && *name == image.name()
         };
         self.list()
             .into_iter()
-            .filter(is_meant)
+            .filter(is_match)
             .map(|(_, digest)| digest)
             .collect()
     }
 
-    /// Removes one that nobody runs on, with what `unpack` has made of it.
+    /// Removes an unused image and its unpacked files.
     ///
     /// # Errors
-    /// `ResourceBusy`, or the disk's.
+    /// Returns `ResourceBusy` if the image is in use, or another I/O error.
     pub fn remove(
         &self,
         digest: &str,
         remove_unpacked: &dyn Fn(&str) -> io::Result<()>,
     ) -> io::Result<()> {
-        let dir = self.scope.at("pulled", digest)?;
+        let dir = self.scope.digest_path("pulled", digest)?;
         let Some(_lock) = FileLock::try_directory(&dir)
             .filter(|_| UseTime::Changed.idle_for(&dir.join("name")).is_some())
         else {
@@ -207,15 +210,15 @@ impl ImageCache {
         fs::remove_dir_all(dir)
     }
 
-    /// Removes those that were not used for longest, but none of `kept`, until the blobs of the rest take at most so many bytes.
+    /// Evicts the least recently used images, except `protected`, until the remaining blobs fit in `max_bytes`.
     pub fn trim(
         &self,
-        most: u64,
-        kept: &[String],
+        max_bytes: u64,
+        protected: &[String],
         remove_unpacked: &dyn Fn(&str) -> io::Result<()>,
     ) {
         let pulled = self.scope.0.join("pulled");
-        let taken = || {
+        let used_bytes = || {
             let blobs = entries(&pulled).flat_map(|(_, dir)| entries(&dir.join("blobs/sha256")));
             std::collections::BTreeMap::from_iter(blobs)
                 .values()
@@ -223,17 +226,18 @@ impl ImageCache {
                 .map(|meta| meta.len())
                 .sum::<u64>()
         };
-        let others = entries(&pulled).filter(|(digest, _)| !kept.contains(digest));
+        let others = entries(&pulled).filter(|(digest, _)| !protected.contains(digest));
         let mut unused: Vec<_> = others
             .filter_map(|(digest, dir)| {
                 Some((UseTime::Changed.idle_for(&dir.join("name"))?, digest))
             })
             .collect();
         unused.sort();
-        while taken() > most
+        while used_bytes() > max_bytes
             && let Some((_, digest)) = unused.pop()
         {
-            let _in_use_by_now = self.remove(&digest, remove_unpacked);
+            // The image may have come into use meanwhile.
+            let _ = self.remove(&digest, remove_unpacked);
         }
     }
 }

@@ -21,7 +21,7 @@ const REDIRECTS_MAX: usize = 5;
 pub(crate) struct Repository {
     base: Url,
     name: String,
-    /// As the user wrote it. `base` omits a default port, but logins and `certs.d` may include it.
+    /// The host as the user wrote it. `base` omits a default port, but logins and `certs.d` may include it.
     host: String,
     sessions: Mutex<HashMap<Origin, Session>>,
 }
@@ -43,13 +43,13 @@ fn repository_of(url: &Url) -> Option<&str> {
 }
 
 impl Repository {
-    /// A path in a mirror's URL is a folder of repositories.
+    /// Creates a client. A path in a mirror's URL becomes a prefix of the repository name.
     pub(super) fn new(base: Url, host: &str, name: &str) -> Self {
-        let folder = base
+        let prefix = base
             .path()
             .split('/')
             .filter(|part| !matches!(*part, "" | "v2"));
-        let name = folder.chain([name]).collect::<Vec<_>>().join("/");
+        let name = prefix.chain([name]).collect::<Vec<_>>().join("/");
         Self {
             base,
             name,
@@ -80,36 +80,36 @@ impl Repository {
             .clone()
     }
 
-    /// The manifest or index of a tag or of `sha256:…`, and its digest.
-    pub(crate) fn manifest(&self, which: &str) -> io::Result<(String, Vec<u8>)> {
-        let response = self.get(&format!("manifests/{which}"), 0)?;
-        let claimed = [Some(which), header(&response, "docker-content-digest")]
+    /// Fetches the manifest or index for a tag or `sha256:…`, and returns its digest and bytes.
+    pub(crate) fn manifest(&self, reference: &str) -> io::Result<(String, Vec<u8>)> {
+        let response = self.get(&format!("manifests/{reference}"), 0)?;
+        let claimed = [Some(reference), header(&response, "docker-content-digest")]
             .into_iter()
             .flatten()
             .find_map(|text| text.strip_prefix("sha256:"))
             .map(str::to_owned);
         let bytes = http::body(response, DOCUMENT_MAX)?;
         match (sha256_of(&bytes[..])?.0, claimed) {
-            (real, Some(claimed)) if real != claimed => Err(invalid(format!(
-                "the manifest received for {which} does not match its digest"
+            (actual, Some(claimed)) if actual != claimed => Err(invalid(format!(
+                "the manifest received for {reference} does not match its digest"
             ))),
-            (real, _) => Ok((real, bytes)),
+            (actual, _) => Ok((actual, bytes)),
         }
     }
 
-    /// A blob from an offset on.
+    /// Opens a blob for reading at `offset`.
     pub(crate) fn blob(&self, sha256: &str, offset: u64) -> io::Result<impl Read + use<>> {
         let response = self.get(&format!("blobs/sha256:{sha256}"), offset)?;
-        let known = if response.status() == 206 { 0 } else { offset };
+        let skip = if response.status() == 206 { 0 } else { offset };
         let mut body = response.into_body().into_reader();
-        io::copy(&mut body.by_ref().take(known), &mut io::sink())?;
+        io::copy(&mut body.by_ref().take(skip), &mut io::sink())?;
         Ok(body)
     }
 
-    fn get(&self, what: &str, offset: u64) -> io::Result<Response> {
+    fn get(&self, path: &str, offset: u64) -> io::Result<Response> {
         let mut url = self
             .base
-            .join(&format!("/v2/{}/{what}", self.name))
+            .join(&format!("/v2/{}/{path}", self.name))
             .map_err(io::Error::other)?;
         for _ in 0..=REDIRECTS_MAX {
             let response = self.send_authorized(&url, offset).map_err(|e| {
@@ -123,7 +123,7 @@ impl Repository {
                 )
             })?;
             match header(&response, "location").filter(|_| response.status().is_redirection()) {
-                Some(to) => url = self.may_go(&url, to)?,
+                Some(to) => url = self.check_redirect(&url, to)?,
                 None => return http::success(response),
             }
         }
@@ -144,18 +144,18 @@ impl Repository {
         else {
             return checked(response);
         };
-        let is_own = url.origin() == self.base.origin();
-        let host = if is_own {
+        let is_base_origin = url.origin() == self.base.origin();
+        let host = if is_base_origin {
             self.host()
         } else {
             host_and_port(url)
         };
         // A redirect must not cause another registry's login to be sent unencrypted.
-        let login = match is_own || url.scheme() == "https" || http::is_loopback(url) {
+        let login = match is_base_origin || url.scheme() == "https" || http::is_loopback(url) {
             true => docker_config::login(host),
             false => Ok(None),
         };
-        let again = self
+        let retried = self
             .authorize(url, challenge, login.as_ref().ok().and_then(Option::as_ref))
             .and_then(|authorization| {
                 self.sessions
@@ -164,7 +164,7 @@ impl Repository {
                     .and_modify(|session| session.authorization = authorization);
                 checked(self.send(url, offset)?)
             });
-        again.map_err(|e| {
+        retried.map_err(|e| {
             let why = match login {
                 _ if e.kind() != io::ErrorKind::PermissionDenied => return e,
                 Ok(Some((user, _))) => {
@@ -192,14 +192,15 @@ impl Repository {
         request.call().map_err(ureq::Error::into_io)
     }
 
-    /// Where a registry sends us, unless that is out of TLS, to this machine from elsewhere, or to a link-local service.
-    fn may_go(&self, from: &Url, to: &str) -> io::Result<Url> {
+    /// Resolves a redirect target. Rejects TLS downgrades, redirects from a remote registry to
+    /// loopback, and IPv4 link-local or unspecified addresses.
+    fn check_redirect(&self, from: &Url, to: &str) -> io::Result<Url> {
         let url = from
             .join(to)
             .map_err(|_| invalid("the registry redirected to an invalid URL"))?;
-        let is_closed = http::is_loopback(&url) && !http::is_loopback(&self.base)
+        let is_forbidden = http::is_loopback(&url) && !http::is_loopback(&self.base)
             || matches!(http::address_of(&url), Some(std::net::IpAddr::V4(address)) if address.is_link_local() || address.is_unspecified());
-        match is_closed || !["https", self.base.scheme()].contains(&url.scheme()) {
+        match is_forbidden || !["https", self.base.scheme()].contains(&url.scheme()) {
             true => Err(invalid(format!(
                 "the registry redirected to {}://{}, which is not allowed",
                 url.scheme(),
@@ -209,7 +210,7 @@ impl Repository {
         }
     }
 
-    /// The `Authorization` that answers a challenge.
+    /// Returns the `Authorization` header for an authentication challenge.
     fn authorize(
         &self,
         url: &Url,
@@ -233,12 +234,12 @@ impl Repository {
                 .split(['"', ','])
                 .next()
         };
-        let realm = self.may_go(
+        let realm = self.check_redirect(
             url,
             parameter("realm=")
                 .ok_or_else(|| invalid("the registry's authentication challenge has no realm"))?,
         )?;
-        // `may_go` allows HTTP whenever `base` is an HTTP mirror.
+        // `check_redirect` allows HTTP whenever `base` is an HTTP mirror.
         if login.is_some() && url.scheme() == "https" && realm.scheme() != "https" {
             return Err(invalid(format!(
                 "refusing to send the login for {} unencrypted to http://{}",
@@ -272,13 +273,13 @@ impl Repository {
                 .call(),
             (_, None) => agent.get(realm.as_str()).query_pairs(pairs).call(),
         };
-        let answer: serde_json::Value = serde_json::from_slice(&http::body(
+        let token_response: serde_json::Value = serde_json::from_slice(&http::body(
             http::success(sent.map_err(ureq::Error::into_io)?)?,
             1 << 20,
         )?)?;
-        Ok(answer["token"]
+        Ok(token_response["token"]
             .as_str()
-            .or(answer["access_token"].as_str())
+            .or(token_response["access_token"].as_str())
             .map(|token| format!("Bearer {token}")))
     }
 }

@@ -8,7 +8,7 @@ use base64::Engine;
 use serde_json::Value;
 use ureq::tls::{Certificate, PemItem};
 
-/// The user whose password is a token for OAuth's refresh grant.
+/// The user name that marks a password as an OAuth refresh token.
 pub(super) const TOKEN_USER: &str = "<token>";
 
 fn json(path: &Path) -> Value {
@@ -69,14 +69,14 @@ fn host_of(key: &str) -> &str {
 
 /// User and password for a registry.
 pub(super) fn login(host: &str) -> io::Result<Option<(String, String)>> {
-    let named = |variable| {
+    let env_path = |variable| {
         std::env::var_os(variable)
             .filter(|path| !path.is_empty())
             .map(PathBuf::from)
     };
-    let docker = named("DOCKER_CONFIG").or_else(|| Some(std::env::home_dir()?.join(".docker")));
-    let podman = named("REGISTRY_AUTH_FILE")
-        .or_else(|| Some(named("XDG_RUNTIME_DIR")?.join("containers/auth.json")));
+    let docker = env_path("DOCKER_CONFIG").or_else(|| Some(std::env::home_dir()?.join(".docker")));
+    let podman = env_path("REGISTRY_AUTH_FILE")
+        .or_else(|| Some(env_path("XDG_RUNTIME_DIR")?.join("containers/auth.json")));
     let paths = [docker.map(|dir| dir.join("config.json")), podman];
     let configs: Vec<Value> = paths.iter().flatten().map(|path| json(path)).collect();
     login_in(&configs, host)
@@ -119,7 +119,7 @@ fn exact_login(configs: &[Value], host: &str) -> io::Result<Option<(String, Stri
             .ok()
             .cloned()
             .flatten()
-            .or_else(|| written(entry("auths")?))
+            .or_else(|| inline_login(entry("auths")?))
         {
             return Ok(Some(login));
         }
@@ -127,27 +127,28 @@ fn exact_login(configs: &[Value], host: &str) -> io::Result<Option<(String, Stri
     found
 }
 
-fn pair(of: &Value, user: &str, password: &str) -> Option<(String, String)> {
+fn pair(object: &Value, user: &str, password: &str) -> Option<(String, String)> {
     Some((
-        of[user].as_str()?.to_owned(),
-        of[password].as_str()?.to_owned(),
+        object[user].as_str()?.to_owned(),
+        object[password].as_str()?.to_owned(),
     ))
 }
 
-fn written(entry: &Value) -> Option<(String, String)> {
+fn inline_login(entry: &Value) -> Option<(String, String)> {
     if let Some(token) = entry["identitytoken"].as_str() {
         return Some((TOKEN_USER.to_owned(), token.to_owned()));
     }
-    let Some(coded) = entry["auth"].as_str() else {
+    let Some(encoded) = entry["auth"].as_str() else {
         return pair(entry, "username", "password");
     };
-    let both = String::from_utf8(
+    let decoded = String::from_utf8(
         base64::engine::general_purpose::STANDARD
-            .decode(coded)
+            .decode(encoded)
             .ok()?,
     )
     .ok()?;
-    both.split_once(':')
+    decoded
+        .split_once(':')
         .map(|(user, password)| (user.to_owned(), password.to_owned()))
 }
 
@@ -163,7 +164,8 @@ fn from_helper(helper: &str, host: &str) -> io::Result<Option<(String, String)>>
     } else {
         host
     };
-    let _it_may_not_read = child
+    // The helper may exit without reading its input.
+    let _ = child
         .stdin
         .take()
         .map(|mut input| input.write_all(server.as_bytes()));

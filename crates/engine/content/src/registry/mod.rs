@@ -19,7 +19,7 @@ pub struct Reference {
     registry: String,
     repository: String,
     pub(crate) tag: String,
-    /// In hexadecimal.
+    /// The SHA-256 digest in hex, without its prefix.
     pub digest: Option<String>,
 }
 
@@ -28,10 +28,10 @@ impl Reference {
     /// a valid reference, so a driver without support for it refuses the lookup.
     pub const NO_PULL_PREFIX: &'static str = "local://";
 
-    /// Reads a name as Docker does.
+    /// Parses an image reference with Docker's rules.
     ///
     /// # Errors
-    /// When it is none.
+    /// Fails if the reference is malformed.
     pub fn parse(text: &str) -> io::Result<Self> {
         let (name, digest) = text
             .split_once("@sha256:")
@@ -93,7 +93,7 @@ impl Reference {
         docker_config::login(&self.registry)
     }
 
-    /// In its usual spelling, with its tag and without a digest.
+    /// Returns the conventional short name, with the tag and without a digest.
     pub fn name(&self) -> String {
         match self.registry == HUB
             && !self
@@ -115,7 +115,7 @@ impl Reference {
     }
 }
 
-/// Which registries a node asks.
+/// The registries and mirrors that a node may pull from.
 #[derive(Clone, Debug, Default)]
 pub struct Registries {
     /// Hosts, with or without a port; `*` for any.
@@ -124,10 +124,11 @@ pub struct Registries {
 }
 
 impl Registries {
-    /// Only these, or any if there are none; and mirrors as `[REGISTRY=]URL`, which are asked first.
+    /// Allows the given registries, or all if `allowed` is empty. Mirrors are given as
+    /// `[REGISTRY=]URL` and are tried first.
     ///
     /// # Errors
-    /// Which mirror is none.
+    /// Fails if a mirror is not an HTTP or HTTPS URL.
     pub fn new(allowed: &[String], mirrors: &[String]) -> Result<Self, String> {
         let mirror = |text: &String| {
             let (registry, url) = text.split_once('=').unwrap_or((HUB, text));
@@ -160,13 +161,13 @@ impl Registries {
         })
     }
 
-    /// Where an image is asked for, in order.
+    /// Returns the repositories to try for an image, in order.
     pub(crate) fn repositories(&self, image: &Reference) -> Vec<Repository> {
         let registry = image.registry.as_str();
-        let mut all: Vec<Repository> = self
+        let mut candidates: Vec<Repository> = self
             .mirrors
             .iter()
-            .filter(|(of, _)| image.is_from(of))
+            .filter(|(mirrored, _)| image.is_from(mirrored))
             .map(|(_, url)| {
                 Repository::new(url.clone(), client::host_and_port(url), &image.repository)
             })
@@ -177,52 +178,52 @@ impl Registries {
             } else {
                 registry
             };
-            let plain = Url::parse(&format!("http://{host}"))
+            let http_url = Url::parse(&format!("http://{host}"))
                 .ok()
                 .filter(prism_http::is_loopback);
-            let urls = plain
+            let urls = http_url
                 .into_iter()
                 .chain(Url::parse(&format!("https://{host}")));
-            all.extend(urls.map(|url| Repository::new(url, host, &image.repository)));
+            candidates.extend(urls.map(|url| Repository::new(url, host, &image.repository)));
         }
-        all
+        candidates
     }
 }
 
 /// Returns the first success, or every repository's error. Each is tried once before any is retried,
 /// so that a busy mirror causes no delay.
-pub(crate) fn first_of<T>(
-    all: &[Repository],
+pub(crate) fn first_success<T>(
+    candidates: &[Repository],
     retry: Retry,
-    ask: impl Fn(&Repository) -> io::Result<T>,
+    request: impl Fn(&Repository) -> io::Result<T>,
 ) -> io::Result<T> {
     let mut failures = Vec::new();
-    for repository in all {
-        match ask(repository) {
+    for repository in candidates {
+        match request(repository) {
             Err(error) => failures.push((repository, error)),
             done => return done,
         }
     }
-    let mut said: Vec<(&str, io::Error)> = Vec::new();
+    let mut errors: Vec<(&str, io::Error)> = Vec::new();
     for (repository, error) in failures {
-        match retry.after(error, || ask(repository)) {
-            Ok(answer) => return Ok(answer),
+        match retry.after(error, || request(repository)) {
+            Ok(response) => return Ok(response),
             // Loopback is tried without and then with TLS. A TLS server drops the first
             // connection or returns 400; otherwise the second error is only noise.
             Err(_)
-                if said
+                if errors
                     .iter()
                     .any(|(host, e)| *host == repository.host() && !may_need_tls(e)) => {}
-            Err(e) => said.push((repository.host(), e)),
+            Err(e) => errors.push((repository.host(), e)),
         }
     }
-    let said: Vec<String> = said
+    let errors: Vec<String> = errors
         .iter()
         .map(|(host, e)| format!("{host}: {e}"))
         .collect();
-    Err(io::Error::other(match said.is_empty() {
+    Err(io::Error::other(match errors.is_empty() {
         true => "the image's registry is not allowed on this node (prismd --registries)".to_owned(),
-        false => said.join("; "),
+        false => errors.join("; "),
     }))
 }
 
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn names_mean_what_they_mean_to_docker() {
+    fn parses_references_like_docker() {
         for (text, registry, repository, name) in [
             (
                 "python:3.12-slim",
@@ -274,9 +275,9 @@ mod tests {
                 "localhost:5000/a/b:latest",
             ),
         ] {
-            let read = Reference::parse(text).unwrap();
+            let parsed = Reference::parse(text).unwrap();
             assert_eq!(
-                (&*read.registry, &*read.repository, &*read.name()),
+                (&*parsed.registry, &*parsed.repository, &*parsed.name()),
                 (registry, repository, name)
             );
         }

@@ -82,7 +82,8 @@ pub(crate) fn start(dir: &Path, node: NodeId) -> io::Result<()> {
         .stdout
         .take()
         .map(|mut pipe| pipe.read_to_string(&mut output));
-    let _may_be_reaped_elsewhere = child.wait();
+    // The child may have been reaped elsewhere.
+    let _ = child.wait();
     read.transpose()?;
     match output.trim() {
         READY => Ok(()),
@@ -102,7 +103,8 @@ fn serve(dir: PathBuf, node: NodeId) -> io::Result<()> {
     prism_sys::stdio::close_range(3, u32::MAX)?;
     prism_sys::process::reset_inherited_signals();
     prism_sys::process::restore_default_signals();
-    let _only_for_display = rustix::thread::set_name(c"prism-proxy");
+    // The name is only for display.
+    let _ = rustix::thread::set_name(c"prism-proxy");
     let open_files = prism_sys::creds::raise_open_files().unwrap_or(1024);
     prism_fs::private_dir(&dir.join(files::JOIN_DIR))?;
     let lock = lock(&dir)?;
@@ -123,7 +125,8 @@ fn serve(dir: PathBuf, node: NodeId) -> io::Result<()> {
             open_files.try_into().unwrap_or(usize::MAX),
         )?;
         let (joins, daemons) = (listen(files::JOIN_SOCKET)?, listen(files::CONTROL_SOCKET)?);
-        let _daemon_may_be_gone = writeln!(io::stdout(), "{READY}");
+        // The daemon may have exited.
+        let _ = writeln!(io::stdout(), "{READY}");
         rustix::stdio::dup2_stdout(io::stderr())?;
         tracing::info!(%node, open_files, "the proxy started");
         members::restore(&proxy).await;
@@ -138,12 +141,12 @@ fn serve(dir: PathBuf, node: NodeId) -> io::Result<()> {
 
 fn lock(dir: &Path) -> io::Result<File> {
     let file = files::open(&dir.join(files::LOCK))?;
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::Error(error)) => return Err(error),
-            Err(_) if began.elapsed() > LOCK_WAIT => {
+            Err(_) if started.elapsed() > LOCK_WAIT => {
                 return Err(io::Error::other("another proxy uses the directory"));
             }
             Err(_) => std::thread::sleep(Duration::from_millis(10)),

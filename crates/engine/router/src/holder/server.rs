@@ -57,7 +57,8 @@ struct HolderServer {
 impl HolderServer {
     fn start(dir: &Path) -> io::Result<Self> {
         prism_sys::stdio::close_range(3, u32::MAX)?;
-        let _already_a_leader = rustix::process::setsid();
+        // Fails if this process already leads a process group.
+        let _ = rustix::process::setsid();
         let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
         let path = dir.join(SOCKET_FILE);
         let inode = fs::metadata(&path)?.ino();
@@ -98,7 +99,9 @@ impl HolderServer {
             }
             let ready: Vec<_> = polled.iter().map(|fd| !fd.revents().is_empty()).collect();
             let mut ready = ready.into_iter();
-            clients.retain(|client| ready.next() == Some(false) || self.answer(client).is_ok());
+            clients.retain(|client| {
+                ready.next() == Some(false) || self.handle_request(client).is_ok()
+            });
             if ready.next() == Some(true) {
                 clients.extend(self.listener.accept().map(|(client, _)| client));
                 clients.truncate(MAX_CLIENTS);
@@ -114,7 +117,7 @@ impl HolderServer {
         }
     }
 
-    fn answer(&self, client: &UnixStream) -> io::Result<()> {
+    fn handle_request(&self, client: &UnixStream) -> io::Result<()> {
         let (request, _) = unix::receive_line(client, REQUEST_TIMEOUT)?;
         let batch = |kind| {
             (0..unix::MAX_DESCRIPTORS)
@@ -130,9 +133,11 @@ impl HolderServer {
             "netfilter" => NetlinkSocket::netfilter().map(|socket| vec![socket.0]),
             "exit" => {
                 if !self.is_unreachable() {
-                    let _next_start_replaces_it = fs::remove_file(&self.path);
+                    // The next holder replaces a leftover socket.
+                    let _ = fs::remove_file(&self.path);
                 }
-                let _client_may_be_gone = unix::send_line(client, &ok, &[]);
+                // The client may have disconnected.
+                let _ = unix::send_line(client, &ok, &[]);
                 std::process::exit(0)
             }
             _ => Err(io::Error::other(format!("unknown request {request:?}"))),

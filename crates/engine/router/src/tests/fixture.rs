@@ -16,14 +16,14 @@ use crate::join::{self, JoinRequest};
 use crate::netlink::NetlinkSocket;
 use crate::{Router, RouterListeners, unix};
 
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 pub const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 212, 1, 0);
 
 pub fn instance(number: u32) -> Ipv4Addr {
     (Ipv4Addr::new(10, 213, 0, 0).to_bits() + number).into()
 }
 
-pub fn at(address: Ipv4Addr, port: u16) -> SocketAddrV4 {
+pub fn socket_addr(address: Ipv4Addr, port: u16) -> SocketAddrV4 {
     SocketAddrV4::new(address, port)
 }
 
@@ -80,7 +80,7 @@ fn child_process() {
     if role == "pause" {
         join::join_and_pause(&path, "ticket");
     }
-    while let Ok((request, mut descriptors)) = unix::receive_line(&parent, PATIENCE * 10) {
+    while let Ok((request, mut descriptors)) = unix::receive_line(&parent, TIMEOUT * 10) {
         let socket = |kind, protocol| Socket::new(Domain::IPV4, kind, protocol).unwrap().into();
         let reply: OwnedFd = match request.as_str() {
             "tcp" => socket(Type::STREAM, None),
@@ -103,7 +103,7 @@ fn child_process() {
 pub struct TestNode {
     pub router: Router,
     pub listeners: RouterListeners,
-    /// Longer than a socket address can be.
+    /// The router's directory. Its path is deliberately too long for a Unix socket address.
     pub dir: PathBuf,
     _temporary: tempfile::TempDir,
 }
@@ -152,7 +152,8 @@ impl TestNode {
 
 impl Drop for TestNode {
     fn drop(&mut self) {
-        let _test_has_ended = self.router.shutdown();
+        // Cleanup is best effort.
+        let _ = self.router.shutdown();
     }
 }
 
@@ -161,11 +162,11 @@ pub struct TestMember(UnixStream, Child);
 
 impl TestMember {
     pub fn start() -> Self {
-        let (ours, theirs) = UnixStream::pair().unwrap();
+        let (parent_end, child_end) = UnixStream::pair().unwrap();
         Self(
-            ours,
+            parent_end,
             child("member", Path::new(""))
-                .stdin(OwnedFd::from(theirs))
+                .stdin(OwnedFd::from(child_end))
                 .spawn()
                 .unwrap(),
         )
@@ -179,27 +180,27 @@ impl TestMember {
     }
 
     pub fn reply(&self) -> OwnedFd {
-        unix::receive_line(&self.0, PATIENCE).unwrap().1.remove(0)
+        unix::receive_line(&self.0, TIMEOUT).unwrap().1.remove(0)
     }
 
-    pub fn ask(&self, request: &str) -> OwnedFd {
+    pub fn request_fd(&self, request: &str) -> OwnedFd {
         unix::send_line(&self.0, request, &[]).unwrap();
         self.reply()
     }
 
     pub fn connect(&self, destination: SocketAddrV4) -> TcpStream {
-        connect(self.ask("tcp"), destination).unwrap()
+        connect(self.request_fd("tcp"), destination).unwrap()
     }
 
     pub fn listen(&self, address: SocketAddrV4) -> TcpListener {
-        let socket = self.ask("tcp");
+        let socket = self.request_fd("tcp");
         rustix::net::bind(&socket, &address).unwrap();
         rustix::net::listen(&socket, 128).unwrap();
         socket.into()
     }
 
     pub fn udp(&self, address: SocketAddrV4) -> UdpSocket {
-        let socket = self.ask("udp");
+        let socket = self.request_fd("udp");
         rustix::net::bind(&socket, &address).unwrap();
         socket.into()
     }
@@ -207,32 +208,33 @@ impl TestMember {
 
 impl Drop for TestMember {
     fn drop(&mut self) {
-        let _test_has_ended = self.1.kill().and_then(|()| self.1.wait());
+        // Cleanup is best effort.
+        let _ = self.1.kill().and_then(|()| self.1.wait());
     }
 }
 
-pub fn patient<S: AsFd>(socket: &S) -> &S {
+pub fn with_read_timeout<S: AsFd>(socket: &S) -> &S {
     SockRef::from(socket).set_nonblocking(false).unwrap();
     SockRef::from(socket)
-        .set_read_timeout(Some(PATIENCE))
+        .set_read_timeout(Some(TIMEOUT))
         .unwrap();
     socket
 }
 
 pub fn connect(socket: OwnedFd, destination: SocketAddrV4) -> io::Result<TcpStream> {
-    SockRef::from(&socket).connect_timeout(&destination.into(), PATIENCE)?;
+    SockRef::from(&socket).connect_timeout(&destination.into(), TIMEOUT)?;
     Ok(socket.into())
 }
 
 pub fn accept(listener: &TcpListener) -> TcpStream {
-    patient(listener).accept().unwrap().0
+    with_read_timeout(listener).accept().unwrap().0
 }
 
 pub fn receive(socket: &UdpSocket) -> (Vec<u8>, SocketAddrV4) {
     let mut buffer = vec![0; 1 << 16];
     let (length, _, peer) = rustix::io::retry_on_intr(|| {
         rustix::net::recvfrom(
-            patient(socket),
+            with_read_timeout(socket),
             &mut buffer[..],
             rustix::net::RecvFlags::empty(),
         )
@@ -245,14 +247,14 @@ pub fn receive(socket: &UdpSocket) -> (Vec<u8>, SocketAddrV4) {
 pub fn assert_connected(one: &TcpStream, other: &TcpStream) {
     for (mut from, to) in [(one, other), (other, one)] {
         from.write_all(b"x").unwrap();
-        patient(to).read_exact(&mut [0]).unwrap();
+        with_read_timeout(to).read_exact(&mut [0]).unwrap();
     }
 }
 
 pub fn eventually(condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < PATIENCE);
+        assert!(start.elapsed() < TIMEOUT);
         std::thread::sleep(Duration::from_millis(5));
     }
 }

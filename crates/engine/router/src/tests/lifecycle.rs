@@ -12,7 +12,7 @@ use crate::join::{self, JoinRequest};
 fn adoption_keeps_the_epoch_members_and_queued_connections() {
     let mut node = TestNode::start();
     let (epoch, client) = (node.router.epoch(), node.member(1));
-    let queued = client.connect(at(SERVICE, 80));
+    let queued = client.connect(socket_addr(SERVICE, 80));
     node.reopen();
     assert_eq!(node.router.epoch(), epoch);
     assert_eq!(node.router.linked().unwrap(), [instance(1)]);
@@ -28,7 +28,7 @@ fn a_new_router_has_another_epoch_and_members_can_rejoin() {
     node.reopen();
     assert_ne!(node.router.epoch(), epoch);
     node.join(&client, 1);
-    node.assert_proxied(&client, at(SERVICE, 80));
+    node.assert_proxied(&client, socket_addr(SERVICE, 80));
 }
 
 #[test]
@@ -59,7 +59,8 @@ fn a_privileged_member_links_itself_to_a_rootless_router() {
         .spawn()
         .unwrap();
     member.reply();
-    let reply = std::io::read_to_string(patient(&member.connect(at(SERVICE, 80))));
+    let reply =
+        std::io::read_to_string(with_read_timeout(&member.connect(socket_addr(SERVICE, 80))));
     assert!(proxy.wait().unwrap().success());
     assert_eq!(reply.unwrap(), "proxied");
 }
@@ -82,7 +83,7 @@ fn network_container(node: &TestNode, answer: impl FnOnce(JoinRequest)) -> (Chil
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    answer(JoinRequest::read(patient(&listener).accept().unwrap().0).unwrap());
+    answer(JoinRequest::read(with_read_timeout(&listener).accept().unwrap().0).unwrap());
     let mut lines = BufReader::new(process.stdout.take().unwrap())
         .lines()
         .map(Result::unwrap);
@@ -125,12 +126,12 @@ fn more_members_than_neighbour_entries_lose_no_first_packet() {
     let (node, member) = (TestNode::start(), TestMember::start());
     let mut namespaces = Vec::new();
     for number in 1..=1_100 {
-        let (namespace, route) = (member.ask("unshare"), member.ask("route"));
-        let socket = std::net::UdpSocket::from(member.ask("udp"));
+        let (namespace, route) = (member.request_fd("unshare"), member.request_fd("route"));
+        let socket = std::net::UdpSocket::from(member.request_fd("udp"));
         node.router
             .link_member(instance(number), namespace.as_fd(), route.as_fd())
             .unwrap();
-        socket.send_to(b"ping", at(SERVICE, 80)).unwrap();
+        socket.send_to(b"ping", socket_addr(SERVICE, 80)).unwrap();
         node.listeners
             .udp
             .send_to(b"pong", receive(&node.listeners.udp).1)

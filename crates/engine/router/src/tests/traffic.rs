@@ -10,22 +10,22 @@ use crate::{GATEWAY, LOOPBACK_SOURCE, link};
 fn tcp_to_any_address_reaches_the_proxy() {
     let node = TestNode::start();
     let (client, server) = (node.member(0), node.member(255));
-    let _listener = server.listen(at(instance(255), 8080));
+    let _listener = server.listen(socket_addr(instance(255), 8080));
     for address in [SERVICE, instance(255), GATEWAY, LOOPBACK_SOURCE] {
-        node.assert_proxied(&client, at(address, 8080));
+        node.assert_proxied(&client, socket_addr(address, 8080));
     }
 }
 
 #[test]
 fn one_udp_socket_has_a_flow_for_each_destination() {
     let node = TestNode::start();
-    let client = node.member(1).udp(at(instance(1), 0));
+    let client = node.member(1).udp(socket_addr(instance(1), 0));
     let largest = vec![7; 65_507];
     for destination in [
-        at(SERVICE, 53),
-        at(SERVICE, 54),
-        at(instance(9), 53),
-        at(SERVICE, 53),
+        socket_addr(SERVICE, 53),
+        socket_addr(SERVICE, 54),
+        socket_addr(instance(9), 53),
+        socket_addr(SERVICE, 53),
     ] {
         client.send_to(&largest, destination).unwrap();
         let (data, peer) = receive(&node.listeners.udp);
@@ -44,12 +44,15 @@ fn dns_has_its_own_listeners() {
     let node = TestNode::start();
     let client = node.member(1);
     client
-        .udp(at(instance(1), 4000))
-        .send_to(b"query", at(GATEWAY, 53))
+        .udp(socket_addr(instance(1), 4000))
+        .send_to(b"query", socket_addr(GATEWAY, 53))
         .unwrap();
-    assert_eq!(receive(&node.listeners.dns_udp).1, at(instance(1), 4000));
+    assert_eq!(
+        receive(&node.listeners.dns_udp).1,
+        socket_addr(instance(1), 4000)
+    );
     assert_connected(
-        &client.connect(at(GATEWAY, 53)),
+        &client.connect(socket_addr(GATEWAY, 53)),
         &accept(&node.listeners.dns_tcp),
     );
 }
@@ -57,7 +60,7 @@ fn dns_has_its_own_listeners() {
 #[test]
 fn the_proxy_connects_to_members_from_the_gateway() {
     let node = TestNode::start();
-    let address = at(instance(1), 8080);
+    let address = socket_addr(instance(1), 8080);
     let listener = node.member(1).listen(address);
     for _ in 0..150 {
         let stream = connect(node.router.tcp_socket().unwrap(), address).unwrap();
@@ -70,7 +73,7 @@ fn the_proxy_connects_to_members_from_the_gateway() {
 fn a_loopback_socket_reaches_only_its_own_member() {
     let node = TestNode::start();
     let (first, _second) = (node.member(1), node.member(2));
-    let address = at(Ipv4Addr::LOCALHOST, 8080);
+    let address = socket_addr(Ipv4Addr::LOCALHOST, 8080);
     let socket = |number, protocol| {
         node.router
             .loopback_socket(instance(number), protocol)
@@ -97,7 +100,7 @@ fn a_loopback_socket_reaches_only_its_own_member() {
 fn packets_with_another_source_are_dropped() {
     let node = TestNode::start();
     let (member, _other) = (node.member(1), node.member(2));
-    let route = NetlinkSocket(member.ask("route"));
+    let route = NetlinkSocket(member.request_fd("route"));
     for address in [instance(2), instance(3)] {
         route
             .request(link::address_message(libc::RTM_NEWADDR, 1, address))
@@ -109,8 +112,8 @@ fn packets_with_another_source_are_dropped() {
     ] {
         for source in [instance(2), instance(3), Ipv4Addr::LOCALHOST, instance(1)] {
             member
-                .udp(at(source, 0))
-                .send_to(b"x", at(destination, 53))
+                .udp(socket_addr(source, 0))
+                .send_to(b"x", socket_addr(destination, 53))
                 .unwrap();
         }
         assert_eq!(*receive(listener).1.ip(), instance(1));
@@ -122,11 +125,11 @@ fn malformed_packets_and_other_protocols_are_not_forwarded() {
     let node = TestNode::start();
     let (sender, receiver) = (node.member(1), node.member(2));
     for protocol in ["1", "6", "17", "253"] {
-        let capture = UdpSocket::from(receiver.ask(protocol));
-        UdpSocket::from(sender.ask(protocol))
-            .send_to(&[0xff; 20], at(instance(2), 0))
+        let capture = UdpSocket::from(receiver.request_fd(protocol));
+        UdpSocket::from(sender.request_fd(protocol))
+            .send_to(&[0xff; 20], socket_addr(instance(2), 0))
             .unwrap();
-        node.assert_proxied(&sender, at(SERVICE, 80));
+        node.assert_proxied(&sender, socket_addr(SERVICE, 80));
         capture.set_nonblocking(true).unwrap();
         assert_eq!(
             capture.recv(&mut [0; 64]).unwrap_err().kind(),
@@ -138,8 +141,8 @@ fn malformed_packets_and_other_protocols_are_not_forwarded() {
 #[test]
 fn the_router_answers_ping_for_a_service() {
     let node = TestNode::start();
-    let icmp = UdpSocket::from(node.member(1).ask("1"));
-    icmp.send_to(&[8, 0, 0xf7, 0xff, 0, 0, 0, 0], at(SERVICE, 0))
+    let icmp = UdpSocket::from(node.member(1).request_fd("1"));
+    icmp.send_to(&[8, 0, 0xf7, 0xff, 0, 0, 0, 0], socket_addr(SERVICE, 0))
         .unwrap();
     assert_eq!(*receive(&icmp).1.ip(), SERVICE);
 }

@@ -7,104 +7,111 @@ use std::path::{Path, PathBuf};
 use prism_sys::processors;
 use rustix::fs::Access;
 
-/// Directory of all groups of ours.
-pub const OURS: &str = "prism";
-/// Where supervisors are, and processes that were in a group that is to hand down controllers: the kernel allows that only without any.
-const ASIDE: &str = "prism-aside";
+/// The parent directory of all Prism cgroups.
+pub const PRISM_CGROUP: &str = "prism";
+/// Leaf cgroup for supervisors and for processes moved out of a parent. The kernel lets a cgroup
+/// enable controllers for its children only if it has no processes itself.
+const LEAF_CGROUP: &str = "prism-aside";
 const CONTROLLERS: [&str; 5] = ["memory", "pids", "cpu", "io", "cpuset"];
-/// How often processes are moved that are being made meanwhile.
-const ROUNDS: usize = 20;
+/// Maximum attempts to empty a cgroup whose processes keep forking.
+const MOVE_ATTEMPTS: usize = 20;
 
-/// The group beneath which ours go.
+/// Returns the topmost writable cgroup on the path to this process's cgroup.
 ///
 /// # Errors
-/// Why there is none.
+/// Fails if none is writable.
 pub fn find(root: &Path) -> Result<PathBuf, String> {
-    let own = fs::read_to_string("/proc/self/cgroup").map_err(|e| e.to_string())?;
-    let own = own.lines().find_map(|l| l.strip_prefix("0::/"));
-    let mut at = root.to_owned();
-    let mut way = own
+    let current = fs::read_to_string("/proc/self/cgroup").map_err(|e| e.to_string())?;
+    let current = current.lines().find_map(|l| l.strip_prefix("0::/"));
+    let mut candidate = root.to_owned();
+    let mut components = current
         .unwrap_or_default()
         .split('/')
         .filter(|part| !part.is_empty());
     loop {
-        if is_writable(&at) {
-            return Ok(at);
+        if is_writable(&candidate) {
+            return Ok(candidate);
         }
-        match way.next() {
+        match components.next() {
             Some("..") | None => {
                 return Err(format!(
                     "no writable cgroup between {} and this process's cgroup",
                     root.display()
                 ));
             }
-            Some(part) => at.push(part),
+            Some(part) => candidate.push(part),
         }
     }
 }
 
 fn is_writable(group: &Path) -> bool {
-    let may = |path: PathBuf| rustix::fs::access(path, Access::WRITE_OK).is_ok();
-    may(group.to_owned())
-        && may(group.join("cgroup.procs"))
-        && may(group.join("cgroup.subtree_control"))
+    let can_write = |path: PathBuf| rustix::fs::access(path, Access::WRITE_OK).is_ok();
+    can_write(group.to_owned())
+        && can_write(group.join("cgroup.procs"))
+        && can_write(group.join("cgroup.subtree_control"))
 }
 
-/// The parent group of an instance, with the controllers that it hands down.
+/// Creates an instance's parent cgroup and enables controllers for its children.
 ///
 /// # Errors
-/// What could not be made.
-pub fn make_parent(root: &Path, instance: &str) -> Result<PathBuf, String> {
+/// Fails if no cgroup is writable or the directory cannot be created.
+pub fn create_parent(root: &Path, instance: &str) -> Result<PathBuf, String> {
     let base = find(root)?;
-    let parent = base.join(OURS).join(instance);
+    let parent = base.join(PRISM_CGROUP).join(instance);
     fs::create_dir_all(&parent).map_err(|e| format!("create {}: {e}", parent.display()))?;
-    let mine = processors::current_affinity();
-    hand_down(&base);
-    hand_down(&base.join(OURS));
-    hand_down(&parent);
-    // Work keeps to the processors of the service, though it is not in its group. Without the controller it inherits them.
-    let _ = fs::write(parent.join("cpuset.cpus"), super::format_cpu_list(&mine));
-    processors::set_process_affinity(&mine);
+    let affinity = processors::current_affinity();
+    enable_controllers(&base);
+    enable_controllers(&base.join(PRISM_CGROUP));
+    enable_controllers(&parent);
+    // Restrict runs to the service's CPUs, although they are outside its cgroup. Without the cpuset
+    // controller, they inherit the affinity.
+    let _ = fs::write(
+        parent.join("cpuset.cpus"),
+        super::format_cpu_list(&affinity),
+    );
+    processors::set_process_affinity(&affinity);
     Ok(parent)
 }
 
-/// Hands down what a group has. What it has not is found missing by those beneath it.
-fn hand_down(group: &Path) {
+/// Enables the available controllers for a cgroup's children. Missing controllers are detected later, in the children.
+fn enable_controllers(group: &Path) {
     let control = group.join("cgroup.subtree_control");
     for controller in CONTROLLERS {
-        for _ in 0..ROUNDS {
+        for _ in 0..MOVE_ATTEMPTS {
             match fs::write(&control, format!("+{controller}")) {
-                Err(e) if e.raw_os_error() == Some(libc::EBUSY) && move_aside(group) => {}
+                Err(e)
+                    if e.raw_os_error() == Some(libc::EBUSY) && move_processes_to_leaf(group) => {}
                 _ => break,
             }
         }
     }
 }
 
-/// Moves the processes that are in a group itself to one beneath it; says whether any could be.
-fn move_aside(group: &Path) -> bool {
-    let aside = group.join(ASIDE);
-    if fs::create_dir_all(&aside).is_err() {
+/// Moves a cgroup's own processes to a leaf cgroup. Returns whether any moved.
+fn move_processes_to_leaf(group: &Path) -> bool {
+    let leaf = group.join(LEAF_CGROUP);
+    if fs::create_dir_all(&leaf).is_err() {
         return false;
     }
-    let into = aside.join("cgroup.procs");
-    let all = super::read_processes(&group.join("cgroup.procs"));
-    let moved = all
+    let procs_file = leaf.join("cgroup.procs");
+    let pids = super::read_processes(&group.join("cgroup.procs"));
+    let moved = pids
         .iter()
-        .filter(|pid| fs::write(&into, pid.to_string()).is_ok());
+        .filter(|pid| fs::write(&procs_file, pid.to_string()).is_ok());
     moved.count() > 0
 }
 
-/// Moves this process, which is to be a supervisor, out of the group in which it was begun, so that it does not end with whoever began
-/// it. Where no group may be written, it stays. The group is one for all: nobody could remove that of a supervisor that has ended.
-pub fn step_aside(root: &Path) {
+/// Moves this supervisor out of its launcher's cgroup so that it survives the launcher. Does
+/// nothing if no cgroup is writable. All supervisors share one cgroup, because nothing could remove
+/// a separate one after its supervisor exits.
+pub fn leave_launcher_cgroup(root: &Path) {
     let Ok(base) = find(root) else {
         return;
     };
-    let aside = base.join(ASIDE);
-    let mine = processors::current_affinity();
-    // Where that fails, it stays where it is.
-    let _ = fs::create_dir_all(&aside).and_then(|()| fs::write(aside.join("cgroup.procs"), "0"));
-    // The kernel gives whoever moves all processors of the new group.
-    processors::set_process_affinity(&mine);
+    let leaf = base.join(LEAF_CGROUP);
+    let affinity = processors::current_affinity();
+    // On failure, the process stays in its current cgroup.
+    let _ = fs::create_dir_all(&leaf).and_then(|()| fs::write(leaf.join("cgroup.procs"), "0"));
+    // Moving to another cgroup resets the affinity to all of that cgroup's CPUs.
+    processors::set_process_affinity(&affinity);
 }

@@ -3,8 +3,8 @@
 
 mod base;
 mod claim;
+mod enclosing_limits;
 mod freezer;
-mod room;
 mod v1;
 mod v2;
 
@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use prism_runtime::{Capability, Limits, Usage};
 
+pub use enclosing_limits::{SharedLimit, free_processes};
 pub use freezer::Freezer;
-pub use room::{SharedLimit, free_processes};
 pub use v1::V1;
 pub use v2::V2;
 
@@ -225,7 +225,7 @@ pub fn leave_service() {
         return;
     };
     if let Some(root) = &hierarchies.v2 {
-        base::step_aside(root);
+        base::leave_launcher_cgroup(root);
     }
     for (mount_point, options) in &hierarchies.v1 {
         if options.split(',').any(|o| o == "name=systemd") {
@@ -303,7 +303,7 @@ pub fn detect(instance: &str) -> Result<Box<dyn Driver>, String> {
 /// An instance's parent cgroup in v2, if its supervisor was started under the same base cgroup as this process.
 pub fn parent_of_v2(instance: &str) -> Option<PathBuf> {
     let base = base::find(&CgroupMounts::read().ok()?.v2?).ok()?;
-    Some(base.join(base::OURS).join(instance)).filter(|parent| parent.is_dir())
+    Some(base.join(base::PRISM_CGROUP).join(instance)).filter(|parent| parent.is_dir())
 }
 
 /// Removes the cgroups left by an earlier supervisor of this instance, and those of instances that

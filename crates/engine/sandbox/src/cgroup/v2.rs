@@ -45,7 +45,7 @@ impl V2 {
     }
 
     fn create_parent(root: &Path, instance: &str) -> Result<Self, String> {
-        let parent = base::make_parent(root, instance)?;
+        let parent = base::create_parent(root, instance)?;
         let controllers = fs::read_to_string(parent.join("cgroup.subtree_control"))
             .map_err(|e| e.to_string())?
             .split_whitespace()

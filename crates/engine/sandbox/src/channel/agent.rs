@@ -16,35 +16,36 @@ use prism_types::Endpoint;
 use prism_types::file_session::SessionKind;
 
 use super::AgentRequest;
-use crate::transfer::{self, FixedSizeReader, Target, about};
+use crate::transfer::{self, FixedSizeReader, Target, path_error};
 use crate::{procfs, seccomp, supervisor, wire};
 
-/// It is outside of the sandbox's limits, and an archive may claim names of any length.
+/// Memory limit of the helper. It runs outside the sandbox's limits, and an archive can declare names of any length.
 const MEMORY_MAX: u64 = 1 << 30;
 
-/// The node's socket, and what is left to do once it has that.
+/// The socket to pass to the node, and the transfer to run afterwards.
 type ReadyChannel = (OwnedFd, Box<dyn FnOnce() -> io::Result<()>>);
 
-/// The life of an agent; its standard input is a socket to the node.
+/// Runs the helper process. Its standard input is a socket to the node.
 pub(crate) fn serve() -> ! {
-    let life = || {
+    let run = || {
         let mut node = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-        let order: AgentRequest = wire::read_frame(&mut node)?;
-        let room =
-            enter(&order).map_err(|e| io::Error::other(format!("cannot enter the sandbox: {e}")));
-        let (socket, rest) = match room.and_then(|room| open(order.to, room)) {
-            Ok(ready) => ready,
-            Err(e) => return tell(&mut node, Err(e)),
-        };
-        tell(&mut node, Ok(()))?;
+        let request: AgentRequest = wire::read_frame(&mut node)?;
+        let write_limit =
+            enter(&request).map_err(|e| io::Error::other(format!("cannot enter the sandbox: {e}")));
+        let (socket, run_transfer) =
+            match write_limit.and_then(|write_limit| open(request.to, write_limit)) {
+                Ok(ready) => ready,
+                Err(e) => return send_result(&mut node, Err(e)),
+            };
+        send_result(&mut node, Ok(()))?;
         stdio::send_fd(node.as_fd(), socket.as_fd())?;
         drop(socket);
-        tell(&mut node, rest())
+        send_result(&mut node, run_transfer())
     };
-    process::exit(i32::from(life().is_err()))
+    process::exit(i32::from(run().is_err()))
 }
 
-fn tell(node: &mut UnixStream, outcome: io::Result<()>) -> io::Result<()> {
+fn send_result(node: &mut UnixStream, outcome: io::Result<()>) -> io::Result<()> {
     node.write_all(&wire::frame(&outcome.map_err(channel_error), Vec::new())?)
 }
 
@@ -56,21 +57,22 @@ pub fn channel_error(e: io::Error) -> RuntimeError {
     }
 }
 
-/// Becomes root of the sandbox, and nothing more. Answers how many bytes it may write there.
-fn enter(order: &AgentRequest) -> io::Result<u64> {
+/// Enters the sandbox with only the privileges of its root user. Returns the number of bytes that
+/// may be written there.
+fn enter(request: &AgentRequest) -> io::Result<u64> {
     let proof = SingleThread::prove()?;
-    let init = process::pidfd(order.init)?;
-    // The sandbox's mounts and network belong to the users of its supervisor.
-    let supervisor = procfs::stat(order.init)
+    let init = process::pidfd(request.init)?;
+    // The supervisor's user namespace owns the sandbox's mount and network namespaces.
+    let supervisor = procfs::stat(request.init)
         .ok_or(io::ErrorKind::NotFound)?
         .parent;
-    let users = format!("/proc/{supervisor}/ns/user");
-    if fs::read_link(&users)? != fs::read_link("/proc/self/ns/user")? {
-        process::join(proof, File::open(users)?.as_fd(), libc::CLONE_NEWUSER)?;
+    let user_ns = format!("/proc/{supervisor}/ns/user");
+    if fs::read_link(&user_ns)? != fs::read_link("/proc/self/ns/user")? {
+        process::join(proof, File::open(user_ns)?.as_fd(), libc::CLONE_NEWUSER)?;
     }
-    let room = match order.to {
+    let write_limit = match request.to {
         Endpoint::Unpack(_) | Endpoint::Files(SessionKind::Write) => {
-            supervisor::available_bytes(&order.disk.0, order.disk.1)
+            supervisor::available_bytes(&request.disk.0, request.disk.1)
         }
         _ => 0,
     };
@@ -84,12 +86,12 @@ fn enter(order: &AgentRequest) -> io::Result<u64> {
     creds::no_new_privs()?;
     creds::umask(0o022);
     filter::load(&seccomp::program())?;
-    Ok(room)
+    Ok(write_limit)
 }
 
 /// Opens an endpoint in this process. Returns its socket and the transfer to run, which may write
-/// up to `room` bytes.
-pub fn open(to: Endpoint, room: u64) -> io::Result<ReadyChannel> {
+/// up to `write_limit` bytes.
+pub fn open(to: Endpoint, write_limit: u64) -> io::Result<ReadyChannel> {
     match to {
         Endpoint::Connect(port) => Ok((connect(port)?.into(), Box::new(|| Ok(())))),
         Endpoint::Listen(port) => match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
@@ -100,53 +102,56 @@ pub fn open(to: Endpoint, room: u64) -> io::Result<ReadyChannel> {
         },
         Endpoint::File(path, offset) => {
             let path = PathBuf::from(path);
-            let mut file = FixedSizeReader::open(&path, offset).map_err(|e| about(&path, e))?;
-            through(move |node| {
+            let mut file =
+                FixedSizeReader::open(&path, offset).map_err(|e| path_error(&path, e))?;
+            with_socket_pair(move |node| {
                 let mut node = BufWriter::with_capacity(256 << 10, node);
                 io::copy(&mut file, &mut node)?;
                 node.flush()?;
-                file.check().map_err(|e| about(&path, e))
+                file.check().map_err(|e| path_error(&path, e))
             })
         }
-        Endpoint::Files(kind) => through(move |node| super::file_session::serve(&node, kind, room)),
+        Endpoint::Files(kind) => {
+            with_socket_pair(move |node| super::file_session::serve(&node, kind, write_limit))
+        }
         Endpoint::Pack(paths) => {
             let found = transfer::expand_all(&paths)?;
-            through(
+            with_socket_pair(
                 move |node| match transfer::pack(&found, node)?.failed.pop() {
                     Some(why) => Err(io::Error::other(why)),
                     None => Ok(()),
                 },
             )
         }
-        Endpoint::Unpack(path) => through(move |mut node| {
+        Endpoint::Unpack(path) => with_socket_pair(move |mut node| {
             let path = fs::canonicalize(&path).unwrap_or_else(|_| Path::new(&path).to_owned());
             let copied = transfer::unpack(
                 &node,
                 Target {
                     path,
-                    room,
+                    bytes_available: write_limit,
                     inherits_owner: true,
                     renames_directory: false,
                 },
             )?;
-            // Archives are padded behind their end.
+            // Drain the padding after the end of the archive.
             io::copy(&mut node, &mut io::sink())?;
-            match &copied.clashes[..] {
+            match &copied.rejected[..] {
                 [] => Ok(()),
-                clashes => Err(io::Error::other(left_behind(clashes))),
+                clashes => Err(io::Error::other(describe_conflicts(clashes))),
             }
         }),
     }
 }
 
-/// Names the paths that did not arrive, as far as an error holds them.
-fn left_behind(clashes: &[String]) -> String {
+/// Lists the paths that were not copied, truncated to fit an error message.
+fn describe_conflicts(clashes: &[String]) -> String {
     const TEXT_MAX: usize = 2 << 10;
     let mut length = 0;
     let fits = |why: &&String| {
-        let has_room = length < TEXT_MAX;
+        let is_within_limit = length < TEXT_MAX;
         length += why.len();
-        has_room
+        is_within_limit
     };
     let mut named: Vec<String> = clashes.iter().take_while(fits).cloned().collect();
     if named.len() < clashes.len() {
@@ -155,22 +160,27 @@ fn left_behind(clashes: &[String]) -> String {
     format!("{}; all other files were copied", named.join("; "))
 }
 
-fn through(work: impl FnOnce(UnixStream) -> io::Result<()> + 'static) -> io::Result<ReadyChannel> {
-    let (theirs, ours) = UnixStream::pair()?;
-    Ok((theirs.into(), Box::new(|| work(ours))))
+fn with_socket_pair(
+    work: impl FnOnce(UnixStream) -> io::Result<()> + 'static,
+) -> io::Result<ReadyChannel> {
+    let (node_end, helper_end) = UnixStream::pair()?;
+    Ok((node_end.into(), Box::new(|| work(helper_end))))
 }
 
-/// Servers take `localhost` for either of two addresses, and the sandbox's own name is a third
-/// or its address on the service network.
+/// Connects to a port in the sandbox. A server may bind `localhost` as IPv4 or IPv6, or the
+/// sandbox's host name, which is 127.0.1.1 or its service network address.
 fn connect(port: u16) -> io::Result<TcpStream> {
-    let at = |ip: IpAddr| TcpStream::connect_timeout(&(ip, port).into(), Duration::from_secs(20));
-    at(Ipv4Addr::LOCALHOST.into())
-        .or_else(|first| at(Ipv6Addr::LOCALHOST.into()).map_err(|_| first))
-        .or_else(|first| at(Ipv4Addr::new(127, 0, 1, 1).into()).map_err(|_| first))
-        .or_else(|first| {
+    let connect_to =
+        |ip: IpAddr| TcpStream::connect_timeout(&(ip, port).into(), Duration::from_secs(20));
+    connect_to(Ipv4Addr::LOCALHOST.into())
+        .or_else(|first_error| connect_to(Ipv6Addr::LOCALHOST.into()).map_err(|_| first_error))
+        .or_else(|first_error| {
+            connect_to(Ipv4Addr::new(127, 0, 1, 1).into()).map_err(|_| first_error)
+        })
+        .or_else(|first_error| {
             prism_runtime::member_address()
-                .and_then(|own| at(own.into()).ok())
-                .ok_or(first)
+                .and_then(|address| connect_to(address.into()).ok())
+                .ok_or(first_error)
         })
         .map_err(|e| io::Error::other(format!("cannot connect to port {port} in the sandbox: {e}")))
 }

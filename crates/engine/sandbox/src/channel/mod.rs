@@ -19,20 +19,21 @@ use crate::supervisor::COMMAND;
 use crate::wire;
 pub(crate) use agent::serve;
 
-/// Follows the supervisor's word on the command line.
-pub(crate) const WORD: &str = "--channel";
+/// The flag after the supervisor subcommand that selects the channel helper.
+pub(crate) const CHANNEL_FLAG: &str = "--channel";
 
-/// How long an agent may take to answer, and to tidy up once its socket is closed.
-const ANSWER_WAIT: Duration = Duration::from_secs(60);
-const END_WAIT: Duration = Duration::from_secs(1);
+/// Timeout for the helper's responses. `EXIT_TIMEOUT` limits its cleanup after its socket closes.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What an agent is told. It answers with a result and the socket, and with another result when it is done.
+/// The request to a channel helper. The helper responds with a result and the socket, and with a
+/// second result when it finishes.
 #[derive(Debug, Serialize, Deserialize)]
 struct AgentRequest {
-    /// The sandbox's first process.
+    /// PID of the sandbox's init process.
     init: u32,
     to: Endpoint,
-    /// Its scratch directory, and the limit of that.
+    /// The sandbox's scratch directory and its size limit in bytes.
     disk: (PathBuf, u64),
 }
 
@@ -42,29 +43,31 @@ struct Agent {
 }
 
 impl Agent {
-    fn start(order: &AgentRequest) -> io::Result<Self> {
-        let (control, theirs) = UnixStream::pair()?;
-        control.set_read_timeout(Some(ANSWER_WAIT))?;
+    fn start(request: &AgentRequest) -> io::Result<Self> {
+        let (control, child_end) = UnixStream::pair()?;
+        control.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         let process = Command::new("/proc/self/exe")
-            .args([COMMAND, WORD])
+            .args([COMMAND, CHANNEL_FLAG])
             .env_clear()
-            .stdin(OwnedFd::from(theirs))
+            .stdin(OwnedFd::from(child_end))
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
         let mut agent = Self { process, control };
-        agent.control.write_all(&wire::frame(order, Vec::new())?)?;
+        agent
+            .control
+            .write_all(&wire::frame(request, Vec::new())?)?;
         Ok(agent)
     }
 
-    fn answer(&mut self) -> Result<(), RuntimeError> {
+    fn read_response(&mut self) -> Result<(), RuntimeError> {
         wire::read_frame(&mut self.control).map_err(failed)?
     }
 }
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        let _ = self.control.set_read_timeout(Some(END_WAIT));
+        let _ = self.control.set_read_timeout(Some(EXIT_TIMEOUT));
         let _ = io::copy(&mut self.control, &mut io::sink());
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -88,18 +91,18 @@ pub fn open_channel(
         .parent()
         .and_then(|dir| dir.file_name()?.to_str()?.parse().ok());
     let init = init.ok_or_else(|| failed(io::ErrorKind::InvalidInput.into()))?;
-    let stays = !matches!(to, Endpoint::Connect(_) | Endpoint::Listen(_));
+    let needs_helper = !matches!(to, Endpoint::Connect(_) | Endpoint::Listen(_));
     let mut agent = Agent::start(&AgentRequest { init, to, disk }).map_err(failed)?;
-    agent.answer()?;
-    // Waits for it, which taking it does not.
+    agent.read_response()?;
+    // Peek to wait for the message, because `receive_fd` does not block.
     rustix::net::recv(&agent.control, &mut [0], rustix::net::RecvFlags::PEEK)
         .map_err(|e| failed(e.into()))?;
     let socket = prism_sys::stdio::receive_fd(agent.control.as_fd()).map_err(failed)?;
     let socket = socket.ok_or_else(|| failed(io::ErrorKind::UnexpectedEof.into()))?;
     rustix::io::ioctl_fionbio(&socket, true).map_err(|e| failed(e.into()))?;
-    let agent = stays.then_some(agent);
+    let agent = needs_helper.then_some(agent);
     Ok(OpenedChannel {
         socket,
-        outcome: Box::new(|| agent.map_or(Ok(()), |mut agent| agent.answer())),
+        outcome: Box::new(|| agent.map_or(Ok(()), |mut agent| agent.read_response())),
     })
 }

@@ -12,7 +12,7 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 use super::driver_modules::{DriverModules, uses_nvidia};
 use super::{SetupResult, StepContext};
 
-/// Those of a launch, taken while the host's tree is still there.
+/// A launch's devices, opened while the host's file system is still visible.
 pub struct Devices {
     files: Vec<(PathBuf, Metadata, DetachedMount)>,
     /// The host's `/sys`, read-only: ROCm finds its GPUs there.
@@ -34,7 +34,7 @@ pub fn open(launch: &Launch) -> SetupResult<Devices> {
         .iter()
         .map(|path| open_one(path).step(format_args!("mount {}", path.display())));
     let sys = || -> io::Result<DetachedMount> {
-        // An ordinary account cannot leave out what is mounted beneath.
+        // An unprivileged user cannot clone a mount without its submounts.
         let mut tree = mounts::clone_tree(Path::new("/sys"), false)
             .or_else(|_| mounts::clone_tree(Path::new("/sys"), true))?;
         tree.restrict(true, None)?;
@@ -52,34 +52,34 @@ pub fn open(launch: &Launch) -> SetupResult<Devices> {
 }
 
 impl Devices {
-    /// Covers the template's `/dev` with one that has these too.
+    /// Mounts a new `/dev` over the template's, with both the standard and the requested devices.
     pub fn add(&self) -> io::Result<()> {
         if self.files.is_empty() {
             return Ok(());
         }
-        let (dev, mut usual, mut others) = (Path::new("/dev"), Vec::new(), Vec::new());
+        let (dev, mut standard, mut links_and_dirs) = (Path::new("/dev"), Vec::new(), Vec::new());
         for entry in fs::read_dir(dev)? {
             let path = entry?.path();
             match path.is_symlink() || path.is_dir() {
-                true => others.push((fs::read_link(&path).ok(), path)),
-                false => usual.push(open_one(&path)?),
+                true => links_and_dirs.push((fs::read_link(&path).ok(), path)),
+                false => standard.push(open_one(&path)?),
             }
         }
         let flags = libc::MS_NOSUID | libc::MS_NOEXEC;
         mounts::mount("tmpfs", dev, "tmpfs", flags, "size=64k,mode=755")?;
-        for (target, path) in others {
+        for (target, path) in links_and_dirs {
             target.map_or_else(
                 || fs::create_dir(&path),
                 |target| std::os::unix::fs::symlink(target, &path),
             )?;
         }
-        for (path, meta, tree) in usual
+        for (path, meta, tree) in standard
             .iter()
             .chain(&self.files)
             .filter(|(path, ..)| !path.exists())
         {
             fs::create_dir_all(path.parent().unwrap_or(dev))?;
-            // Root's runs are in no group of the host, so they get a file of their own.
+            // Runs started by root belong to no host group, so create a world-accessible device node for them.
             if meta.rdev() == 0
                 || mknodat(
                     CWD,
@@ -104,7 +104,7 @@ impl Devices {
     }
 }
 
-/// A `/proc` that has these flags but for the folders of processes, which can be written to.
+/// Mounts `/proc` with the `read_only` flags, leaving only the per-process directories writable.
 pub fn mount_proc(at: &Path, read_only: libc::c_ulong) -> io::Result<()> {
     mounts::mount("proc", at, "proc", read_only & !libc::MS_RDONLY, "")?;
     super::network::allow_low_ports(at);

@@ -43,7 +43,8 @@ impl GuestProgram<'_> {
     pub fn exec(&self, proof: SingleThread) -> Result<Infallible, StartError> {
         let follows_docker = self.workload.is_some() || self.main.is_some();
         let login = super::login::prepare(self.program)?;
-        let (user, program) = user::of(login.as_ref().unwrap_or(self.program), follows_docker)?;
+        let (user, program) =
+            user::resolve(login.as_ref().unwrap_or(self.program), follows_docker)?;
         if let (Some(user), Some(files)) = (&user, self.main) {
             user.claim(files)?;
         }

@@ -8,81 +8,84 @@ use prism_sys::{creds, filter, landlock};
 use super::user::User;
 use super::{Context, SetupResult, StepContext, capabilities, ulimits};
 
-/// Who is locked in.
+/// The kind of process being confined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessRole {
-    /// Our own first process of a sandbox, which does nothing.
+    /// Prism's idle init process in a sandbox.
     Idle,
     /// A task.
     Task,
-    /// One whom the modes of its account's files bind as they bind the account.
-    BoundTask,
+    /// A task that must obey the permission bits of its host account's files.
+    TaskWithoutDacOverride,
     /// A program in a sandbox.
     Program,
 }
 
 impl ProcessRole {
-    /// A task of an ordinary account is not to write over that account's protected files. But where it has other users, it needs root's
-    /// powers for what `tar` gives to those.
+    /// Chooses a task's role. An unprivileged account's task must not overwrite that account's
+    /// read-only files. If other UIDs are mapped, it keeps root's access, which it needs for files
+    /// that `tar` assigns to them.
     pub fn task(ctx: &Context<'_>, launch: &Launch) -> Self {
-        let is_alone = || {
+        let is_single_uid = || {
             std::fs::read_to_string("/proc/self/uid_map")
                 .is_ok_and(|map| map.split_whitespace().skip(2).eq(["1"]))
         };
         match ctx.user.is_some()
             && launch.volumes.iter().any(|volume| !volume.read_only)
-            && is_alone()
+            && is_single_uid()
         {
-            true => Self::BoundTask,
+            true => Self::TaskWithoutDacOverride,
             false => Self::Task,
         }
     }
 }
 
-/// Gives up all privilege for good, but that over the sandbox's own users. The filter comes last, because it forbids what the steps before
-/// it need.
-pub fn lock(ctx: &Context<'_>, who: ProcessRole) -> SetupResult<()> {
-    let kept = match who {
+/// Permanently drops all privileges except those over the sandbox's own users. The seccomp filter
+/// is loaded last, because it blocks calls that earlier steps need.
+pub fn harden(ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
+    let kept = match role {
         ProcessRole::Idle => 0,
-        ProcessRole::BoundTask => creds::NAMESPACE_ROOT_CAPS & !creds::DAC_OVERRIDE,
+        ProcessRole::TaskWithoutDacOverride => creds::NAMESPACE_ROOT_CAPS & !creds::DAC_OVERRIDE,
         ProcessRole::Task | ProcessRole::Program => creds::NAMESPACE_ROOT_CAPS,
     };
     creds::keep_capabilities(kept).step("drop capabilities")?;
-    restrict(ctx, who)
+    restrict(ctx, role)
 }
 
-/// Like [`lock`], with a workload's limits, capabilities and user.
-pub fn lock_workload(
+/// Like [`harden`], with a workload's limits, capabilities and user.
+pub fn harden_workload(
     ctx: &Context<'_>,
-    who: ProcessRole,
+    role: ProcessRole,
     settings: &ProcessSettings,
     user: Option<&User>,
 ) -> SetupResult<()> {
     let mut kept = capabilities::select(settings)?;
-    if who == ProcessRole::BoundTask {
+    if role == ProcessRole::TaskWithoutDacOverride {
         kept &= !creds::DAC_OVERRIDE;
     }
     creds::bound_capabilities(kept).step("drop capabilities")?;
-    restrict(ctx, who)?;
+    restrict(ctx, role)?;
     ulimits::apply(&settings.ulimits)?;
     // Changing the user needs capabilities that the workload may have dropped.
     user.map(User::switch).transpose()?;
     creds::set_capabilities(if creds::uid() == 0 { kept } else { 0 }).step("drop capabilities")
 }
 
-fn restrict(ctx: &Context<'_>, who: ProcessRole) -> SetupResult<()> {
+fn restrict(ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
     creds::no_new_privs().step("forbid new privileges")?;
     creds::umask(0o022);
-    // Each command would be a domain of its own, and `lsof`, `fuser` and debuggers in one could not look at what another has started.
-    if ctx.landlock >= landlock::FIRST_WITH_REFER && who != ProcessRole::Program {
-        confine(ctx.landlock, who != ProcessRole::Idle)?;
+    // Skip Landlock for sandbox commands. Each would get its own domain, so `lsof`, `fuser` and
+    // debuggers could not inspect processes started by another command.
+    if ctx.landlock >= landlock::FIRST_WITH_REFER && role != ProcessRole::Program {
+        apply_landlock(ctx.landlock, role != ProcessRole::Idle)?;
     }
     load_filter(ctx)
 }
 
-/// The same for a command of another user than root, who can become root of the sandbox again by `sudo`. So an exec has to bring root's
-/// capabilities back, which `no_new_privs` would forbid. It can bring no others: they are out of the bounding set, and every mount is `nosuid`.
-pub fn lock_as(ctx: &Context<'_>, user: &User) -> SetupResult<()> {
+/// Like [`harden`], for a non-root user who can regain sandbox root with `sudo`. Omits
+/// `no_new_privs`, because exec must restore root's capabilities. It cannot grant others: they are
+/// outside the bounding set, and every mount is `nosuid`.
+pub fn harden_as_user(ctx: &Context<'_>, user: &User) -> SetupResult<()> {
     load_filter(ctx)?;
     creds::keep_capabilities(creds::NAMESPACE_ROOT_CAPS).step("drop capabilities")?;
     creds::umask(0o022);
@@ -96,20 +99,21 @@ fn load_filter(ctx: &Context<'_>) -> SetupResult<()> {
     Ok(())
 }
 
-/// Within its root a program may do all but make devices; a task's signals and abstract sockets stay in it.
-fn confine(abi: u32, scoped: bool) -> SetupResult<()> {
-    let mut governed = landlock::FILES_ALL;
+/// Applies Landlock rules that allow everything under the root except creating devices. With
+/// `scoped`, also confines signals and abstract sockets.
+fn apply_landlock(abi: u32, scoped: bool) -> SetupResult<()> {
+    let mut handled = landlock::FILES_ALL;
     for (since, right) in [(3, landlock::TRUNCATE), (5, landlock::IOCTL_DEV)] {
         if abi < since {
-            governed &= !right;
+            handled &= !right;
         }
     }
-    let allowed = governed & !(landlock::MAKE_CHAR | landlock::MAKE_BLOCK);
+    let allowed = handled & !(landlock::MAKE_CHAR | landlock::MAKE_BLOCK);
     let scope = if scoped && abi >= 6 {
         landlock::SCOPE_ABSTRACT | landlock::SCOPE_SIGNAL
     } else {
         0
     };
     let root = std::fs::File::open("/").step("open the root")?;
-    landlock::restrict(abi, root.as_fd(), governed, allowed, scope).step("apply the Landlock rules")
+    landlock::restrict(abi, root.as_fd(), handled, allowed, scope).step("apply the Landlock rules")
 }

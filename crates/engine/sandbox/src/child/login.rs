@@ -12,7 +12,7 @@ use prism_runtime::Program;
 use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_types::{LOGIN_PATH_VARIABLE, LOGIN_USER, Login, split_user, with_user};
 
-use super::user::table;
+use super::user::read_table;
 use super::{SetupResult, program};
 
 const PASSWD: &str = "/etc/passwd";
@@ -64,7 +64,7 @@ pub fn account(name: &str) -> Option<Account> {
 }
 
 fn find(name: &str) -> Option<Account> {
-    let row = table(PASSWD, 7)
+    let row = read_table(PASSWD, 7)
         .into_iter()
         .find(|row| row[0] == name || row[2] == name)?;
     Some(Account {
@@ -101,7 +101,7 @@ fn add_row(path: &str, columns: usize, row: impl Fn(u32) -> String) -> Option<u3
     let file = open_for_update(path).ok()?;
     // Concurrent callers write the same bytes at the same offset.
     let end = file.metadata().ok()?.len();
-    let rows = table(path, columns);
+    let rows = read_table(path, columns);
     if let Some(existing) = rows.iter().find(|row| row[0] == LOGIN_USER) {
         return existing[2].parse().ok();
     }

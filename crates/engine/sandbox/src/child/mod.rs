@@ -12,7 +12,6 @@ pub mod login;
 mod mount_paths;
 mod mount_points;
 mod network;
-pub mod own_directory;
 mod pids;
 mod plain;
 mod program;
@@ -21,6 +20,7 @@ mod root;
 mod seed;
 mod tmpfs;
 mod ulimits;
+pub mod unsandboxed_workdir;
 pub mod user;
 mod user_files;
 mod volumes;
@@ -49,7 +49,7 @@ use crate::slots::Slot;
 use crate::supervisor::FILE_SIZE_MARGIN;
 use crate::template::Template;
 
-pub use plain::plain;
+pub use plain::exec_unsandboxed;
 pub use program::{DEFAULT_DIRECTORY, explain_exec_error, plan, search_path};
 
 /// What every child needs from the supervisor.
@@ -256,7 +256,7 @@ fn build_and_start(
 ) -> SetupResult<Option<u32>> {
     prepare_init(ctx, slot)?;
     if let Some(task) = launch.id.as_task() {
-        pids::begin_apart(task);
+        pids::set_first_pid(task);
     }
     let user_files = enter_namespaces(ctx, slot, launch)?;
     let rlimits = switch_root(ctx, slot, launch, &launch.files)?;
@@ -271,7 +271,7 @@ fn build_and_start(
     let Some(program) = &launch.program else {
         program::arrange_descriptors(ctx.wake.fd(), Stdio::default(), None, keep, false)?;
         rlimits.set_open_files()?;
-        harden::lock(ctx, ProcessRole::Idle)?;
+        harden::harden(ctx, ProcessRole::Idle)?;
         ctx.entry.set_running(0);
         ctx.wake.write();
         return Ok(None);
@@ -284,7 +284,7 @@ fn build_and_start(
     let role = ProcessRole::task(ctx, launch);
     match &main {
         Some(main) => main.lock(ctx, role)?,
-        None => harden::lock(ctx, role)?,
+        None => harden::harden(ctx, role)?,
     }
     creds::umask(umask_of(launch));
     ctx.entry.await_release();
@@ -625,7 +625,8 @@ pub fn enter_sandbox(
         .step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
     let login = login::prepare(program)?;
-    let (user, program) = &user::of(login.as_ref().unwrap_or(program), target.workload.is_some())?;
+    let (user, program) =
+        &user::resolve(login.as_ref().unwrap_or(program), target.workload.is_some())?;
     program::enter_working_dir(Some(program), &[])?;
     process::set_dumpable(false);
     rlimits.set(ctx.has_cgroups)?;
@@ -648,9 +649,11 @@ pub fn enter_sandbox(
     program::arrange_descriptors(ctx.wake.fd(), stdio, program.tty, None, true)?;
     rlimits.set_open_files()?;
     match (&target.workload, user.as_ref()) {
-        (Some(settings), user) => harden::lock_workload(ctx, ProcessRole::Program, settings, user)?,
-        (None, Some(user)) => harden::lock_as(ctx, user)?,
-        (None, None) => harden::lock(ctx, ProcessRole::Program)?,
+        (Some(settings), user) => {
+            harden::harden_workload(ctx, ProcessRole::Program, settings, user)?
+        }
+        (None, Some(user)) => harden::harden_as_user(ctx, user)?,
+        (None, None) => harden::harden(ctx, ProcessRole::Program)?,
     }
     let pid =
         process::spawn(ctx.proof, &plan).map_err(|e| program::explain_spawn_error(program, &e))?;

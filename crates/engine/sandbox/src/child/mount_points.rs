@@ -16,24 +16,24 @@ use super::root::NOSUID_NODEV;
 /// Each entry of a mirrored directory costs one mount.
 const MAX_MIRRORED: usize = 1024;
 
-/// Makes what is missing of a path in the root, and answers where that is.
-pub fn make_place(root: &Path, path: &Path, is_folder: bool) -> io::Result<PathBuf> {
+/// Creates the missing components of `path` under `root`, and returns the full path.
+pub fn make_place(root: &Path, path: &Path, is_dir: bool) -> io::Result<PathBuf> {
     let mut target = root.to_owned();
     let mut parts = path.iter().peekable();
     while let Some(name) = parts.next() {
         target.push(name);
         let is_last = parts.peek().is_none();
         if is_last && target.is_symlink() {
-            // Such as /etc/localtime. It goes from this run's own files only.
+            // Replace a symlink such as /etc/localtime. This affects only this run's files.
             fs::remove_file(&target)?;
         }
-        make(&target, is_last && !is_folder)?;
+        ensure_entry(&target, is_last && !is_dir)?;
     }
     Ok(target)
 }
 
-/// Makes a place, unless it is there. A link of an image could lead anywhere.
-fn make(target: &Path, is_file: bool) -> io::Result<()> {
+/// Creates a file or directory if it is missing. Rejects symlinks, because an image's links can point anywhere.
+fn ensure_entry(target: &Path, is_file: bool) -> io::Result<()> {
     let found = match fs::symlink_metadata(target) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             return match is_file {
@@ -49,12 +49,12 @@ fn make(target: &Path, is_file: bool) -> io::Result<()> {
         }
         found => found?,
     };
-    let fits = if is_file {
+    let type_matches = if is_file {
         found.is_file()
     } else {
         found.is_dir()
     };
-    match fits {
+    match type_matches {
         true => Ok(()),
         false => Err(io::Error::other(
             "the mount point exists with a different file type",
@@ -63,18 +63,18 @@ fn make(target: &Path, is_file: bool) -> io::Result<()> {
 }
 
 /// Like [`make_place`], but also works inside a read-only mount, whose source stays unchanged.
-pub fn make_nested_place(root: &Path, path: &Path, is_folder: bool) -> io::Result<PathBuf> {
+pub fn create_nested_mount_point(root: &Path, path: &Path, is_dir: bool) -> io::Result<PathBuf> {
     let is_system = ["dev", "proc", "sys"]
         .iter()
         .any(|top| path.starts_with(top));
-    let error = match make_place(root, path, is_folder) {
+    let error = match make_place(root, path, is_dir) {
         Err(e) if e.kind() == io::ErrorKind::ReadOnlyFilesystem && !is_system => e,
-        made => return made,
+        result => return result,
     };
     let mut parents = path.ancestors().skip(1).map(|parent| root.join(parent));
     let parent = parents.find(|parent| parent.is_dir()).ok_or(error)?;
     mirror(&parent)?;
-    let target = make_place(root, path, is_folder)?;
+    let target = make_place(root, path, is_dir)?;
     remount_read_only(&parent)?;
     Ok(target)
 }
@@ -97,7 +97,8 @@ fn mirror(dir: &Path) -> io::Result<()> {
     let meta = original.metadata()?;
     let options = format!("mode={:o}", meta.mode() & 0o7777);
     mounts::mount("tmpfs", dir, "tmpfs", NOSUID_NODEV, &options)?;
-    let _owner_may_be_unmapped = lchown(dir, Some(meta.uid()), Some(meta.gid()));
+    // The owner may not be mapped in this user namespace.
+    let _ = lchown(dir, Some(meta.uid()), Some(meta.gid()));
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_RECURSIVE
@@ -109,7 +110,7 @@ fn mirror(dir: &Path) -> io::Result<()> {
             symlink(OsStr::from_bytes(link.as_bytes()), &target)?;
             continue;
         }
-        make(&target, !kind.is_dir())?;
+        ensure_entry(&target, !kind.is_dir())?;
         let tree = open_tree(&original, &name, flags)?;
         move_mount(
             &tree,

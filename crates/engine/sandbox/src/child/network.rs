@@ -22,12 +22,12 @@ const JOIN_PAUSE: Duration = Duration::from_millis(100);
 pub struct SocketCounter(File);
 
 impl SocketCounter {
-    pub fn here() -> io::Result<Self> {
+    pub fn open() -> io::Result<Self> {
         File::open("/proc/self/net/sockstat").map(Self)
     }
 
-    /// Whether any of TCP is in use or in `TIME_WAIT`.
-    pub fn linger(&self) -> bool {
+    /// Whether any TCP socket is in use or in `TIME_WAIT`.
+    pub fn has_tcp_sockets(&self) -> bool {
         let mut text = [0; 256];
         let length = self.0.read_at(&mut text, 0).unwrap_or(0);
         let text = String::from_utf8_lossy(&text[..length]);
@@ -40,29 +40,30 @@ impl SocketCounter {
 /// Pass the sandbox's own procfs if it has one. In a shared one, the dentries of all network
 /// namespaces land in one hash chain, so each lookup is linear in the number of sandboxes.
 pub fn allow_low_ports(proc: &Path) {
-    let _read_only = fs::write(proc.join("sys/net/ipv4/ip_unprivileged_port_start"), "0");
+    // `/proc/sys` may be read-only.
+    let _ = fs::write(proc.join("sys/net/ipv4/ip_unprivileged_port_start"), "0");
 }
 
-/// Enters it, while the host's `/proc` is still seen. Returns its service network address, and the
-/// relay that the caller must wait for.
+/// Enters the network namespace while the host's `/proc` is still visible. Returns the service
+/// network address, and the relay that the caller must wait for.
 pub fn enter(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &prism_runtime::Launch,
 ) -> SetupResult<(Option<Ipv4Addr>, Option<PendingRelay>)> {
-    let net = place.net.ok_or("no network namespace")?;
+    let net = slot.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
     let gets_tap = launch.monitor.is_some_and(|monitor| monitor.tap);
     // An interface in the pooled namespace would pass to the next run.
     let gets_interface = gets_tap || launch.network.is_some() || launch.service.is_some();
-    if gets_interface || SocketCounter::here().is_ok_and(|sockets| sockets.linger()) {
+    if gets_interface || SocketCounter::open().is_ok_and(|sockets| sockets.has_tcp_sockets()) {
         super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
     }
     if ctx.template.shares_proc {
         allow_low_ports(Path::new("/proc"));
     }
-    // First, so that the relay finds the member's address.
+    // Join before starting the relay, so that the relay finds the member's address.
     let address = launch
         .service
         .as_ref()
@@ -79,7 +80,7 @@ pub fn enter(
         }
         let link = GuestLink {
             tap: guest_net::TAP,
-            owner: place.host_id_base,
+            owner: slot.host_id_base,
             gateway: guest_net::GATEWAY,
             gateway_mac: guest_net::GATEWAY_MAC,
             guest: guest_net::GUEST,

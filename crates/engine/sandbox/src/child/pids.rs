@@ -7,48 +7,52 @@ use std::sync::LazyLock;
 
 use prism_types::TaskRef;
 
-/// 2^32 divided by the golden ratio: its multiples keep as far from each other as can be, however many they are.
+/// 2^32 divided by the golden ratio. Its multiples stay evenly spread for any count.
 const STRIDE: u32 = 0x9e37_79b9;
 
-/// Holds the number that was given last in this pid namespace.
-pub const LAST: &str = "/proc/sys/kernel/ns_last_pid";
+/// The sysctl that holds the last PID allocated in this PID namespace.
+pub const LAST_PID_PATH: &str = "/proc/sys/kernel/ns_last_pid";
 
-/// So many numbers has a sandbox in which tasks follow each other; and so many of these blocks there have to be.
-pub const BLOCK: u32 = 128;
+/// Number of PIDs for a sandbox that is reused across tasks. `BLOCKS` is the required number of such blocks.
+pub const BLOCK_SIZE: u32 = 128;
 const BLOCKS: u32 = 16_384;
 
-/// Read by the first child of a maker for all that follow.
-static LIMIT: LazyLock<Option<u32>> = LazyLock::new(|| {
+/// The kernel's `pid_max`. A spawner's first child reads it for all later ones.
+static PID_MAX: LazyLock<Option<u32>> = LazyLock::new(|| {
     let text = fs::read_to_string("/proc/sys/kernel/pid_max").ok()?;
     text.trim().parse().ok()
 });
 
-/// Has the next process of this pid namespace get a number of the task's own. It tells nothing of the host, and holds between
-/// machines. Where `/proc/sys` is read-only the numbers begin with 2.
-pub fn begin_apart(task: TaskRef) {
-    if let Some(limit) = *LIMIT {
-        let _read_only = fs::write(LAST, number_before(task, limit).to_string());
+/// Makes the next PID in this namespace specific to the task. The value reveals nothing about the
+/// host and stays distinct across nodes. If `/proc/sys` is read-only, PIDs start at 2.
+pub fn set_first_pid(task: TaskRef) {
+    if let Some(limit) = *PID_MAX {
+        // `/proc/sys` may be read-only.
+        let _ = fs::write(LAST_PID_PATH, initial_last_pid(task, limit).to_string());
     }
 }
 
-/// The same for a [`BLOCK`] of numbers, above all those; false where the kernel has too few, and the task begins as any other.
-pub fn begin_block(task: TaskRef) -> bool {
-    if LIMIT.is_none_or(|limit| limit < 2 * BLOCKS * BLOCK) {
-        begin_apart(task);
+/// Like [`set_first_pid`], but selects a block of [`BLOCK_SIZE`] PIDs above the range for single tasks.
+/// Falls back to that function and returns false if `pid_max` is too low.
+pub fn select_pid_block(task: TaskRef) -> bool {
+    if PID_MAX.is_none_or(|limit| limit < 2 * BLOCKS * BLOCK_SIZE) {
+        set_first_pid(task);
         return false;
     }
-    let block = BLOCKS + number_before(task, 2 * BLOCKS) - 1;
-    let _read_only = fs::write(LAST, (block * BLOCK + 1).to_string());
+    let block = BLOCKS + initial_last_pid(task, 2 * BLOCKS) - 1;
+    // `/proc/sys` may be read-only.
+    let _ = fs::write(LAST_PID_PATH, (block * BLOCK_SIZE + 1).to_string());
     true
 }
 
-/// From 1 to half the limit at most, so that the task's next processes have room.
-fn number_before(task: TaskRef, limit: u32) -> u32 {
+/// Returns the value for `ns_last_pid`: from 1 to at most half of `limit`, which leaves PIDs for the task's children.
+fn initial_last_pid(task: TaskRef, limit: u32) -> u32 {
     let bits = limit.max(4).ilog2() - 1;
-    let of_job = BuildHasherDefault::<DefaultHasher>::default().hash_one((task.job, task.attempt));
-    // Odd, so that all numbers come before one comes again.
+    let job_hash =
+        BuildHasherDefault::<DefaultHasher>::default().hash_one((task.job, task.attempt));
+    // An odd stride visits every value before it repeats one.
     let stride = STRIDE >> (32 - bits) | 1;
-    let at = (of_job as u32).wrapping_add(task.index.wrapping_mul(stride));
+    let at = (job_hash as u32).wrapping_add(task.index.wrapping_mul(stride));
     at % (1 << bits) + 1
 }
 
@@ -61,8 +65,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_of_a_job_begin_far_from_each_other() {
-        for (limit, count, apart) in [
+    fn first_pids_of_a_job_are_spread_out() {
+        for (limit, count, min_gap) in [
             (32_768, 16_384, 1),
             (32_768, 64, 50),
             (4_194_304, 1_000, 50),
@@ -72,10 +76,12 @@ mod tests {
                 index,
                 attempt: 1,
             };
-            let all: BTreeSet<u32> = (0..count).map(|n| number_before(task(n), limit)).collect();
+            let all: BTreeSet<u32> = (0..count)
+                .map(|n| initial_last_pid(task(n), limit))
+                .collect();
             let all = Vec::from_iter(all);
             assert_eq!(all.len(), count as usize);
-            assert!(all.windows(2).all(|two| two[1] - two[0] >= apart));
+            assert!(all.windows(2).all(|two| two[1] - two[0] >= min_gap));
             assert!(all.iter().all(|number| (1..=limit / 2).contains(number)));
         }
     }

@@ -114,7 +114,7 @@ pub fn explain_exec_error((name, path): (&str, &str), dir: &Path, error: &io::Er
         Some(libc::EACCES) if hints::is_noexec(&dir.join(name)) => {
             let message = format!(
                 "program is not executable: {name} is on a file system {noexec}; {}",
-                hints::ELSEWHERE,
+                hints::NOEXEC_ADVICE,
                 noexec = MessageMarker::NoexecMount
             );
             return StartError::new(StartErrorKind::NoexecMount, message);

@@ -74,14 +74,14 @@ fn detach(
     slot: &SlotHandles<'_>,
 ) -> io::Result<DetachedMount> {
     let idmap = match ctx.template.owners {
-        OwnershipMode::Same => None,
-        OwnershipMode::Shown { .. } => {
+        OwnershipMode::SingleUser => None,
+        OwnershipMode::IdMapped { .. } => {
             // A no-op, unless the files were chowned earlier under a kernel without idmapped mounts.
-            owners::give(from, 0)?;
+            owners::shift_owners(from, 0)?;
             slot.user
         }
-        OwnershipMode::Given(base) => {
-            owners::give(from, base)?;
+        OwnershipMode::Chowned(base) => {
+            owners::shift_owners(from, base)?;
             None
         }
     };
@@ -144,7 +144,7 @@ pub fn build(
                 .step("open the image's volume directories")?;
         }
     }
-    volumes::show(slot, launch, &sources.volumes, paths, &mut seeder)?;
+    volumes::mount_all(slot, launch, &sources.volumes, paths, &mut seeder)?;
     if launch.container().is_some_and(|it| it.read_only) {
         make_read_only(launch)?;
         user_files.read_only_root = true;

@@ -16,7 +16,7 @@ use super::program::DEFAULT_DIRECTORY;
 use super::user_files::UserFiles;
 use super::{SetupResult, StepContext};
 
-/// Puts Prism's own programs into a root. The real `sudo` cannot work where nothing is set-user-id.
+/// Installs Prism's `sudo` replacement in a root. The real `sudo` cannot work on `nosuid` mounts.
 pub fn add_tools(root: &Path) -> io::Result<()> {
     let dir = root.join(TOOLS.trim_start_matches('/'));
     fs::create_dir_all(&dir)?;
@@ -35,23 +35,24 @@ pub struct User {
     groups: Vec<Gid>,
 }
 
-/// Whose a command is, unless it is root's, and the command with that user's name and home. Called inside, as root.
-/// A workload follows Docker's rules for defaults, and its files keep their owners.
-pub fn of(asked: &Program, is_workload: bool) -> SetupResult<(Option<User>, Program)> {
-    let (who, argv) = split_user(&asked.argv);
+/// Resolves a command's user (`None` for root), and returns the command with that user's name and
+/// home in its environment. Runs as root inside the sandbox. A workload follows Docker's defaults,
+/// and its files keep their owners.
+pub fn resolve(requested: &Program, is_workload: bool) -> SetupResult<(Option<User>, Program)> {
+    let (user_spec, argv) = split_user(&requested.argv);
     let mut program = Program {
         argv: argv.to_vec(),
-        ..asked.clone()
+        ..requested.clone()
     };
-    let Some(who) = who else {
+    let Some(user_spec) = user_spec else {
         return Ok((None, program));
     };
-    let (name, group) = who
+    let (name, group) = user_spec
         .split_once(':')
-        .map_or((who, None), |(name, group)| (name, Some(group)));
-    let (users, groups) = (table("/etc/passwd", 7), table("/etc/group", 4));
+        .map_or((user_spec, None), |(name, group)| (name, Some(group)));
+    let (users, groups) = (read_table("/etc/passwd", 7), read_table("/etc/group", 4));
     let account = users.iter().find(|row| row[0] == name || row[2] == name);
-    let uid = number(account.map_or(name, |row| &row[2]), "user")?;
+    let uid = parse_id(account.map_or(name, |row| &row[2]), "user")?;
     let has_other_groups = !is_workload || group.is_none();
     let (default_group, default_home) = if is_workload {
         ("0", "/")
@@ -61,7 +62,7 @@ pub fn of(asked: &Program, is_workload: bool) -> SetupResult<(Option<User>, Prog
     let group = group
         .or(account.map(|row| row[3].as_str()))
         .unwrap_or(default_group);
-    let gid = number(
+    let gid = parse_id(
         groups
             .iter()
             .find(|row| row[0] == group)
@@ -69,14 +70,14 @@ pub fn of(asked: &Program, is_workload: bool) -> SetupResult<(Option<User>, Prog
         "group",
     )?;
     let (name, home) = account.map_or((name, default_home), |row| (&row[0], &row[5]));
-    let others = groups
+    let supplementary = groups
         .iter()
         .filter(|row| has_other_groups && row[3].split(',').any(|member| member == name));
-    let others = others.filter_map(|row| number(&row[2], "group").ok());
+    let supplementary = supplementary.filter_map(|row| parse_id(&row[2], "group").ok());
     let user = User {
         uid,
         gid,
-        groups: others.chain([gid]).map(Gid::from_raw).collect(),
+        groups: supplementary.chain([gid]).map(Gid::from_raw).collect(),
     };
     for (variable, value) in [("HOME", home), ("USER", name), ("LOGNAME", name)] {
         program.env.set_default(variable, value);
@@ -84,22 +85,26 @@ pub fn of(asked: &Program, is_workload: bool) -> SetupResult<(Option<User>, Prog
     if (uid, gid) == (0, 0) {
         return Ok((None, program));
     }
-    // An account of a service, such as `nobody`, is nobody's who works here.
-    let is_person = account.is_none() || home.starts_with("/home/");
+    // Service accounts such as `nobody` do not take ownership of the working directory.
+    let is_login_user = account.is_none() || home.starts_with("/home/");
     if !is_workload {
-        user.make_room((home, is_person), &super::program::working_dir(&program));
+        user.prepare_directories(
+            (home, is_login_user),
+            &super::program::working_dir(&program),
+        );
     }
     Ok((Some(user), program))
 }
 
-/// The rows of a file that the sandbox may have made anything of.
-pub fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
+/// Reads a colon-separated file. The sandbox controls it, so the read is bounded and non-blocking.
+pub fn read_table(path: &str, columns: usize) -> Vec<Vec<String>> {
     let mut bytes = Vec::new();
     let file = File::options()
         .read(true)
         .custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY)
         .open(path);
-    let _has_none = file.and_then(|file| file.take(256 << 10).read_to_end(&mut bytes));
+    // An unreadable file has no rows.
+    let _ = file.and_then(|file| file.take(256 << 10).read_to_end(&mut bytes));
     let text = String::from_utf8_lossy(&bytes);
     let rows = text
         .lines()
@@ -107,8 +112,8 @@ pub fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
     rows.filter(|row| row.len() == columns).collect()
 }
 
-fn number(text: &str, what: &str) -> SetupResult<u32> {
-    text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535").into())
+fn parse_id(text: &str, kind: &str) -> SetupResult<u32> {
+    text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {kind} {text:?}; add it with {kind}add, or give a number up to 65535").into())
 }
 
 /// Whether `path` is a mount point.
@@ -119,23 +124,24 @@ pub fn is_mounted(path: &Path) -> bool {
 }
 
 impl User {
-    /// A home, and a working directory to write in unless somebody has set its owner or mode. The command says what it then lacks.
-    fn make_room(&self, (home, is_person): (&str, bool), cwd: &str) {
+    /// Creates the user's home and makes the working directory writable, unless its owner or mode
+    /// was customised. Errors are ignored; the command reports any missing access.
+    fn prepare_directories(&self, (home, is_login_user): (&str, bool), cwd: &str) {
         if home.starts_with("/home/") && fs::create_dir(home).is_ok() {
             let _ = fs::set_permissions(home, Permissions::from_mode(0o755));
         }
-        // Also one that a copy or root has made before its user came.
+        // Also take over a home that root or a file copy created earlier.
         let is_unowned = |m: fs::Metadata| m.is_dir() && m.uid() == 0 && m.mode() & 0o7777 == 0o755;
         if home.starts_with("/home/") && fs::symlink_metadata(home).is_ok_and(is_unowned) {
-            self.take_over(Path::new(home));
+            self.chown_tree(Path::new(home));
         }
         if fs::metadata(DEFAULT_DIRECTORY).is_ok_and(|m| m.uid() == 0 && m.mode() & 0o7777 == 0o755)
         {
             let _ = fs::set_permissions(DEFAULT_DIRECTORY, Permissions::from_mode(0o777));
         }
-        let is_roots = |m: fs::Metadata| m.uid() == 0 && m.mode() & 0o7777 == 0o777;
-        if is_person && fs::metadata(DEFAULT_DIRECTORY).is_ok_and(is_roots) {
-            self.take_over(Path::new(DEFAULT_DIRECTORY));
+        let is_root_owned = |m: fs::Metadata| m.uid() == 0 && m.mode() & 0o7777 == 0o777;
+        if is_login_user && fs::metadata(DEFAULT_DIRECTORY).is_ok_and(is_root_owned) {
+            self.chown_tree(Path::new(DEFAULT_DIRECTORY));
         }
         let cwd = Path::new(DEFAULT_DIRECTORY).join(cwd);
         let missing: Vec<&Path> = cwd.ancestors().take_while(|dir| !dir.exists()).collect();
@@ -146,22 +152,23 @@ impl User {
         }
     }
 
-    /// What was copied into a folder before any user came is root's for want of another.
-    fn take_over(&self, top: &Path) {
-        // What is in a volume is the machine's.
+    /// Gives this user the root-owned files in a directory. Files copied in before any user ran
+    /// belong to root only by default.
+    fn chown_tree(&self, top: &Path) {
+        // Files in a volume belong to the host.
         if top
             .ancestors()
             .any(|above| above.parent().is_some() && is_mounted(above))
         {
             return;
         }
-        let mut folders = vec![top.to_owned()];
-        while let Some(folder) = folders.pop() {
-            let _ = lchown(&folder, Some(self.uid), Some(self.gid));
-            for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+        let mut dirs = vec![top.to_owned()];
+        while let Some(dir) = dirs.pop() {
+            let _ = lchown(&dir, Some(self.uid), Some(self.gid));
+            for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
                 match entry.metadata() {
                     _ if is_mounted(&entry.path()) => {}
-                    Ok(meta) if meta.uid() == 0 && meta.is_dir() => folders.push(entry.path()),
+                    Ok(meta) if meta.uid() == 0 && meta.is_dir() => dirs.push(entry.path()),
                     Ok(meta) if meta.uid() == 0 => {
                         let _ = lchown(entry.path(), Some(self.uid), Some(self.gid));
                     }

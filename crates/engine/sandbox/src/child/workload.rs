@@ -24,7 +24,7 @@ impl<'a> MainProgram<'a> {
         options: Option<&'a WorkloadOptions>,
         files: &UserFiles,
     ) -> SetupResult<Self> {
-        let (user, program) = user::of(program, true)?;
+        let (user, program) = user::resolve(program, true)?;
         if let Some(user) = &user {
             user.claim(files)?;
         }
@@ -39,10 +39,10 @@ impl<'a> MainProgram<'a> {
     pub fn lock(&self, ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
         match (self.options, self.user.as_ref()) {
             (Some(options), user) => {
-                harden::lock_workload(ctx, role, &options.container.process, user)?
+                harden::harden_workload(ctx, role, &options.container.process, user)?
             }
-            (None, None) => harden::lock(ctx, role)?,
-            (None, user) => harden::lock_workload(ctx, role, &ProcessSettings::default(), user)?,
+            (None, None) => harden::harden(ctx, role)?,
+            (None, user) => harden::harden_workload(ctx, role, &ProcessSettings::default(), user)?,
         }
         // A change of credentials clears it.
         set_parent_process_death_signal(Some(Signal::KILL)).step("set the parent death signal")

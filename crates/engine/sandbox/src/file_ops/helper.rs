@@ -15,42 +15,39 @@ use super::{FileOp, FileOutcome};
 use crate::supervisor::COMMAND;
 use crate::wire;
 
-/// Follows the supervisor's word on the command line.
-pub(crate) const WORD: &str = "--files";
-/// In place of a namespace's path: create one in which this account is root.
+/// The argument after the supervisor subcommand that selects helper mode.
+pub(crate) const HELPER_FLAG: &str = "--files";
+/// Passed instead of a namespace path to create a namespace in which this account is root.
 const NEW_NAMESPACE: &str = "new";
 
-/// Does operations where the users of the files are known.
+/// Runs file operations in helper processes, in a user namespace that maps the files' owners.
 #[derive(Debug, Default)]
 pub struct Helpers {
-    /// One that waits for the next; others end when they are done.
+    /// One helper is cached for the next operation. Any others exit when they finish.
     idle: Mutex<Option<Helper>>,
 }
 
 impl Helpers {
-    /// Does one: in `users`, a user namespace, or in this process if there is none that differs.
+    /// Runs `op` in the user namespace at `users`, or in this process if that is `None`.
     ///
     /// # Errors
-    /// Those of [`FileOp::run`]; `Unavailable` when the helper fails.
+    /// Returns the errors of [`FileOp::run`], or `Unavailable` if the helper fails.
     pub fn run(&self, users: Option<&Path>, op: &FileOp<'_>) -> Result<FileOutcome, RuntimeError> {
         let Some(users) = users else {
             return op.run();
         };
-        let idle = self.take().filter(|helper| helper.users == users);
-        // It may have ended since.
+        let idle = self.take_idle().filter(|helper| helper.users == users);
+        // The cached helper may have exited.
         if let Some(mut helper) = idle
-            && helper.is_there()
+            && helper.is_alive()
         {
-            return self.ask(helper, op);
+            return self.call(helper, op);
         }
-        let helper = Helper::start(users).map_err(failed)?;
-        self.ask(helper, op)
+        let helper = Helper::start(users).map_err(helper_error)?;
+        self.call(helper, op)
     }
 
     /// Like [`Self::run`], but an account without subordinate IDs also sees its files as root's.
-    ///
-    /// # Errors
-    /// Those of [`Self::run`].
     pub fn run_as_root(
         &self,
         users: Option<&Path>,
@@ -60,24 +57,24 @@ impl Helpers {
         self.run(users.or(new), op)
     }
 
-    fn take(&self) -> Option<Helper> {
+    fn take_idle(&self) -> Option<Helper> {
         self.idle
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take()
     }
 
-    fn ask(&self, mut helper: Helper, op: &FileOp<'_>) -> Result<FileOutcome, RuntimeError> {
-        let answer = helper.ask(op).map_err(failed)?;
+    fn call(&self, mut helper: Helper, op: &FileOp<'_>) -> Result<FileOutcome, RuntimeError> {
+        let response = helper.call(op).map_err(helper_error)?;
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let other = idle.replace(helper);
+        let displaced = idle.replace(helper);
         drop(idle);
-        drop(other);
-        answer
+        drop(displaced);
+        response
     }
 }
 
-fn failed(e: io::Error) -> RuntimeError {
+fn helper_error(e: io::Error) -> RuntimeError {
     RuntimeError::Unavailable(format!("the sandbox file helper failed: {e}"))
 }
 
@@ -85,49 +82,49 @@ fn failed(e: io::Error) -> RuntimeError {
 struct Helper {
     users: PathBuf,
     process: Child,
-    to: Option<ChildStdin>,
-    from: ChildStdout,
+    writer: Option<ChildStdin>,
+    reader: ChildStdout,
 }
 
 impl Helper {
     fn start(users: &Path) -> io::Result<Self> {
         let mut process = Command::new("/proc/self/exe")
-            .args([COMMAND, WORD])
+            .args([COMMAND, HELPER_FLAG])
             .arg(users)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()?;
-        let (to, from) = (process.stdin.take(), process.stdout.take());
+        let (writer, reader) = (process.stdin.take(), process.stdout.take());
         Ok(Self {
             users: users.to_owned(),
             process,
-            to,
-            from: from.ok_or(io::ErrorKind::BrokenPipe)?,
+            writer,
+            reader: reader.ok_or(io::ErrorKind::BrokenPipe)?,
         })
     }
 
-    fn is_there(&mut self) -> bool {
+    fn is_alive(&mut self) -> bool {
         matches!(self.process.try_wait(), Ok(None))
     }
 
-    fn ask(&mut self, op: &FileOp<'_>) -> io::Result<Result<FileOutcome, RuntimeError>> {
-        let to = self.to.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        to.write_all(&wire::frame(op, Vec::new())?)?;
-        wire::read_frame(&mut self.from)
+    fn call(&mut self, op: &FileOp<'_>) -> io::Result<Result<FileOutcome, RuntimeError>> {
+        let writer = self.writer.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
+        writer.write_all(&wire::frame(op, Vec::new())?)?;
+        wire::read_frame(&mut self.reader)
     }
 }
 
 impl Drop for Helper {
     fn drop(&mut self) {
-        // It ends when nothing more can come, or cannot answer any more.
-        self.to = None;
-        let _ = io::copy(&mut self.from.by_ref().take(1 << 30), &mut io::sink());
+        // The helper exits when its stdin closes or it cannot write a response.
+        self.writer = None;
+        let _ = io::copy(&mut self.reader.by_ref().take(1 << 30), &mut io::sink());
         let _ = self.process.wait();
     }
 }
 
-/// The life of a helper: enters the namespace, then does what it is told until its standard input ends.
+/// The helper's entry point. Enters the namespace, then serves requests until stdin closes.
 pub(crate) fn serve(users: &str) -> ! {
     let entered = SingleThread::prove().and_then(|proof| {
         if users == NEW_NAMESPACE {
@@ -138,22 +135,22 @@ pub(crate) fn serve(users: &str) -> ! {
         let users = File::open(users)?;
         process::join(proof, users.as_fd(), libc::CLONE_NEWUSER)
     });
-    let (mut from, mut to) = (io::stdin().lock(), io::stdout().lock());
+    let (mut reader, mut writer) = (io::stdin().lock(), io::stdout().lock());
     loop {
-        let Ok(op) = wire::read_frame::<FileOp<'_>>(&mut from) else {
+        let Ok(op) = wire::read_frame::<FileOp<'_>>(&mut reader) else {
             process::exit(0)
         };
-        let answer = match &entered {
+        let response = match &entered {
             Ok(()) => op.run(),
             Err(e) => Err(RuntimeError::Unavailable(format!(
                 "cannot enter the sandbox user namespace: {e}"
             ))),
         };
-        let told = wire::frame(&answer, Vec::new()).and_then(|bytes| {
-            to.write_all(&bytes)?;
-            to.flush()
+        let sent = wire::frame(&response, Vec::new()).and_then(|bytes| {
+            writer.write_all(&bytes)?;
+            writer.flush()
         });
-        if told.is_err() {
+        if sent.is_err() {
             process::exit(1)
         }
     }

@@ -20,7 +20,7 @@ use crate::files::{self, FileError, RootDir, WriteOptions};
 use crate::{owners, scratch};
 
 pub use helper::Helpers;
-pub(crate) use helper::{WORD, serve};
+pub(crate) use helper::{HELPER_FLAG, serve};
 
 /// Maximum size of a file written through the API, in bytes.
 const WRITE_MAX: u64 = 64 << 20;
@@ -307,7 +307,7 @@ fn removal_error(dir: &Path, e: &io::Error) -> RuntimeError {
         return unavailable("remove", dir, e);
     }
     let quoted_dir = dir.display().to_string().replace('\'', r"'\''");
-    let root_lacks_capabilities = can_chown() && !crate::supervisor::has_powers_over_files();
+    let root_lacks_capabilities = can_chown() && !crate::supervisor::has_file_capabilities();
     RuntimeError::Unsupported(match root_lacks_capabilities {
         true => format!(
             "{files_stay} on disk because root lacks the capabilities to \
@@ -317,7 +317,7 @@ fn removal_error(dir: &Path, e: &io::Error) -> RuntimeError {
         ),
         false => format!(
             "files created as another user (for example with sudo) cannot be removed {by_account}; {}: sudo rm -r '{quoted_dir}'",
-            crate::hints::where_it_ran(),
+            crate::hints::run_location(),
             by_account = MessageMarker::ForeignOwner
         ),
     })

@@ -52,11 +52,11 @@ fn bump_mtime(destination: (&OwnedFd, &OsStr), old: &Stat, temp_name: &str) {
     };
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Realtime);
     let mut new = File::from(new);
-    let time = times::replacing(
+    let time = times::replacement_mtime(
         destination,
         old,
         &mut new,
-        times::whole(now.tv_sec.unsigned_abs()),
+        times::from_seconds(now.tv_sec.unsigned_abs()),
     );
     if time.tv_sec > now.tv_sec {
         let timestamps = rustix::fs::Timestamps {

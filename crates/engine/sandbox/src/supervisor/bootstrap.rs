@@ -14,7 +14,7 @@ use prism_faults::point;
 use prism_sys::process::{self, Fork, SingleThread};
 use prism_sys::{creds, mounts, namespaces, stdio};
 
-use super::{holder, rights};
+use super::{lock_holder, privileges};
 use crate::subids::Mapper;
 use crate::{child, hints, launcher, slots};
 
@@ -129,7 +129,7 @@ pub fn detach(args: &Arguments) -> Result<DetachedProcess, String> {
                     std::thread::sleep(std::time::Duration::from_millis(10));
                     process::reap(Some(child), false).ok().flatten()
                 });
-                let how = hints::how_it_died(ended.map(|ended| ended.status));
+                let how = hints::signal_suffix(ended.map(|ended| ended.status));
                 message = format!("the supervisor died during startup{how}");
             }
             Err(message)
@@ -176,14 +176,14 @@ fn detach_from_caller(
     crate::oom_score::become_killable();
     let (uid, gid) = slots::own_ids();
     // Root in a user-namespaced container can also create a mount namespace, but lacks the ID ranges for slots.
-    let is_full_root = rights::is_full_root();
+    let is_full_root = privileges::is_full_root();
     if is_full_root && let Err(e) = namespaces::users(proof, |_| Ok(())) {
         super::orphan_reaper::fork_subreaper(proof)?;
         return Ok(Some(hints::no_user_namespace(&e)));
     }
     let users = if is_full_root { 0 } else { libc::CLONE_NEWUSER };
-    let no_key = || rights::takes_login_key(proof, &args.dir).then(|| hints::NO_KEY.to_owned());
-    if let Some(why) = rights::refused_mounts(proof, users | libc::CLONE_NEWNS).or_else(no_key) {
+    let no_key = || privileges::needs_login_key(proof, &args.dir).then(|| hints::NO_KEY.to_owned());
+    if let Some(why) = privileges::mount_denial(proof, users | libc::CLONE_NEWNS).or_else(no_key) {
         super::orphan_reaper::fork_subreaper(proof)?;
         return Ok(Some(why));
     }
@@ -291,16 +291,16 @@ pub fn acquire_dir(args: &Arguments) -> Result<Option<SupervisorDir>, String> {
         .read(true)
         .write(true)
         .mode(0o600)
-        .open(dir.join(holder::LOCK))
+        .open(dir.join(lock_holder::LOCK))
         .map_err(|e| err("open the lock in", e))?;
     if !acquire_lock(&lock, &dir) {
         return Ok(None);
     }
-    if let Some(why) = holder::elsewhere(&lock, &dir) {
+    if let Some(why) = lock_holder::relocation_conflict(&lock, &dir) {
         return Err(why);
     }
     point!("sup.home.after_lock")
-        .and_then(|()| holder::sign(&lock, &dir))
+        .and_then(|()| lock_holder::record_holder(&lock, &dir))
         .map_err(|e| err("lock", e))?;
     let socket = dir.join("supervisor.sock");
     let _ = fs::remove_file(&socket);

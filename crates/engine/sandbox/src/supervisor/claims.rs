@@ -5,21 +5,23 @@ use std::collections::BTreeMap;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Names for each processor, and thousandths of it that one stands for.
-const NAMES: u64 = 4;
-const EACH: u64 = 1_000 / NAMES;
+/// Socket names per CPU. Each reserves an equal share of it.
+const SHARES_PER_CPU: u64 = 4;
+const MILLICORES_PER_SHARE: u64 = 1_000 / SHARES_PER_CPU;
 
-/// What is held, by processor.
+/// The sockets that this supervisor has bound, by CPU.
 #[derive(Debug, Default)]
 pub struct CpuClaims(BTreeMap<usize, Vec<UnixDatagram>>);
 
 impl CpuClaims {
-    /// Has as much of a processor as `milli` thousandths of it take; false, and nothing changed, where others have too much.
+    /// Sets the claim on `cpu` to `milli` millicores, rounded up. Returns false and changes nothing
+    /// if too little is free.
     pub fn set(&mut self, cpu: usize, milli: u64) -> bool {
-        let wanted = usize::try_from(milli.div_ceil(EACH).min(NAMES)).unwrap_or(0);
+        let wanted =
+            usize::try_from(milli.div_ceil(MILLICORES_PER_SHARE).min(SHARES_PER_CPU)).unwrap_or(0);
         let held = self.0.entry(cpu).or_default();
         let before = held.len();
-        let free = (0..NAMES).filter_map(|n| bind(&format!("prism/processor/{cpu}/{n}")));
+        let free = (0..SHARES_PER_CPU).filter_map(|n| bind(&format!("prism/processor/{cpu}/{n}")));
         held.extend(free.take(wanted.saturating_sub(before)));
         let has_all = held.len() >= wanted;
         held.truncate(if has_all { wanted } else { before });
@@ -37,8 +39,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_processor_is_one_supervisors_until_it_lets_go() {
-        // No machine has so many.
+    fn a_cpu_claim_is_exclusive_until_released() {
+        // Use a CPU number that no real host has.
         let cpu = 1_000_000 + usize::try_from(std::process::id()).unwrap();
         let (mut one, mut other) = (CpuClaims::default(), CpuClaims::default());
         assert!(one.set(cpu, 600));

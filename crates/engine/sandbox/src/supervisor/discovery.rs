@@ -8,21 +8,22 @@ use std::path::PathBuf;
 
 use super::bootstrap::COMMAND;
 
-/// Their directories. One in a container names a path of its own, which here is another directory or none.
+/// Returns the directories of this user's busy supervisors. The path of a supervisor in a container
+/// may be missing here, or refer to a different directory.
 pub fn supervised_directories() -> Vec<PathBuf> {
-    let own = rustix::process::geteuid().as_raw();
-    let of = |process: fs::DirEntry| {
-        let line = fs::read(process.path().join("cmdline")).ok()?;
-        let mut words = line.split(|byte| *byte == 0).skip(1);
-        let dir = words
+    let uid = rustix::process::geteuid().as_raw();
+    let dir_of = |process: fs::DirEntry| {
+        let cmdline = fs::read(process.path().join("cmdline")).ok()?;
+        let mut args = cmdline.split(|byte| *byte == 0).skip(1);
+        let dir = args
             .next()
             .filter(|word| *word == COMMAND.as_bytes())
-            .and(words.next())?;
+            .and(args.next())?;
         let dir = PathBuf::from(OsStr::from_bytes(dir));
-        // Anybody can start a program with such arguments, and not make a directory of this account.
-        let is_ours = fs::symlink_metadata(&dir).ok()?.uid() == own;
-        (is_ours && dir.is_absolute() && crate::still_runs(&dir)).then_some(dir)
+        // Any user can fake these arguments, but cannot create a directory owned by this account.
+        let is_ours = fs::symlink_metadata(&dir).ok()?.uid() == uid;
+        (is_ours && dir.is_absolute() && crate::has_running_work(&dir)).then_some(dir)
     };
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
-    all.filter_map(of).collect()
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    processes.filter_map(dir_of).collect()
 }

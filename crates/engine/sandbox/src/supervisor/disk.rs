@@ -231,7 +231,7 @@ impl Supervisor {
                 index,
                 dir: account.dir.clone(),
                 limit: match run.kind {
-                    RunKind::Sandbox => write_blocking::COUNTED,
+                    RunKind::Sandbox => write_blocking::SCAN_LIMITS,
                     _ => (account.bytes, account.max_files),
                 },
                 volumes: account.volumes.clone(),
@@ -326,7 +326,7 @@ impl Supervisor {
             self.disks.due = Some(self.disks.due.map_or(due, |d| d.min(due)));
             match violation {
                 None => self.allow_writes(index),
-                Some(_) if self.refuse_writes(index, (bytes, count)) => {}
+                Some(_) if self.block_writes(index, (bytes, count)) => {}
                 Some(violation) => self.stop_for_disk(index, &violation),
             }
         }

@@ -33,7 +33,7 @@ impl Supervisor {
             self.on_disk_scan_done(exit.cpu_us);
         } else if let Some(index) = self.by_pid.remove(&exit.pid) {
             if let Some(sandbox) = self.run(index).and_then(|run| run.reusable.take()) {
-                exit = sandbox.of_last_task(exit, &self.table[index]);
+                exit = sandbox.last_task_exit(exit, &self.table[index]);
             }
             let vfork_child = self.run(index).and_then(|run| run.vfork_child.take());
             if let Some(why) = vfork_child.and_then(|vfork_child| vfork_child.failure()) {
@@ -63,7 +63,7 @@ impl Supervisor {
             self.on_helper_exit(index, exit);
         } else if self.on_spawner_exit(exit.pid)
             || self.on_pin_helper_exit(exit.pid)
-            || self.reusable_ended(exit.pid)
+            || self.on_pooled_init_exit(exit.pid)
         {
             // Handled by the calls in the condition.
         } else {
@@ -83,7 +83,7 @@ impl Supervisor {
 
     /// Builds and publishes a run's report, and releases its resources.
     pub(super) fn finish(&mut self, index: usize, exit: ChildExit) {
-        self.note_shared_hits();
+        self.record_shared_limit_hits();
         // The next run reuses the cgroup.
         self.end_freeze(index);
         self.clean_up_instance(index);
@@ -112,7 +112,7 @@ impl Supervisor {
         self.queue
             .record_finished(&run.id, run.since.elapsed(), out.max(err));
         let mut report = self.report(index, &mut run, exit);
-        self.name_full_disk(&run, &mut report);
+        self.report_full_disk(&run, &mut report);
         // `left` is set if processes outlived the program.
         if run.kind == RunKind::Unsandboxed && run.left.is_none() && report.failure().is_none() {
             self.reuse_scratch(&run);
@@ -121,7 +121,7 @@ impl Supervisor {
         self.free_indexes.push(index);
         if let Some(slot) = run.slot.take() {
             if let Some(mut sandbox) = run.reusable.take() {
-                sandbox.count(&self.table[index]);
+                sandbox.record_usage(&self.table[index]);
                 self.keep_reusable(sandbox, slot);
             } else if run.has_survivors && slot.group.is_some() {
                 self.slots.abandon(slot);
@@ -143,9 +143,9 @@ impl Supervisor {
         observed.pid = 0;
         observed.exited = Some(report);
         if unsaved.iter().any(|stream| !stream.waits_for_reader()) {
-            super::output_backlog::make_room(&run);
+            super::output_backlog::free_scratch_space(&run);
         }
-        self.tell_of(observed, start_error, unsaved);
+        self.report_when_flushed(observed, start_error, unsaved);
         if run.is_instance() {
             self.start_deferred_execs(run.id);
         }
@@ -374,7 +374,7 @@ impl Supervisor {
         }
         let alive = self.poll_remaining_processes(index);
         if alive && plain {
-            self.note_left(index);
+            self.on_leftovers(index);
         }
         alive
     }
@@ -392,7 +392,7 @@ impl Supervisor {
                     .is_some_and(|since| since.elapsed() < TRAILING_OUTPUT_WAIT)
                     && run.streams.iter().flatten().any(Stream::has_writers)
             }
-            RunKind::Exec(_) => run.program_exit.is_some() && !self.started_by(run).is_empty(),
+            RunKind::Exec(_) => run.program_exit.is_some() && !self.command_pids(run).is_empty(),
             _ => run.program_exit.is_some() && self.has_leftovers(run),
         };
         if alive {
@@ -440,13 +440,13 @@ impl Supervisor {
                 TimerAction::Timeout => {
                     let grace = self.run(index).map_or(GRACE, |run| run.grace);
                     // The run may have been hanging because one of its processes was OOM-killed earlier.
-                    let cause = match self.lacks_a_killed_one(index) {
+                    let cause = match self.has_oom_victim(index) {
                         true => StopCause::OutOfMemory,
                         false => StopCause::Timeout,
                     };
                     self.stop_run(index, cause, grace);
                 }
-                TimerAction::Leftovers => self.look_at_left(index),
+                TimerAction::Leftovers => self.check_leftover_grace(index),
                 TimerAction::Kill => {
                     if let Some(run) = self.run(index) {
                         run.outlived_grace = run.terminating
@@ -454,7 +454,7 @@ impl Supervisor {
                     }
                     self.kill(index);
                 }
-                TimerAction::Survivors => self.leave_survivors(index),
+                TimerAction::Survivors => self.abandon_survivors(index),
                 TimerAction::PollExit => self.finish_if_empty(index),
             }
         }

@@ -41,8 +41,8 @@ impl Supervisor {
             match self.exec(&exec) {
                 Ok(pids_rejected) => self
                     .start_retries
-                    .keep(exec.id.clone(), PendingStart::Exec(exec, pids_rejected)),
-                Err(why) => self.not_executed(exec, why),
+                    .insert(exec.id.clone(), PendingStart::Exec(exec, pids_rejected)),
+                Err(why) => self.on_exec_error(exec, why),
             }
         }
     }
@@ -79,7 +79,7 @@ impl Supervisor {
             .by_id
             .get(&exec.inside)
             .ok_or_else(|| format!("sandbox {} is not running", exec.inside))?;
-        self.look_for_room(parent);
+        self.recheck_full_disk(parent);
         let sandbox = self.runs[parent]
             .as_ref()
             .ok_or("the sandbox no longer exists")?;
@@ -90,7 +90,7 @@ impl Supervisor {
         }
         let target = ExecTarget {
             init: sandbox.pid,
-            limits: super::write_blocking::limits_in(sandbox),
+            limits: super::write_blocking::sandbox_process_limits(sandbox),
             workload: sandbox.process_settings.clone(),
             uses_host_files: sandbox.uses_host_files,
         };
@@ -145,7 +145,7 @@ impl Supervisor {
         exec: &Exec,
     ) -> std::io::Result<(StreamEnds, u32)> {
         let (mut ends, stdio) = streams(Some(&exec.program), &exec.logs, exec.log_bytes)?;
-        self.leave_files(&stdio)?;
+        self.check_fd_headroom(&stdio)?;
         let reader_deadline = Instant::now() + READER_WAIT;
         for stream in ends.streams.iter_mut().flatten() {
             stream.expect_reader(reader_deadline);

@@ -31,7 +31,7 @@ impl Supervisor {
             return self.signal_command(index, libc::SIGKILL);
         }
         if run.kind == RunKind::Unsandboxed {
-            let at = Instant::now() + survivors::AFTER;
+            let at = Instant::now() + survivors::CHECK_DELAY;
             self.timers
                 .push(Reverse((at, run.id.clone(), TimerAction::Survivors)));
         }

@@ -105,7 +105,7 @@ impl Supervisor {
             if self.is_setup_saturated() {
                 return false;
             }
-            if !self.queue.is_ready() || !self.may_begin() {
+            if !self.queue.is_ready() || !self.may_start_run() {
                 return false;
             }
             let Some((launch, held)) = self.queue.pop() else {
@@ -114,8 +114,8 @@ impl Supervisor {
             match self.launch(&launch, held) {
                 Ok(()) => self
                     .start_retries
-                    .keep(launch.id.clone(), PendingStart::Launch(launch)),
-                Err(why) => self.not_launched(launch, held, why),
+                    .insert(launch.id.clone(), PendingStart::Launch(launch)),
+                Err(why) => self.on_launch_error(launch, held, why),
             }
         }
         self.queue.is_ready()
@@ -270,7 +270,7 @@ impl Supervisor {
         let sandboxed = launch.isolation == Isolation::Sandboxed;
         let log_bytes = launch.limits.log_bytes;
         let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, log_bytes)?;
-        self.leave_files(&stdio)?;
+        self.check_fd_headroom(&stdio)?;
         if launch.is_instance() {
             for stream in ends.streams.iter_mut().flatten() {
                 stream.append_to_existing();
@@ -281,7 +281,7 @@ impl Supervisor {
         }
         let mut vfork_child = None;
         let fork = if let Some(sandbox) = reusable {
-            Fork::Parent(sandbox.order(index, launch, &stdio)?)
+            Fork::Parent(sandbox.send_task(index, launch, &stdio)?)
         } else if self.may_reuse(launch) && self.queue.should_build_reusable(&launch.id) {
             let (sandbox, pid) = self.build_reusable((index, launch), slot, &stdio)?;
             *reusable = Some(sandbox);
@@ -349,7 +349,7 @@ impl Supervisor {
             SlotHandles::of(self.driver.as_deref(), slot),
         );
         if launch.isolation == Isolation::Plain {
-            child::plain(
+            child::exec_unsandboxed(
                 (ctx.proof, ctx.entry, ctx.has_cgroups),
                 &handles.join_files,
                 launch,
@@ -425,11 +425,11 @@ impl Supervisor {
                 events,
             );
         }
-        self.note_shared_hits();
+        self.record_shared_limit_hits();
         self.by_id.insert(run.id.clone(), index);
         self.starting.push(index);
         if matches!(run.kind, RunKind::Task | RunKind::Unsandboxed) {
-            self.watch_kills();
+            self.schedule_oom_check();
         }
         let watched = match run.kind {
             RunKind::Task | RunKind::Unsandboxed => index,

@@ -12,16 +12,17 @@ use super::run::RunKind;
 use super::state::{Supervisor, TimerAction};
 use crate::procfs;
 
-/// How long those have that no longer hold the output. Also how often is looked whether they do.
-const QUIET: Duration = Duration::from_millis(500);
+/// Grace period for leftover processes that have closed the output pipes, and the interval for
+/// checking whether they have.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Names that are told.
-const NAMES: usize = 3;
+/// Maximum number of process names in the report.
+const NAMES_MAX: usize = 3;
 
 impl Supervisor {
-    /// A task's program is over, and others live that it has left.
-    pub(super) fn note_left(&mut self, index: usize) {
-        // From now on its output is read: what waits for its reader would never end.
+    /// Handles a task whose program has exited and left other processes running.
+    pub(super) fn on_leftovers(&mut self, index: usize) {
+        // Start reading output now. A process blocked on a full pipe would never exit.
         self.on_started(index, 0);
         let pid = self.run(index).map_or(0, |run| run.pid);
         let is_reaped = !self.by_pid.contains_key(&pid);
@@ -30,39 +31,40 @@ impl Supervisor {
         };
         if let Some(signal) = run.stop_signal.filter(|_| run.left.is_none() && !is_reaped) {
             run.left = Some(Instant::now());
-            let rest = procfs::descendants(run.pid);
+            let leftovers = procfs::descendants(run.pid);
             if run.terminating {
                 // A wrapper script died of the stop signal; its children get the remaining grace.
-                self.signal_all(&rest, signal);
+                self.signal_all(&leftovers, signal);
                 return;
             }
-            if !rest.is_empty() {
+            if !leftovers.is_empty() {
                 run.problem
-                    .get_or_insert((RunNote::LeftRunning.into(), told(&rest)));
+                    .get_or_insert((RunNote::LeftRunning.into(), told(&leftovers)));
             }
             self.kill(index);
         } else if run.stop_cause.is_none() && run.left.is_none() {
             run.left = Some(Instant::now());
             let id = run.id.clone();
-            self.set_timer(id, QUIET, TimerAction::Leftovers);
+            self.set_timer(id, POLL_INTERVAL, TimerAction::Leftovers);
         }
     }
 
-    /// Looks for them in tasks whose first processes may be forks, which tell nothing but that there is news.
-    pub(super) fn look_for_left(&mut self) {
+    /// Scans for leftovers in tasks whose init process may be a fork. Such a process signals only
+    /// that some state changed.
+    pub(super) fn scan_for_leftovers(&mut self) {
         let tasks = match self.init_binaries {
             Some(_) => self.job_slot_users.clone(),
             None => self.by_pid.values().copied().collect(),
         };
         for index in tasks {
             if matches!(self.table[index].state(), State::ExitedWithOrphans { .. }) {
-                self.note_left(index);
+                self.on_leftovers(index);
             }
         }
     }
 
-    /// Looks whether they have had their while.
-    pub(super) fn look_at_left(&mut self, index: usize) {
+    /// Stops the leftover processes if their grace period has ended.
+    pub(super) fn check_leftover_grace(&mut self, index: usize) {
         let Some(run) = self.run(index) else {
             return;
         };
@@ -70,32 +72,32 @@ impl Supervisor {
             return;
         };
         let (id, grace) = (run.id.clone(), Duration::from_millis(run.grace.0));
-        let left = grace.saturating_sub(since.elapsed());
-        if run.streams.iter().any(Option::is_some) && !left.is_zero() {
-            self.set_timer(id, left.min(QUIET), TimerAction::Leftovers);
+        let remaining = grace.saturating_sub(since.elapsed());
+        if run.streams.iter().any(Option::is_some) && !remaining.is_zero() {
+            self.set_timer(id, remaining.min(POLL_INTERVAL), TimerAction::Leftovers);
             return;
         }
-        let (pid, plain) = (run.pid, run.kind == RunKind::Unsandboxed);
-        let rest = match plain {
+        let (pid, unsandboxed) = (run.pid, run.kind == RunKind::Unsandboxed);
+        let leftovers = match unsandboxed {
             true => {
-                // Its number may be another's by now; that of its process group is not while somebody is in it.
-                let mut rest = [procfs::in_process_group(pid), orphans_of(run)].concat();
-                rest.sort_unstable();
-                rest.dedup();
-                rest
+                // The PID may have been reused, but a process group ID is not reused while it has members.
+                let mut leftovers = [procfs::in_process_group(pid), orphans_of(run)].concat();
+                leftovers.sort_unstable();
+                leftovers.dedup();
+                leftovers
             }
             false => procfs::descendants(pid),
         };
-        if rest.is_empty() {
-            // What only its control group holds ends with that.
-            if plain {
+        if leftovers.is_empty() {
+            // Processes found only through the cgroup are killed with it.
+            if unsandboxed {
                 self.set_timer(id, grace, TimerAction::Kill);
             }
             return;
         }
         run.problem
-            .get_or_insert((RunNote::LeftRunning.into(), told(&rest)));
-        for pid in rest {
+            .get_or_insert((RunNote::LeftRunning.into(), told(&leftovers)));
+        for pid in leftovers {
             let _ = process::kill(pid.cast_signed(), libc::SIGTERM);
         }
         self.set_timer(id, grace, TimerAction::Kill);
@@ -103,20 +105,23 @@ impl Supervisor {
 }
 
 /// Describes the processes that a program left running.
-pub fn told(rest: &[u32]) -> String {
-    let mut names: Vec<String> = rest.iter().filter_map(|pid| procfs::name(*pid)).collect();
+pub fn told(leftovers: &[u32]) -> String {
+    let mut names: Vec<String> = leftovers
+        .iter()
+        .filter_map(|pid| procfs::name(*pid))
+        .collect();
     names.sort();
     names.dedup();
-    if names.len() > NAMES {
-        names.truncate(NAMES);
+    if names.len() > NAMES_MAX {
+        names.truncate(NAMES_MAX);
         names.push("others".to_owned());
     }
-    let (many, they) = match rest.len() {
+    let (subject, verb) = match leftovers.len() {
         1 => ("a program".to_owned(), "was"),
         n => (format!("{n} programs"), "were"),
     };
     format!(
-        "{left} {many} running ({}), which {they} stopped: use `wait` in the script to wait for background processes",
+        "{left} {subject} running ({}), which {verb} stopped: use `wait` in the script to wait for background processes",
         names.join(", "),
         left = MessageMarker::LeftRunning
     )

@@ -78,7 +78,7 @@ pub fn add_limit_notes(
             format_size(limit)
         ));
     }
-    if let Some(detail) = run.thrashing.told() {
+    if let Some(detail) = run.thrashing.report_note() {
         report.add_detail(&detail);
     }
     add_process_limit_notes(report, run, outcome, pids);

@@ -12,7 +12,6 @@ mod disk;
 mod ending;
 mod event_delivery;
 mod freezing;
-mod holder;
 mod inside;
 mod journal;
 mod killing;
@@ -20,6 +19,7 @@ mod launch;
 mod leases;
 pub(crate) mod leftover_processes;
 mod limits;
+mod lock_holder;
 mod missing_program;
 mod oom_kills;
 mod orphan_reaper;
@@ -29,14 +29,15 @@ mod output_throttle;
 mod pausing;
 mod peers;
 mod plain;
-mod preparing;
+mod privileges;
 pub(crate) mod report;
 mod requests;
 mod returning;
 mod reuse;
-mod rights;
 mod run;
 mod scratch_reuse;
+mod self_test;
+mod setup_time;
 mod shared_limits;
 mod shortage;
 mod shutdown;
@@ -51,19 +52,18 @@ mod streams;
 mod survivors;
 mod thrashing;
 mod token;
-mod trial;
 mod waiting;
 mod write_blocking;
 
 pub use discovery::supervised_directories;
 pub use output::Segments as LogSegments;
-pub use rights::is_full_root;
+pub use privileges::is_full_root;
 pub use survivors::take_survivors;
 
 pub(crate) use bootstrap::{COMMAND, instance};
 pub(crate) use disk::{FILE_SIZE_MARGIN, available_bytes, file_count_limit};
-pub use holder::{moved_from, shared_service, still_runs};
-pub(crate) use rights::has_powers_over_files;
+pub use lock_holder::{has_running_work, moved_from, shared_service};
+pub(crate) use privileges::has_file_capabilities;
 pub(crate) use state::now;
 
 use std::ffi::OsString;
@@ -101,10 +101,13 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
     if args.peek().is_some_and(|a| a == "--probe") {
         crate::probe::print_and_exit();
     }
-    if args.next_if(|a| a == file_ops::WORD).is_some() {
+    if args.next_if(|a| a == file_ops::HELPER_FLAG).is_some() {
         file_ops::serve(&args.next().unwrap_or_default().to_string_lossy());
     }
-    if args.next_if(|a| a == crate::channel::WORD).is_some() {
+    if args
+        .next_if(|a| a == crate::channel::CHANNEL_FLAG)
+        .is_some()
+    {
         crate::channel::serve();
     }
     if args.next_if(|a| a == crate::launcher::FLAG).is_some() {
@@ -183,7 +186,7 @@ impl Supervisor {
         let mut events = Vec::with_capacity(EPOLL_EVENTS_MAX);
         loop {
             let events_before = self.events.len();
-            self.try_again();
+            self.retry_pending_starts();
             self.return_stuck();
             // Rejected launches add events that are sent at the end of the iteration, so epoll must not block.
             let more = self.launch_queued() || self.events.len() > events_before;
@@ -207,7 +210,7 @@ impl Supervisor {
             }
             self.resume_throttled(Instant::now());
             self.resume_background_output(Instant::now());
-            self.save_more(Instant::now());
+            self.flush_output_backlog(Instant::now());
             self.stop_if_dir_removed(Instant::now());
             self.poll_due_starts(Instant::now());
             self.fire_timers(Instant::now());
@@ -221,7 +224,7 @@ impl Supervisor {
             self.start_disk_scan(Instant::now());
             self.sample_due_cpus(Instant::now());
             self.publish_freed_cpus();
-            self.look_for_kills(Instant::now());
+            self.poll_oom_kills(Instant::now());
             self.stop_next_services();
             self.flush_events();
             if self.should_exit() {

@@ -9,22 +9,22 @@ use super::run::RunKind;
 use super::state::Supervisor;
 use crate::procfs;
 
-/// Between two looks. A task that is over sooner is looked at when it ends.
-const EACH: Duration = Duration::from_secs(1);
+/// Minimum time between checks. A shorter task is checked when it exits.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Looking takes at most one in this many parts of a processor's time.
-const SHARE: u32 = 100;
+/// The pause is at least this many times as long as the last check, which bounds its CPU use.
+const PAUSE_FACTOR: u32 = 100;
 
 impl Supervisor {
-    /// A task begins.
-    pub(super) fn watch_kills(&mut self) {
+    /// Schedules a check unless one is pending. Called when a task starts.
+    pub(super) fn schedule_oom_check(&mut self) {
         if self.oom_check_due.is_none() {
-            self.oom_check_due = Some(Instant::now() + EACH);
+            self.oom_check_due = Some(Instant::now() + POLL_INTERVAL);
         }
     }
 
-    /// Ends those in which a program was killed, and those that thrash.
-    pub(super) fn look_for_kills(&mut self, now: Instant) {
+    /// Stops tasks that had a process OOM-killed or are thrashing.
+    pub(super) fn poll_oom_kills(&mut self, now: Instant) {
         if self.oom_check_due.is_none_or(|due| due > now) {
             return;
         }
@@ -35,23 +35,24 @@ impl Supervisor {
         let tasks: Vec<_> = tasks.map(|(index, run)| (index, run.since)).collect();
         for (index, since) in &tasks {
             self.count_threads(*index);
-            if now.duration_since(*since) >= EACH
-                && (self.lacks_a_killed_one(*index) || self.is_thrashing(*index, now))
+            if now.duration_since(*since) >= POLL_INTERVAL
+                && (self.has_oom_victim(*index) || self.is_thrashing(*index, now))
             {
                 let grace = self.run(*index).map_or(prism_types::GRACE, |run| run.grace);
                 self.stop_run(*index, StopCause::OutOfMemory, grace);
             }
         }
-        let rest = EACH.max(now.elapsed() * SHARE);
-        self.oom_check_due = (!tasks.is_empty()).then(|| now + rest);
+        let pause = POLL_INTERVAL.max(now.elapsed() * PAUSE_FACTOR);
+        self.oom_check_due = (!tasks.is_empty()).then(|| now + pause);
     }
 
-    /// Without control groups nothing counts the processes that a task was refused, so the same looks note when it has all that it may.
+    /// Records whether a task has reached its process limit. Without cgroups, the kernel does not
+    /// count its failed forks.
     fn count_threads(&mut self, index: usize) {
-        let is_uncounted = self.driver.is_none();
+        let lacks_cgroups = self.driver.is_none();
         if let Some(run) = self
             .run(index)
-            .filter(|run| is_uncounted && run.kind == RunKind::Task)
+            .filter(|run| lacks_cgroups && run.kind == RunKind::Task)
         {
             let threads: u64 = procfs::descendants(run.pid)
                 .into_iter()
@@ -61,8 +62,8 @@ impl Supervisor {
         }
     }
 
-    /// Whether the kernel has killed a program for memory in a task that nothing ends yet.
-    pub(super) fn lacks_a_killed_one(&self, index: usize) -> bool {
+    /// Whether the kernel OOM-killed a process of a task that is not already stopping.
+    pub(super) fn has_oom_victim(&self, index: usize) -> bool {
         let run = self.runs.get(index).and_then(Option::as_ref);
         let run = run.filter(|run| matches!(run.kind, RunKind::Task | RunKind::Unsandboxed));
         let group = run

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use prism_faults::point;
-use prism_runtime::{RuntimeError, first_wanted, readers_file};
+use prism_runtime::{RuntimeError, min_reader_offset, readers_file};
 use prism_types::MessageMarker;
 
 use super::leases::boot_now;
@@ -415,7 +415,7 @@ impl Segments {
     fn reader_needs_before(&self, offset: u64) -> bool {
         let text = fs::read_to_string(self.dir.join(readers_file(self.name)));
         match text {
-            Ok(text) => first_wanted(&text, boot_now()).is_some_and(|first| first < offset),
+            Ok(text) => min_reader_offset(&text, boot_now()).is_some_and(|first| first < offset),
             Err(_) => self
                 .reader_deadline
                 .is_some_and(|until| Instant::now() < until),

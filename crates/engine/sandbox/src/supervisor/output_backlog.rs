@@ -13,81 +13,86 @@ use super::output::Segments;
 use super::run::{Run, RunKind};
 use super::state::Supervisor;
 
-/// How often it is tried again: when the disk is full, and when a reader is behind.
-const ROOM_AGAIN: Duration = Duration::from_secs(1);
-const READER_AGAIN: Duration = Duration::from_millis(5);
+/// Retry interval while the disk is full.
+const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
+const SLOW_READER_RETRY: Duration = Duration::from_millis(5);
 
-/// What waits.
+/// Output that could not be written yet.
 #[derive(Debug, Default)]
 pub struct OutputBacklog {
-    /// Runs that are over, with their reports.
-    over: Vec<(RunObservation, Vec<Segments>)>,
-    /// Streams of living runs, which are not read while much waits.
-    stuck: Vec<(usize, usize)>,
+    /// Finished runs, with their reports and unwritten output.
+    finished: Vec<(RunObservation, Vec<Segments>)>,
+    /// Streams of active runs. They are not read while their backlog is large.
+    blocked: Vec<(usize, usize)>,
     due: Option<Instant>,
 }
 
 impl OutputBacklog {
-    /// When it is tried again.
+    /// Returns the time of the next retry.
     pub fn due(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Sees to a stream again when there may be room, or its reader has come nearer.
+    /// Schedules a retry for a stream that is waiting for disk space or a slow reader.
     pub fn wait(&mut self, stream: (usize, usize), for_reader: bool) {
-        if !self.stuck.contains(&stream) {
-            self.stuck.push(stream);
+        if !self.blocked.contains(&stream) {
+            self.blocked.push(stream);
         }
-        self.look_again(for_reader);
+        self.schedule_retry(for_reader);
     }
 
-    fn look_again(&mut self, for_reader: bool) {
-        let pause = if for_reader { READER_AGAIN } else { ROOM_AGAIN };
+    fn schedule_retry(&mut self, for_reader: bool) {
+        let pause = if for_reader {
+            SLOW_READER_RETRY
+        } else {
+            DISK_FULL_RETRY
+        };
         let due = Instant::now() + pause;
         self.due = Some(self.due.map_or(due, |sooner| sooner.min(due)));
     }
 
     /// Whether a finished run still has output to write.
     pub fn contains(&self, id: &RunId) -> bool {
-        self.over.iter().any(|(run, _)| run.id == *id)
+        self.finished.iter().any(|(run, _)| run.id == *id)
     }
 
-    /// Those that are over, as whoever asks is to see them: their end is no news yet.
+    /// Lists the finished runs as still running, because their exits must not be reported yet.
     pub fn observed(&self) -> impl Iterator<Item = RunObservation> + '_ {
-        self.over.iter().map(|(run, _)| RunObservation {
+        self.finished.iter().map(|(run, _)| RunObservation {
             exited: None,
             ..run.clone()
         })
     }
 }
 
-/// Removes the files of a task that is over. They go once its end is told, and may be what fills the disk.
-pub(super) fn make_room(run: &Run) {
+/// Removes a finished task's files early. They would be removed once its exit is reported, and may
+/// be what fills the disk.
+pub(super) fn free_scratch_space(run: &Run) {
     let Some(dir) = &run.scratch else { return };
-    let own: &[&str] = match run.kind {
+    let removable: &[&str] = match run.kind {
         // An instance needs its files for the next launch.
         _ if run.is_instance() => &[],
         RunKind::Task => &["upper"],
-        // What it has put in the place of a volume is yet to be copied.
+        // Files written in place of a volume have not been copied yet.
         RunKind::Unsandboxed if dir.join(Volume::LINKS).exists() => &["tmp"],
         RunKind::Unsandboxed => &["tmp", "work"],
         _ => &[],
     };
-    for name in own {
-        let _then_it_waits =
-            std::fs::File::open(dir).and_then(|dir| remove_tree(dir, name.as_ref()));
+    for name in removable {
+        // On failure, the output keeps waiting for space.
+        let _ = std::fs::File::open(dir).and_then(|dir| remove_tree(dir, name.as_ref()));
     }
 }
 
 impl Supervisor {
-    /// Tells of a run that is over once its output is on the disk.
-    pub(super) fn tell_of(
+    /// Reports a finished run once its output is on disk.
+    pub(super) fn report_when_flushed(
         &mut self,
         run: RunObservation,
         start_error: StartErrorKind,
         unsaved: Vec<Segments>,
     ) {
-        let Some(run) = self.begins_later(run, start_error) else {
+        let Some(run) = self.filter_failed_start(run, start_error) else {
             return;
         };
         if unsaved.is_empty() {
@@ -100,38 +105,38 @@ impl Supervisor {
                 run.id
             ));
         }
-        self.backlog.over.push((run, unsaved));
-        self.backlog.look_again(for_reader);
+        self.backlog.finished.push((run, unsaved));
+        self.backlog.schedule_retry(for_reader);
     }
 
-    /// Tries again to write what waits.
-    pub(super) fn save_more(&mut self, now: Instant) {
+    /// Retries writing the backlog.
+    pub(super) fn flush_output_backlog(&mut self, now: Instant) {
         if self.backlog.due.is_none_or(|due| due > now) {
             return;
         }
         self.backlog.due = None;
-        for (mut run, mut segments) in std::mem::take(&mut self.backlog.over) {
+        for (mut run, mut segments) in std::mem::take(&mut self.backlog.finished) {
             segments.retain_mut(|segments| !segments.flush());
             if segments.is_empty() {
                 self.record_exit(run);
             } else {
                 run.pid = 0;
                 let for_reader = segments.iter().any(Segments::waits_for_reader);
-                self.backlog.over.push((run, segments));
-                self.backlog.look_again(for_reader);
+                self.backlog.finished.push((run, segments));
+                self.backlog.schedule_retry(for_reader);
             }
         }
-        for (index, n) in std::mem::take(&mut self.backlog.stuck) {
+        for (index, n) in std::mem::take(&mut self.backlog.blocked) {
             let run = self.runs[index].as_mut();
             let Some(stream) = run.and_then(|run| run.streams[n].as_mut()) else {
                 continue;
             };
             let saved = stream.flush();
-            let (stuck, for_reader) = (stream.is_blocked(), stream.waits_for_reader());
+            let (blocked, for_reader) = (stream.is_blocked(), stream.waits_for_reader());
             if !saved {
                 self.backlog.wait((index, n), for_reader);
             }
-            if !stuck {
+            if !blocked {
                 self.resume_stream((index, n), EventFlags::IN);
             }
         }

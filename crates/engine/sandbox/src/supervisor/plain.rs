@@ -13,7 +13,7 @@ use prism_sys::vfork::{Setup, VforkHandle, VforkStep};
 use prism_types::Bytes;
 
 use super::state::Supervisor;
-use crate::child::{self, ProcessLimits, Stdio, own_directory};
+use crate::child::{self, ProcessLimits, Stdio, unsandboxed_workdir};
 use crate::slots::Slot;
 
 /// Headroom in bytes, beyond the arguments, for what the kernel charges to the cgroup before the
@@ -83,7 +83,7 @@ impl Supervisor {
             return None;
         }
         // The program needs a higher OOM score than the server, but processes that share memory share one score.
-        if self.driver.is_none() && crate::oom_score::of_work().is_some() {
+        if self.driver.is_none() && crate::oom_score::workload_increment().is_some() {
             return None;
         }
         let relocated;
@@ -93,7 +93,7 @@ impl Supervisor {
                 dir,
                 bytes: Bytes(0),
             } => {
-                relocated = own_directory::make(dir, launch, program).ok()?;
+                relocated = unsandboxed_workdir::prepare(dir, launch, program).ok()?;
                 &relocated
             }
             Scratch::Disk { .. } => return None,

@@ -15,24 +15,24 @@ use crate::hints;
 
 impl Supervisor {
     /// How a run ended, what it used, and which limits it hit.
-    pub(super) fn report(&self, index: usize, run: &mut Run, ended: ChildExit) -> RunReport {
-        let told = self.table[index].state();
+    pub(super) fn report(&self, index: usize, run: &mut Run, child_exit: ChildExit) -> RunReport {
+        let state = self.table[index].state();
         let (outcome, limit) = (self.outcome(run), run.limits.memory.0);
         let (notes, detail) = run.problem.take().unwrap_or_default();
         let mut report = RunReport {
-            exit: exit_status(ended.status),
+            exit: exit_status(child_exit.status),
             cause: run.stop_cause.unwrap_or(StopCause::None),
             started: run.started,
             wall: Millis(u64::try_from(run.since.elapsed().as_millis()).unwrap_or(u64::MAX)),
-            cpu_us: ended.cpu_us.max(run.cpu_us_at_stop) + run.exec_cpu_us,
-            memory_peak: own_peak(outcome, ended.peak.max(run.exec_peak), limit),
+            cpu_us: child_exit.cpu_us.max(run.cpu_us_at_stop) + run.exec_cpu_us,
+            memory_peak: run_memory_peak(outcome, child_exit.peak.max(run.exec_peak), limit),
             stdout_bytes: run.stream_bytes[0],
             stderr_bytes: run.stream_bytes[1],
             detail,
             notes,
         };
         let mut largest = 0;
-        match told {
+        match state {
             State::Exited {
                 status,
                 cpu_us,
@@ -45,29 +45,29 @@ impl Supervisor {
             } => {
                 report.exit = exit_status(status);
                 report.cpu_us = cpu_us + run.exec_cpu_us;
-                report.memory_peak = own_peak(outcome, peak, limit);
+                report.memory_peak = run_memory_peak(outcome, peak, limit);
                 largest = peak;
             }
-            State::Failed(why) => {
+            State::Failed(reason) => {
                 report.exit = ExitStatus::Unknown;
                 report.cause = StopCause::StartFailed;
-                report.detail = why;
+                report.detail = reason;
                 report.notes = start_notes(self.table[index].failure_kind());
                 return report;
             }
             State::Preparing | State::Running(_) => {}
         }
         self.find_cause(&mut report, run, outcome);
-        let unhappy = report.exit != ExitStatus::Code(0);
-        let within = match run.kind {
+        let failed = report.exit != ExitStatus::Code(0);
+        let limit_owner = match run.kind {
             RunKind::Exec(parent) => self.runs[parent].as_ref().unwrap_or(run),
             _ => run,
         };
-        let (memory, pids) = (within.limits.memory.0, within.limits.pids);
+        let (memory, pids) = (limit_owner.limits.memory.0, limit_owner.limits.pids);
         let mut files = TmpfsUsage::new(self.table[index].fs_stats(), largest);
         files.in_memory |= run.kind == RunKind::Task && run.scratch.is_none();
-        if report.cause == StopCause::None && !unhappy && files.is_full() {
-            // A shell that outlives a program without room for its files ends well, with half of them.
+        if report.cause == StopCause::None && !failed && files.is_full() {
+            // A shell can exit with 0 after one of its programs ran out of tmpfs space and left incomplete files.
             report.cause = StopCause::OutOfMemory;
         }
         limits::add_limit_notes(
@@ -80,15 +80,15 @@ impl Supervisor {
         report
     }
 
-    /// Why a run ended that nothing here has ended.
+    /// Determines the stop cause of a run that the supervisor did not stop.
     fn find_cause(&self, report: &mut RunReport, run: &Run, outcome: CgroupOutcome) {
-        let unhappy = report.exit != ExitStatus::Code(0);
-        // A shell that outlives what the kernel killed ends well, without what that was to do. In a sandbox it may have been another
-        // program's.
-        let own = !matches!(run.kind, RunKind::Exec(_));
-        let killed = outcome.out_of_memory && (own || self.may_be_victim(run, report));
-        let lacked = killed || run.hits.lacked_memory(report.exit);
-        if report.cause == StopCause::None && lacked && (unhappy || own) {
+        let failed = report.exit != ExitStatus::Code(0);
+        // A shell can exit with 0 after one of its programs was OOM-killed. For an exec, the victim
+        // may have belonged to another command in the sandbox.
+        let is_top_level = !matches!(run.kind, RunKind::Exec(_));
+        let killed = outcome.out_of_memory && (is_top_level || self.may_be_victim(run, report));
+        let out_of_memory = killed || run.hits.was_out_of_memory(report.exit);
+        if report.cause == StopCause::None && out_of_memory && (failed || is_top_level) {
             report.cause = StopCause::OutOfMemory;
         }
         if report.cause == StopCause::None && run.phase == RunPhase::Starting {
@@ -96,19 +96,19 @@ impl Supervisor {
             report.replace_detail("killed during startup".into());
         }
         if report.cause == StopCause::None
-            && (unhappy || own)
-            && let Some(over) = run.disk.as_ref().and_then(DiskAccount::exceeded_message)
+            && (failed || is_top_level)
+            && let Some(message) = run.disk.as_ref().and_then(DiskAccount::exceeded_message)
         {
             report.cause = StopCause::DiskExceeded;
-            report.replace_detail(over);
+            report.replace_detail(message);
         }
-        let ends = [
+        let file_size_exits = [
             ExitStatus::Signal(libc::SIGXFSZ),
             ExitStatus::Code(128 + libc::SIGXFSZ),
         ];
         if report.cause == StopCause::None
             && run.kind == RunKind::Task
-            && ends.contains(&report.exit)
+            && file_size_exits.contains(&report.exit)
             && getrlimit(Resource::Fsize).current.is_none()
             && let Some(account) = &run.disk
         {
@@ -118,13 +118,13 @@ impl Supervisor {
 
         if run.kind == RunKind::Unsandboxed
             && report.detail.is_empty()
-            && let Some(why) = hints::of_status(report.exit, &self.home.dir)
+            && let Some(reason) = hints::noexec_hint(report.exit, &self.home.dir)
         {
-            report.add_note(RunNote::NoexecMount, &why);
+            report.add_note(RunNote::NoexecMount, &reason);
         }
     }
 
-    /// Whether a kill for memory in its sandbox may have met a program of this command: the kernel takes the largest.
+    /// Whether an OOM kill in the sandbox may have hit this exec. The kernel kills the largest process.
     pub(super) fn may_be_victim(&self, run: &Run, report: &RunReport) -> bool {
         let RunKind::Exec(parent) = run.kind else {
             return true;
@@ -179,11 +179,11 @@ pub fn start_notes(kind: StartErrorKind) -> RunNotes {
     }
 }
 
-/// The most memory that a run used, by its group and by the `largest` of its processes.
-fn own_peak(outcome: CgroupOutcome, largest: u64, limit: u64) -> u64 {
+/// Returns a run's peak memory use, from its cgroup and the peak of its `largest` process.
+fn run_memory_peak(outcome: CgroupOutcome, largest: u64, limit: u64) -> u64 {
     match outcome.peak {
         None => largest,
-        // There the kernel gives up what was inherited, and how much of it is not known.
+        // Near the limit, the kernel reclaims an unknown part of the inherited memory.
         Some(peak) if limit > 0 && peak >= limit - limit / 100 => peak,
         Some(peak) if outcome.inherited < 1 << 20 => peak,
         Some(peak) => peak

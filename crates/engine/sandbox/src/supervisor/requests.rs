@@ -132,7 +132,7 @@ impl Supervisor {
             Request::Launch(batch) => self.accept_launches(batch),
             Request::Exec(exec) => self.accept_exec(exec),
             Request::Stop { ids, grace } => {
-                self.give_back(&self.queue.awaiting_slot(&ids));
+                self.return_queued_tasks(&self.queue.awaiting_slot(&ids));
                 self.start_retries.stop(&ids);
                 self.cancel_deferred_execs(&ids);
                 self.stop(&ids, grace);

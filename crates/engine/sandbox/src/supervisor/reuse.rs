@@ -17,43 +17,44 @@ use crate::child::{self, SlotHandles, Stdio};
 use crate::slots::Slot;
 use crate::spawner::{self, SpawnFds, SpawnWork};
 
-/// How long one waits for its next task.
-const IDLE: Duration = Duration::from_millis(100);
+/// How long an idle sandbox waits for its next task.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// One with volumes takes no task after so long: their paths may lead elsewhere by then.
-const WITH_VOLUMES: Duration = Duration::from_secs(2);
+/// A sandbox with volumes accepts no tasks after this age, because the volume paths may resolve differently by then.
+const AGE_MAX_WITH_VOLUMES: Duration = Duration::from_secs(2);
 
-/// Descriptors that its first process needs.
-const OPEN_FILES: u32 = 64;
+/// File descriptors that the sandbox's init process needs.
+const INIT_OPEN_FILES: u32 = 64;
 
-/// One of them.
+/// A sandbox that runs several tasks in sequence.
 #[derive(Debug)]
 pub struct ReusableSandbox {
     pid: u32,
     socket: OwnedFd,
-    /// The namespace of its host name, from its second task on.
-    names: Option<OwnedFd>,
-    /// What it was built for, from which template, and when.
-    first: Launch,
+    /// The sandbox's UTS namespace, set from its second task on.
+    uts_namespace: Option<OwnedFd>,
+    /// The launch that the sandbox was built for.
+    first_launch: Launch,
     template: u64,
     built: Instant,
-    /// The processor time and the largest process of its earlier tasks, which the kernel counts at the end of its first process.
-    earlier: (u64, u64),
+    /// Total CPU time and peak process size of earlier tasks. The kernel includes them in the usage
+    /// reported when init exits.
+    earlier_usage: (u64, u64),
 }
 
-/// Those that have no task.
+/// Reusable sandboxes that have no task.
 #[derive(Debug, Default)]
 pub struct Pool {
-    /// Each with when it goes, in that order.
+    /// Idle sandboxes with their expiry times, earliest first.
     idle: Vec<(Box<ReusableSandbox>, Slot, Instant)>,
-    /// The slots of those that were killed, by their first process.
+    /// Slots of killed sandboxes, by init PID.
     dying: HashMap<u32, Slot>,
-    /// The namespace of this process's host name, if it may come back to that; looked for at need.
-    own_names: std::cell::OnceCell<Option<File>>,
+    /// This process's UTS namespace, if it is allowed to re-enter it. Opened lazily.
+    own_uts_namespace: std::cell::OnceCell<Option<File>>,
 }
 
 impl Pool {
-    /// When the next one goes.
+    /// Returns when the next idle sandbox expires.
     pub fn due(&self) -> Option<Instant> {
         self.idle.first().map(|(.., until)| *until)
     }
@@ -61,27 +62,30 @@ impl Pool {
 
 impl ReusableSandbox {
     /// Whether a new sandbox for this task would be built the same.
-    fn suits(&self, launch: &Launch) -> bool {
+    fn is_compatible(&self, launch: &Launch) -> bool {
         fn shape(it: &Launch) -> impl PartialEq {
             let job = it.id.as_task().map(|task| task.job);
             let cwd = it.program.as_ref().map(|program| &program.cwd);
             let mounts = (&it.image, &it.layers, &it.volumes, &it.scratch);
             (job, cwd, mounts, &it.limits)
         }
-        shape(&self.first) == shape(launch)
-            && (self.built.elapsed() < WITH_VOLUMES || launch.volumes.is_empty())
+        shape(&self.first_launch) == shape(launch)
+            && (self.built.elapsed() < AGE_MAX_WITH_VOLUMES || launch.volumes.is_empty())
     }
 
-    /// Notes what a task has used that is over.
-    pub fn count(&mut self, entry: &Entry) {
+    /// Adds the resource usage of a finished task.
+    pub fn record_usage(&mut self, entry: &Entry) {
         if let State::Exited { cpu_us, peak, .. } = entry.state() {
-            self.earlier = (self.earlier.0 + cpu_us, self.earlier.1.max(peak));
+            self.earlier_usage = (
+                self.earlier_usage.0 + cpu_us,
+                self.earlier_usage.1.max(peak),
+            );
         }
     }
 
-    /// The end of its first process, as that of the task that it had then. A peak below an earlier one is not known.
-    pub fn of_last_task(&self, ended: ChildExit, entry: &Entry) -> ChildExit {
-        let (cpu_us, peak) = self.earlier;
+    /// Converts the exit of init to the exit of its last task. A memory peak below that of an earlier task is unknown.
+    pub fn last_task_exit(&self, ended: ChildExit, entry: &Entry) -> ChildExit {
+        let (cpu_us, peak) = self.earlier_usage;
         ChildExit {
             pid: ended.pid,
             status: if entry.has_succeeded() {
@@ -94,8 +98,8 @@ impl ReusableSandbox {
         }
     }
 
-    /// Gives it a task; answers its first process.
-    pub fn order(&self, index: usize, launch: &Launch, stdio: &Stdio) -> io::Result<u32> {
+    /// Sends a task to the sandbox and returns the init PID.
+    pub fn send_task(&self, index: usize, launch: &Launch, stdio: &Stdio) -> io::Result<u32> {
         let (socket, work) = (self.socket.as_fd(), SpawnWork::First(0, launch));
         let sent = spawner::send_request(socket, index, work, &SpawnFds::default(), stdio);
         sent.ok_or(io::ErrorKind::FileTooLarge)?.map(|()| self.pid)
@@ -103,7 +107,8 @@ impl ReusableSandbox {
 }
 
 impl Supervisor {
-    /// Whether a task may run in one. Another attempt never does: it is to owe nothing to where the last one failed.
+    /// Whether a task may run in a reused sandbox. Retries never do, so that they inherit nothing
+    /// from the failed attempt.
     pub(super) fn may_reuse(&self, launch: &Launch) -> bool {
         child::skips_start_wakeup(launch) && launch.network.is_none() && launch.devices.is_empty()
             && launch.service.is_none()
@@ -117,17 +122,18 @@ impl Supervisor {
                 .as_ref()
                 .is_some_and(|it| !it.stdin && it.tty.is_none())
             && matches!(launch.scratch, Scratch::Memory { .. })
-            && !(1..OPEN_FILES).contains(&launch.limits.nofile)
-            // Its first process may have no power over the modes of files left when it writes these.
+            && !(1..INIT_OPEN_FILES).contains(&launch.limits.nofile)
+            // Init may no longer be able to override file permissions when it writes these files.
             && (self.user.is_none() || launch.files.is_empty() || launch.volumes.iter().all(|it| it.read_only))
             && !self.template.shares_proc
             && spawner::fits(launch)
-            && self.own_names().is_some()
+            && self.own_uts_namespace().is_some()
     }
 
-    fn own_names(&self) -> Option<&File> {
+    fn own_uts_namespace(&self) -> Option<&File> {
         let open = || {
-            // A normal user may enter only a namespace of its own making. Its plain programs, the launcher's, keep the host's.
+            // A non-root user can enter only namespaces that it created. Unsandboxed processes
+            // start from the launcher and stay in the host's.
             if self.launcher.is_some() {
                 process::unshare(self.proof, libc::CLONE_NEWUTS).ok()?;
             }
@@ -135,10 +141,10 @@ impl Supervisor {
             process::join(self.proof, own.as_fd(), libc::CLONE_NEWUTS).ok()?;
             Some(own)
         };
-        self.reusable.own_names.get_or_init(open).as_ref()
+        self.reusable.own_uts_namespace.get_or_init(open).as_ref()
     }
 
-    /// Makes one in a slot, and gives it its first task.
+    /// Creates a reusable sandbox in `slot` and sends it its first task.
     pub(super) fn build_reusable(
         &self,
         (index, launch): (usize, &Launch),
@@ -146,22 +152,23 @@ impl Supervisor {
         stdio: &Stdio,
     ) -> io::Result<(Box<ReusableSandbox>, u32)> {
         let kind = SocketType::SEQPACKET;
-        let (socket, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        let mut made = Box::new(ReusableSandbox {
+        let (socket, child_socket) =
+            socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
+        let mut sandbox = Box::new(ReusableSandbox {
             pid: 0,
             socket,
-            names: None,
-            first: launch.clone(),
+            uts_namespace: None,
+            first_launch: launch.clone(),
             template: self.template.number,
             built: Instant::now(),
-            earlier: (0, 0),
+            earlier_usage: (0, 0),
         });
-        made.order(index, launch, stdio)?;
+        sandbox.send_task(index, launch, stdio)?;
         let driver = self.driver.as_deref();
         let flags = u64::from(libc::CLONE_NEWPID.cast_unsigned());
         let Fork::Parent(pid) = process::fork(self.proof, flags, SpawnFds::of(driver, slot).into)?
         else {
-            let tasks = (theirs, &self.table[..MAX_RUNS]);
+            let tasks = (child_socket, &self.table[..MAX_RUNS]);
             child::reused::init(
                 &self.context(index),
                 &SlotHandles::of(driver, slot),
@@ -169,20 +176,27 @@ impl Supervisor {
                 tasks,
             )
         };
-        made.pid = pid;
-        Ok((made, pid))
+        sandbox.pid = pid;
+        Ok((sandbox, pid))
     }
 
-    /// One that waits and suits a task, made ready for it.
+    /// Takes a matching idle sandbox and resets it for the task.
     pub(super) fn take_reusable(
         &mut self,
         launch: &Launch,
     ) -> Option<(Box<ReusableSandbox>, Slot)> {
-        let suits = |it: &ReusableSandbox| it.template == self.template.number && it.suits(launch);
-        let at = self.reusable.idle.iter().position(|(it, ..)| suits(it))?;
+        let is_compatible =
+            |it: &ReusableSandbox| it.template == self.template.number && it.is_compatible(launch);
+        let at = self
+            .reusable
+            .idle
+            .iter()
+            .position(|(it, ..)| is_compatible(it))?;
         let (mut found, mut slot, _) = self.reusable.idle.remove(at);
         if slot.reset_for_reuse(self.driver.as_deref(), &launch.limits)
-            && self.rename(&mut found, &launch.hostname).is_ok()
+            && self
+                .set_sandbox_hostname(&mut found, &launch.hostname)
+                .is_ok()
         {
             return Some((found, slot));
         }
@@ -190,25 +204,25 @@ impl Supervisor {
         None
     }
 
-    fn rename(&self, sandbox: &mut ReusableSandbox, name: &str) -> io::Result<()> {
-        if sandbox.names.is_none() {
-            sandbox.names = stdio::receive_fd(sandbox.socket.as_fd())?;
+    fn set_sandbox_hostname(&self, sandbox: &mut ReusableSandbox, name: &str) -> io::Result<()> {
+        if sandbox.uts_namespace.is_none() {
+            sandbox.uts_namespace = stdio::receive_fd(sandbox.socket.as_fd())?;
         }
-        let both = sandbox.names.as_ref().zip(self.own_names());
-        let (theirs, own) = both.ok_or(io::ErrorKind::NotFound)?;
-        process::join(self.proof, theirs.as_fd(), libc::CLONE_NEWUTS)?;
-        let named = mounts::set_hostname(name);
-        process::join(self.proof, own.as_fd(), libc::CLONE_NEWUTS).and(named)
+        let both = sandbox.uts_namespace.as_ref().zip(self.own_uts_namespace());
+        let (target, own) = both.ok_or(io::ErrorKind::NotFound)?;
+        process::join(self.proof, target.as_fd(), libc::CLONE_NEWUTS)?;
+        let result = mounts::set_hostname(name);
+        process::join(self.proof, own.as_fd(), libc::CLONE_NEWUTS).and(result)
     }
 
-    /// A task's program is over and its first process stays, so no exit will tell of that.
+    /// Finishes a task whose program has exited. Init stays alive, so no child exit reports this.
     pub(super) fn finish_in_reusable(&mut self, index: usize) {
         let Some(run) = self.run(index) else {
             return;
         };
         let pid = run.pid;
         if run.stop_cause.is_some() {
-            // Signals for it may be on their way, which must not meet the next.
+            // Signals for this task may be in flight and must not hit the next one.
             return self.kill(index);
         }
         self.by_pid.remove(&pid);
@@ -224,20 +238,20 @@ impl Supervisor {
         );
     }
 
-    /// Keeps one for the next task.
+    /// Returns a sandbox to the idle pool.
     pub(super) fn keep_reusable(&mut self, sandbox: Box<ReusableSandbox>, slot: Slot) {
         self.reusable
             .idle
-            .push((sandbox, slot, Instant::now() + IDLE));
+            .push((sandbox, slot, Instant::now() + IDLE_TIMEOUT));
     }
 
-    /// Ends one that has no task.
+    /// Kills an idle sandbox.
     pub(super) fn retire(&mut self, sandbox: &ReusableSandbox, slot: Slot) {
         self.signal_all(&[sandbox.pid], libc::SIGKILL);
         self.reusable.dying.insert(sandbox.pid, slot);
     }
 
-    /// Ends those that have waited in vain.
+    /// Kills sandboxes whose idle timeout has expired.
     pub(super) fn retire_idle(&mut self, now: Instant) {
         while self.reusable.due().is_some_and(|due| due <= now) {
             let (sandbox, slot, _) = self.reusable.idle.remove(0);
@@ -245,9 +259,9 @@ impl Supervisor {
         }
     }
 
-    /// Ends all, and waits until their slots are free.
+    /// Kills all idle sandboxes and waits until their slots are free.
     pub(super) fn clear_reusable(&mut self) {
-        self.retire_idle(Instant::now() + IDLE);
+        self.retire_idle(Instant::now() + IDLE_TIMEOUT);
         for (pid, slot) in std::mem::take(&mut self.reusable.dying) {
             let _ = process::reap(Some(pid), true);
             self.may_exit_soon.remove(&pid);
@@ -255,8 +269,8 @@ impl Supervisor {
         }
     }
 
-    /// A child has ended: says whether it was the first process of one without a task.
-    pub(super) fn reusable_ended(&mut self, pid: u32) -> bool {
+    /// Handles a child's exit. Returns whether the child was the init process of a pooled sandbox.
+    pub(super) fn on_pooled_init_exit(&mut self, pid: u32) -> bool {
         let Pool { idle, dying, .. } = &mut self.reusable;
         let at = idle.iter().position(|(it, ..)| it.pid == pid);
         let slot = dying.remove(&pid).or_else(|| Some(idle.remove(at?).1));

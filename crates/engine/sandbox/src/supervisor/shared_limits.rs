@@ -10,34 +10,34 @@ use crate::cgroup::SharedLimit;
 /// The limits of the container, service or login that the supervisor is in.
 #[derive(Debug)]
 pub struct SharedLimits {
-    /// Only where runs have no groups.
+    /// Set only if runs have no cgroups of their own.
     memory: Option<SharedLimit>,
     processes: SharedLimit,
 }
 
-/// What was counted while a run was live.
+/// The shared limits that were hit while a run was active.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LimitHits {
-    /// Whether the kernel killed a program for memory: its own, another run's, or one that is none of Prism's.
+    /// Whether the kernel OOM-killed any process: of this run, of another run, or outside Prism.
     pub killed: bool,
-    refused: bool,
+    fork_failed: bool,
 }
 
 impl LimitHits {
-    /// Whether a run that ended so lacked memory.
-    pub fn lacked_memory(self, exit: ExitStatus) -> bool {
-        // A shell tells of a killed program by its own status.
+    /// Whether a run with this exit status ran out of memory.
+    pub fn was_out_of_memory(self, exit: ExitStatus) -> bool {
+        // A shell reports a child killed by `SIGKILL` as status 137.
         let by_kill = [ExitStatus::Signal(9), ExitStatus::Code(137)].contains(&exit);
         self.killed && by_kill
     }
 }
 
 impl SharedLimits {
-    pub fn find(are_grouped: bool) -> Self {
+    pub fn find(has_cgroups: bool) -> Self {
         Self {
-            memory: (!are_grouped).then(SharedLimit::memory),
-            processes: match are_grouped {
-                true => SharedLimit::processes_above(),
+            memory: (!has_cgroups).then(SharedLimit::memory),
+            processes: match has_cgroups {
+                true => SharedLimit::ancestor_processes(),
                 false => SharedLimit::processes(),
             },
         }
@@ -45,34 +45,34 @@ impl SharedLimits {
 
     /// Adds the shared limits that were hit to a report.
     pub fn add_notes(hits: LimitHits, report: &mut RunReport) {
-        let whose = || match crate::in_container() {
+        let scope = || match crate::in_container() {
             true => "this container",
             false => "this account or service",
         };
         if hits.killed {
-            // As it is now: a container's can be changed.
+            // Read the limit again, because a container's limit can change.
             let memory = match SharedLimit::memory().limit {
                 Some(limit) => format!(
                     "the {} of memory available to {}",
                     format_size(limit),
-                    whose()
+                    scope()
                 ),
                 None => "the node's memory".to_owned(),
             };
-            let why = match report.cause {
+            let message = match report.cause {
                 StopCause::OutOfMemory => format!("{memory} {}", MessageMarker::SharedMemoryLimit),
                 _ => format!(
                     "{memory} ran out and the kernel killed a process; if it belonged to this run, some results {may_be_missing}",
                     may_be_missing = MessageMarker::MaybeMissing
                 ),
             };
-            report.add_note(RunNote::SharedMemoryLimit, &why);
+            report.add_note(RunNote::SharedMemoryLimit, &message);
             if report.cause != StopCause::OutOfMemory {
                 report.notes.insert(RunNote::MaybeMissing);
             }
         }
         let failed = report.exit != ExitStatus::Code(0);
-        if hits.refused
+        if hits.fork_failed
             && failed
             && let Some(limit) = SharedLimit::processes().limit
         {
@@ -80,27 +80,28 @@ impl SharedLimits {
                 true => MessageMarker::ContainerLimit.to_string(),
                 false => format!("account {}", MessageMarker::AccountLimit),
             };
-            let why = format!(
+            let message = format!(
                 "the limit of {limit} {} for this {was_hit}",
                 MessageMarker::AnyProcessLimit
             );
-            report.add_note(RunNote::SharedProcessLimit, &why);
+            report.add_note(RunNote::SharedProcessLimit, &message);
         }
     }
 }
 
 impl Supervisor {
-    /// Notes what was counted since the last time. Called before a run begins or ends, so that the same runs were live all that time.
-    pub(super) fn note_shared_hits(&mut self) {
+    /// Attributes limit hits since the last call to all active runs. Called before any run starts
+    /// or exits, so that the same runs were active throughout.
+    pub(super) fn record_shared_limit_hits(&mut self) {
         let shared = &mut self.shared_limits;
-        let killed = shared.memory.as_mut().is_some_and(SharedLimit::was_hit);
-        let refused = shared.processes.was_hit();
-        if !killed && !refused {
+        let oom_killed = shared.memory.as_mut().is_some_and(SharedLimit::was_hit);
+        let fork_failed = shared.processes.was_hit();
+        if !oom_killed && !fork_failed {
             return;
         }
         for run in self.runs.iter_mut().flatten() {
-            run.hits.killed |= killed;
-            run.hits.refused |= refused;
+            run.hits.killed |= oom_killed;
+            run.hits.fork_failed |= fork_failed;
         }
     }
 }

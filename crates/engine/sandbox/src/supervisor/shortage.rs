@@ -17,27 +17,28 @@ use crate::hints;
 /// Delays between attempts to start runs during a shortage.
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
 
-/// How long it is tried while nothing here runs that will end: others of this account or machine may make room.
-pub(super) const ALONE: Duration = Duration::from_secs(3);
+/// How long to keep retrying when no run here will exit and free resources. Other processes on the
+/// host may still free some.
+pub(super) const SHORTAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What is told of a run that was to end before it began.
+/// Report detail for a run that was stopped before it started.
 pub(super) const NOT_STARTED: &str = "stopped before it started";
 
-/// What was asked for and has not begun.
+/// A requested run that has not started yet.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly every value is a launch")]
 pub enum PendingStart {
-    /// A run.
+    /// A task or instance to launch.
     Launch(Launch),
-    /// A program in a sandbox, and how many processes that was refused before.
+    /// A command for a sandbox, with the sandbox's count of failed forks before this attempt.
     Exec(Exec, u64),
-    /// It was to end before it began.
+    /// The run was stopped before it started.
     Stopped,
-    /// It is not to begin, and goes back to the daemon.
+    /// The run will not start and is being returned to the daemon.
     Returned,
 }
 
-/// What there is too little of.
+/// The resource that ran out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScarceResource {
     /// Processes and threads.
@@ -51,227 +52,231 @@ pub enum ScarceResource {
 }
 
 impl ScarceResource {
-    /// What a failure was for want of, by the kernel's number in its text, which may come from another process.
-    fn of(kind: StartErrorKind, why: &str) -> Option<Self> {
-        let (_, number) = why.rsplit_once("(os error ")?;
-        match number.split(')').next()?.parse().ok()? {
+    /// Identifies the exhausted resource from the errno in an error message. The error may come
+    /// from another process, as text.
+    fn from_error(kind: StartErrorKind, message: &str) -> Option<Self> {
+        let (_, errno) = message.rsplit_once("(os error ")?;
+        match errno.split(')').next()?.parse().ok()? {
             libc::EAGAIN => Some(Self::Processes),
             libc::EMFILE | libc::ENFILE => Some(Self::Files),
             libc::ENOMEM => Some(Self::Memory),
-            // Elsewhere it is a disk that is full.
+            // In any other step, `ENOSPC` means a full disk.
             libc::ENOSPC if kind == StartErrorKind::Namespaces => Some(Self::Namespaces),
             _ => None,
         }
     }
 }
 
-/// What is on its way, and when it is tried again.
+/// Pending starts and their retry schedule.
 #[derive(Debug, Default)]
 pub struct StartRetries {
-    asked: HashMap<RunId, PendingStart>,
-    /// Nothing begins before.
-    again: Option<Instant>,
-    pause: Duration,
-    /// Whether programs for sandboxes wait too.
-    programs: bool,
-    /// Since when nothing else runs that could make room.
-    alone: Option<Instant>,
+    pending: HashMap<RunId, PendingStart>,
+    /// No run starts before this time.
+    retry_at: Option<Instant>,
+    backoff: Duration,
+    /// Whether sandbox commands are also waiting for the retry.
+    has_deferred_execs: bool,
+    /// Start of the period with no other run that could free resources.
+    idle_since: Option<Instant>,
 }
 
 impl StartRetries {
-    /// Keeps what is on its way, until it has begun.
-    pub fn keep(&mut self, id: RunId, asked: PendingStart) {
-        self.asked.insert(id, asked);
+    /// Stores a request until its run has started.
+    pub fn insert(&mut self, id: RunId, pending: PendingStart) {
+        self.pending.insert(id, pending);
     }
 
-    /// Something has begun.
-    pub fn has_begun(&mut self, id: &RunId) {
-        self.asked.remove(id);
-        self.pause = Duration::ZERO;
-        self.alone = None;
+    /// Forgets a run that has started and resets the backoff.
+    pub fn mark_started(&mut self, id: &RunId) {
+        self.pending.remove(id);
+        self.backoff = Duration::ZERO;
+        self.idle_since = None;
     }
 
-    /// What is to end does not begin again.
+    /// Marks runs as stopped so that they are not retried.
     pub fn stop(&mut self, ids: &[RunId]) {
         for id in ids {
             if !self.is_returned(id)
-                && let Some(asked) = self.asked.get_mut(id)
+                && let Some(pending) = self.pending.get_mut(id)
             {
-                *asked = PendingStart::Stopped;
+                *pending = PendingStart::Stopped;
             }
         }
     }
 
-    /// A launch that has not begun is to go back; false if it is to end, or going already.
-    pub fn take_back(&mut self, id: &RunId) -> bool {
-        let asked = self.asked.get_mut(id);
-        let launch = asked.filter(|asked| matches!(asked, PendingStart::Launch(_)));
+    /// Marks a pending launch for return to the daemon. Returns false if it is already stopped or being returned.
+    pub fn mark_returned(&mut self, id: &RunId) -> bool {
+        let pending = self.pending.get_mut(id);
+        let launch = pending.filter(|pending| matches!(pending, PendingStart::Launch(_)));
         launch
-            .map(|asked| *asked = PendingStart::Returned)
+            .map(|pending| *pending = PendingStart::Returned)
             .is_some()
     }
 
-    /// Whether it is going back.
+    /// Whether the run is being returned to the daemon.
     pub fn is_returned(&self, id: &RunId) -> bool {
-        matches!(self.asked.get(id), Some(PendingStart::Returned))
+        matches!(self.pending.get(id), Some(PendingStart::Returned))
     }
 
-    /// When it is tried again.
+    /// Returns the time of the next retry.
     pub fn due(&self) -> Option<Instant> {
-        self.again
+        self.retry_at
     }
 }
 
 impl Supervisor {
-    /// Whether another run may begin now.
-    pub(super) fn may_begin(&mut self) -> bool {
-        if self.start_retries.again.is_none() {
-            self.start_retries.again = self.take_room(Instant::now()).err();
+    /// Whether another run may start now.
+    pub(super) fn may_start_run(&mut self) -> bool {
+        if self.start_retries.retry_at.is_none() {
+            self.start_retries.retry_at = self.reserve_start_capacity(Instant::now()).err();
         }
-        self.start_retries.again.is_none()
+        self.start_retries.retry_at.is_none()
     }
 
-    /// Whether something runs that will end by itself, as instances do not.
-    pub(super) fn will_give_back(&self) -> bool {
+    /// Whether any active run will exit by itself and free its resources. Instances do not.
+    pub(super) fn will_free_resources(&self) -> bool {
         self.by_id.values().any(|index| {
             let run = self.runs[*index].as_ref();
             run.is_some_and(|run| run.phase == RunPhase::Running && !run.is_instance())
         })
     }
 
-    /// Whether a start that failed for want of something is to be tried again.
-    fn waits(&mut self) -> bool {
+    /// Schedules a retry after a resource shortage. Returns false if the start should fail instead.
+    fn should_retry_start(&mut self) -> bool {
         let now = Instant::now();
-        let others = self.will_give_back();
+        let has_other_runs = self.will_free_resources();
         let shortage = &mut self.start_retries;
-        if others {
-            shortage.alone = None;
+        if has_other_runs {
+            shortage.idle_since = None;
         }
-        let since = self.capacity.none_since.unwrap_or(now);
-        let since = *shortage.alone.get_or_insert(since);
-        let waits = !self.stopping && (others || now.duration_since(since) < ALONE);
-        if waits {
-            shortage.pause = RETRY_BACKOFF.after(shortage.pause);
-            shortage.again = Some(now + shortage.pause);
+        let since = self.capacity.exhausted_since.unwrap_or(now);
+        let since = *shortage.idle_since.get_or_insert(since);
+        let should_retry_start =
+            !self.stopping && (has_other_runs || now.duration_since(since) < SHORTAGE_TIMEOUT);
+        if should_retry_start {
+            shortage.backoff = RETRY_BACKOFF.after(shortage.backoff);
+            shortage.retry_at = Some(now + shortage.backoff);
         }
-        waits
+        should_retry_start
     }
 
-    /// A launch failed before it had a process.
-    pub(super) fn not_launched(&mut self, launch: Launch, held: bool, why: String) {
-        let lack = ScarceResource::of(StartErrorKind::Other, &why);
-        if lack == Some(ScarceResource::Files) {
-            // Those that are ready for others have some.
+    /// Retries or fails a launch whose process could not be created.
+    pub(super) fn on_launch_error(&mut self, launch: Launch, held: bool, message: String) {
+        let resource = ScarceResource::from_error(StartErrorKind::Other, &message);
+        if resource == Some(ScarceResource::Files) {
+            // Pooled slots hold file descriptors.
             self.slots.clear(self.driver.as_deref());
         }
-        if lack.is_some() && self.waits() {
+        if resource.is_some() && self.should_retry_start() {
             return self.queue.put_back(launch, held);
         }
         self.queue.finish(&launch.id);
         self.release_held_tasks();
-        let mut report = RunReport::not_started(now(), why);
-        if let Some(lack) = lack {
-            self.explain_shortage(lack, &mut report);
+        let mut report = RunReport::not_started(now(), message);
+        if let Some(resource) = resource {
+            self.explain_shortage(resource, &mut report);
         }
         self.reject(launch.id.clone(), launch.logs, report);
         self.start_deferred_execs(launch.id);
     }
 
-    /// A program for a sandbox failed before it had a process.
-    pub(super) fn not_executed(&mut self, exec: Exec, why: String) {
-        let lack = ScarceResource::of(StartErrorKind::Other, &why);
-        if lack.is_some() && self.waits() {
-            self.start_retries.programs = true;
+    /// Retries or fails a sandbox command whose process could not be created.
+    pub(super) fn on_exec_error(&mut self, exec: Exec, message: String) {
+        let resource = ScarceResource::from_error(StartErrorKind::Other, &message);
+        if resource.is_some() && self.should_retry_start() {
+            self.start_retries.has_deferred_execs = true;
             return self.deferred_execs.push(exec);
         }
-        let mut report = RunReport::not_started(now(), why);
-        if let Some(lack) = lack {
-            self.explain_shortage(lack, &mut report);
+        let mut report = RunReport::not_started(now(), message);
+        if let Some(resource) = resource {
+            self.explain_shortage(resource, &mut report);
         }
         self.reject(exec.id, exec.logs, report);
     }
 
-    /// Lets what waits be tried again, if that is due: programs for sandboxes here, runs by [`Supervisor::launch_queued`].
-    pub(super) fn try_again(&mut self) {
+    /// Ends the backoff when it is due and retries deferred commands. [`Supervisor::launch_queued`] retries launches.
+    pub(super) fn retry_pending_starts(&mut self) {
         if self
             .start_retries
-            .again
-            .is_some_and(|again| again > Instant::now())
+            .retry_at
+            .is_some_and(|retry_at| retry_at > Instant::now())
         {
             return;
         }
-        self.start_retries.again = None;
-        if std::mem::take(&mut self.start_retries.programs) {
+        self.start_retries.retry_at = None;
+        if std::mem::take(&mut self.start_retries.has_deferred_execs) {
             for exec in std::mem::take(&mut self.deferred_execs) {
                 self.accept_exec(exec);
             }
         }
     }
 
-    /// Looks at what is over before it is told: `None` if it never began, and is to begin later or goes back to the daemon.
-    pub(super) fn begins_later(
+    /// Inspects an exit before it is reported. Returns `None` if the run never started and is
+    /// requeued or returned to the daemon.
+    pub(super) fn filter_failed_start(
         &mut self,
-        mut over: RunObservation,
+        mut finished: RunObservation,
         kind: StartErrorKind,
     ) -> Option<RunObservation> {
-        let asked = self.start_retries.asked.remove(&over.id);
-        if matches!(asked, Some(PendingStart::Returned)) {
-            self.tell_returned(over.id);
+        let pending = self.start_retries.pending.remove(&finished.id);
+        if matches!(pending, Some(PendingStart::Returned)) {
+            self.notify_returned(finished.id);
             return None;
         }
-        let Some(report) = &mut over.exited else {
-            return Some(over);
+        let Some(report) = &mut finished.exited else {
+            return Some(finished);
         };
         if report.cause != StopCause::StartFailed {
-            self.start_retries.again = None;
-            return Some(over);
+            self.start_retries.retry_at = None;
+            return Some(finished);
         }
-        let Some(asked) = asked else {
-            return Some(over);
+        let Some(pending) = pending else {
+            return Some(finished);
         };
-        // Memory and files of its own are a child's own limits.
-        let lack = ScarceResource::of(kind, &report.detail).filter(|lack| match lack {
-            ScarceResource::Processes | ScarceResource::Namespaces => true,
-            ScarceResource::Files | ScarceResource::Memory => false,
-        });
-        let Some(lack) = lack else {
+        // In the child, memory and descriptor errors come from the run's own limits.
+        let resource =
+            ScarceResource::from_error(kind, &report.detail).filter(|resource| match resource {
+                ScarceResource::Processes | ScarceResource::Namespaces => true,
+                ScarceResource::Files | ScarceResource::Memory => false,
+            });
+        let Some(resource) = resource else {
             if kind == StartErrorKind::ProgramAbsent
-                && let Some(why) = missing_program::explained(&asked, &report.detail)
+                && let Some(message) = missing_program::add_advice(&pending, &report.detail)
             {
-                report.detail = why;
+                report.detail = message;
             }
-            return Some(over);
+            return Some(finished);
         };
-        if matches!(asked, PendingStart::Stopped) {
+        if matches!(pending, PendingStart::Stopped) {
             report.cause = StopCause::Requested;
             report.replace_detail(NOT_STARTED.to_owned());
-            return Some(over);
+            return Some(finished);
         }
-        if self.is_at_own_limit(&asked) {
+        if self.is_at_own_limit(&pending) {
             report.notes.insert(RunNote::StartProcessLimit);
             report.detail = format!(
                 "{}: this sandbox has reached its limit of {processes}; stop some, or create a sandbox with a higher `pids` limit",
-                step_of(&report.detail),
+                failed_step(&report.detail),
                 processes = MessageMarker::AnyProcessLimit
             );
-            return Some(over);
+            return Some(finished);
         }
-        let in_time = match &asked {
+        let lease_valid = match &pending {
             PendingStart::Launch(launch) => {
                 launch.lease.is_none() || self.leases.contains(&launch.id)
             }
             PendingStart::Exec(..) | PendingStart::Stopped | PendingStart::Returned => true,
         };
-        if !in_time || !self.waits() {
-            self.explain_shortage(lack, report);
-            return Some(over);
+        if !lease_valid || !self.should_retry_start() {
+            self.explain_shortage(resource, report);
+            return Some(finished);
         }
-        // Its time is to run from its next beginning.
-        self.timers.retain(|timer| timer.0.1 != over.id);
-        match asked {
+        // The timeout restarts with the next attempt.
+        self.timers.retain(|timer| timer.0.1 != finished.id);
+        match pending {
             PendingStart::Launch(launch) => self.queue.push_first(launch),
             PendingStart::Exec(exec, _) => {
-                self.start_retries.programs = true;
+                self.start_retries.has_deferred_execs = true;
                 self.deferred_execs.push(exec);
             }
             PendingStart::Stopped | PendingStart::Returned => {}
@@ -279,9 +284,9 @@ impl Supervisor {
         None
     }
 
-    /// Whether it was its sandbox that allowed no more processes.
-    fn is_at_own_limit(&self, asked: &PendingStart) -> bool {
-        let PendingStart::Exec(exec, before) = asked else {
+    /// Whether a command failed to start because of its sandbox's process limit.
+    fn is_at_own_limit(&self, pending: &PendingStart) -> bool {
+        let PendingStart::Exec(exec, before) = pending else {
             return false;
         };
         let sandbox = self.by_id.get(&exec.inside);
@@ -291,12 +296,12 @@ impl Supervisor {
         grouped.is_some_and(|(driver, group)| driver.pids_rejected(group) > *before)
     }
 
-    /// The reason of what is not tried again: whose limit it is, and what to do.
-    fn explain_shortage(&self, lack: ScarceResource, report: &mut RunReport) {
-        let limit = match lack {
-            ScarceResource::Processes => match self.most_processes() {
-                Some(most) if self.processes().0 >= most - most / 4 => format!(
-                    "this account has reached its limit of {most} {processes} (`ulimit -u`); stop some, or raise the limit",
+    /// Explains in `report` which limit caused a permanent failure and how to fix it.
+    fn explain_shortage(&self, resource: ScarceResource, report: &mut RunReport) {
+        let limit = match resource {
+            ScarceResource::Processes => match self.account_process_limit() {
+                Some(max) if self.processes().0 >= max - max / 4 => format!(
+                    "this account has reached its limit of {max} {processes} (`ulimit -u`); stop some, or raise the limit",
                     processes = MessageMarker::AnyProcessLimit
                 ),
                 _ => format!(
@@ -306,23 +311,23 @@ impl Supervisor {
                 ),
             },
             ScarceResource::Files => {
-                let most = getrlimit(Resource::Nofile).current;
-                let most = most.map_or_else(String::new, |most| format!("{most} "));
-                format!("the limit of {most}open files was reached (`ulimit -n`); raise the limit")
+                let max = getrlimit(Resource::Nofile).current;
+                let max = max.map_or_else(String::new, |max| format!("{max} "));
+                format!("the limit of {max}open files was reached (`ulimit -n`); raise the limit")
             }
             ScarceResource::Memory => "this node does not have enough free memory".to_owned(),
             ScarceResource::Namespaces => hints::NO_MORE_NAMESPACES.to_owned(),
         };
-        report.detail = format!("{}: {limit}", step_of(&report.detail));
-        if lack == ScarceResource::Processes {
+        report.detail = format!("{}: {limit}", failed_step(&report.detail));
+        if resource == ScarceResource::Processes {
             report.notes.insert(RunNote::StartProcessLimit);
         }
     }
 }
 
-/// What failed, without the kernel's word for it.
-fn step_of(why: &str) -> &str {
-    why.rsplit_once(": ").map_or(why, |(step, _)| step)
+/// Returns the failed step from an error message, without the OS error text.
+fn failed_step(message: &str) -> &str {
+    message.rsplit_once(": ").map_or(message, |(step, _)| step)
 }
 
 #[cfg(test)]
@@ -330,14 +335,14 @@ mod tests {
     use super::{ScarceResource, StartErrorKind};
 
     #[test]
-    fn only_what_others_give_back_is_waited_for() {
-        let of = |error, kind| {
-            ScarceResource::of(
+    fn only_resource_exhaustion_is_retryable() {
+        let classify = |error, kind| {
+            ScarceResource::from_error(
                 kind,
                 &format!("any step: {}", std::io::Error::from_raw_os_error(error)),
             )
         };
-        for (error, lack) in [
+        for (error, resource) in [
             (libc::EAGAIN, Some(ScarceResource::Processes)),
             (libc::EMFILE, Some(ScarceResource::Files)),
             (libc::ENFILE, Some(ScarceResource::Files)),
@@ -345,11 +350,11 @@ mod tests {
             (libc::ENOSPC, Some(ScarceResource::Namespaces)),
             (libc::EPERM, None),
         ] {
-            assert_eq!(of(error, StartErrorKind::Namespaces), lack);
+            assert_eq!(classify(error, StartErrorKind::Namespaces), resource);
         }
-        assert_eq!(of(libc::ENOSPC, StartErrorKind::Other), None);
+        assert_eq!(classify(libc::ENOSPC, StartErrorKind::Other), None);
         assert_eq!(
-            ScarceResource::of(StartErrorKind::ProgramAbsent, "program not found: x"),
+            ScarceResource::from_error(StartErrorKind::ProgramAbsent, "program not found: x"),
             None
         );
     }

@@ -36,10 +36,10 @@ impl SignalFreezer {
     }
 
     pub(super) fn is_frozen(&self) -> bool {
-        let holds = |pid: &u32| is_stopped(*pid) || procfs::stat(*pid).is_none();
+        let still_stopped = |pid: &u32| is_stopped(*pid) || procfs::stat(*pid).is_none();
         self.stopped
             .as_ref()
-            .is_some_and(|all| all.iter().all(holds))
+            .is_some_and(|all| all.iter().all(still_stopped))
     }
 
     /// `processes` lists the run, parents first. They continue in reverse, so that no shell finds

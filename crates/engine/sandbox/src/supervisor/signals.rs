@@ -10,24 +10,25 @@ use super::state::Supervisor;
 use crate::procfs;
 
 impl Supervisor {
-    /// A command and all that it started, parents first. A daemon that has left both its session and its parent is not among them.
-    pub(super) fn started_by(&self, command: &Run) -> Vec<u32> {
+    /// Lists a command and the processes it started, parents first. Misses a daemon that has left
+    /// both its session and its parent.
+    pub(super) fn command_pids(&self, command: &Run) -> Vec<u32> {
         let (RunKind::Exec(sandbox), 1..) = (command.kind, command.pid) else {
             return Vec::new();
         };
         let mut roots = self.runs[sandbox]
             .as_ref()
             .map_or_else(Vec::new, |s| procfs::children(s.pid));
-        let is_its = |session| session == command.pid || command.sessions.contains(&session);
-        roots.retain(|orphan| procfs::stat(*orphan).is_some_and(|f| is_its(f.session)));
+        let owns_session = |session| session == command.pid || command.sessions.contains(&session);
+        roots.retain(|orphan| procfs::stat(*orphan).is_some_and(|f| owns_session(f.session)));
         if command.program_exit.is_none() {
             roots.insert(0, command.pid);
         }
         roots.into_iter().flat_map(with_descendants).collect()
     }
 
-    /// Every process of a sandbox but its first.
-    pub(super) fn all_in(&self, sandbox: usize) -> Vec<u32> {
+    /// Lists every process of a sandbox except init.
+    pub(super) fn sandbox_pids(&self, sandbox: usize) -> Vec<u32> {
         let Some(run) = self.runs[sandbox].as_ref().filter(|run| run.pid != 0) else {
             return Vec::new();
         };
@@ -40,7 +41,8 @@ impl Supervisor {
             .collect()
     }
 
-    /// Keys reach the group in front, an end reaches all, and other signals are the program's own business.
+    /// Signals a command. Keyboard signals go to the foreground process group. `SIGTERM`,
+    /// `SIGKILL`, `SIGSTOP` and `SIGCONT` go to all its processes, and others to the main process.
     pub(super) fn signal_command(&mut self, index: usize, signal: i32) {
         let Some(command) = self.runs[index].as_ref().filter(|run| run.pid != 0) else {
             return;
@@ -51,18 +53,18 @@ impl Supervisor {
             signal,
             libc::SIGTERM | libc::SIGKILL | libc::SIGSTOP | libc::SIGCONT
         ) {
-            let all = self.started_by(command);
+            let pids = self.command_pids(command);
             let session = |pid: &u32| procfs::stat(*pid).map(|f| f.session);
-            let sessions: BTreeSet<u32> = all.iter().filter_map(session).collect();
+            let sessions: BTreeSet<u32> = pids.iter().filter_map(session).collect();
             // A login command does not lead its process group.
-            let group = all
+            let group = pids
                 .first()
                 .and_then(|pid| procfs::stat(*pid))
                 .filter(|f| command.sessions.contains(&f.session))
                 .map(|f| f.group);
-            send(&all, signal);
+            send(&pids, signal);
             if signal == libc::SIGKILL {
-                // Also what was forked while they were listed.
+                // Catch processes that were forked during the listing.
                 for group in group.into_iter().chain([command.pid]) {
                     let _ = process::kill(-group.cast_signed(), signal);
                 }
@@ -72,14 +74,14 @@ impl Supervisor {
                 command.terminating |= matches!(signal, libc::SIGTERM | libc::SIGKILL);
             }
         } else if command.program_exit.is_none() {
-            let front = procfs::stat(command.pid).map(|f| f.foreground.unwrap_or(f.group));
-            let whom = match signal {
+            let foreground = procfs::stat(command.pid).map(|f| f.foreground.unwrap_or(f.group));
+            let target = match signal {
                 libc::SIGINT | libc::SIGQUIT | libc::SIGTSTP => {
-                    -front.unwrap_or(command.pid).cast_signed()
+                    -foreground.unwrap_or(command.pid).cast_signed()
                 }
                 _ => command.pid.cast_signed(),
             };
-            let _ = process::kill(whom, signal);
+            let _ = process::kill(target, signal);
         }
     }
 
@@ -108,7 +110,7 @@ impl Supervisor {
         let (cause, stop_signal) = (run.stop_cause, run.stop_signal);
         match stop_signal {
             Some(signal) => send(&[self.stop_target(index, run)], signal),
-            None => send(&self.all_in(index), libc::SIGTERM),
+            None => send(&self.sandbox_pids(index), libc::SIGTERM),
         }
         for command in self.commands_in(index).collect::<Vec<_>>() {
             if stop_signal.is_some() {
@@ -122,16 +124,17 @@ impl Supervisor {
     }
 }
 
-/// As the kernel does when a window is closed: a shell tells its jobs itself, except those that were disowned.
+/// Emulates a terminal hangup. A shell forwards `SIGHUP` to its jobs, except disowned ones.
 fn hang_up(command: &Run) {
     if command.program_exit.is_some() {
         return;
     }
-    let front = procfs::stat(command.pid).and_then(|f| f.foreground);
-    let groups = BTreeSet::from([command.pid, front.unwrap_or(command.pid)]);
+    let foreground = procfs::stat(command.pid).and_then(|f| f.foreground);
+    let groups = BTreeSet::from([command.pid, foreground.unwrap_or(command.pid)]);
     for signal in [libc::SIGHUP, libc::SIGCONT] {
         for group in &groups {
-            let _ended_meanwhile = process::kill(-group.cast_signed(), signal);
+            // The target may have exited.
+            let _ = process::kill(-group.cast_signed(), signal);
         }
     }
 }
@@ -142,6 +145,7 @@ pub(super) fn with_descendants(pid: u32) -> impl Iterator<Item = u32> {
 
 fn send(pids: &[u32], signal: i32) {
     for pid in pids {
-        let _ended_meanwhile = process::kill(pid.cast_signed(), signal);
+        // The target may have exited.
+        let _ = process::kill(pid.cast_signed(), signal);
     }
 }

@@ -275,7 +275,7 @@ impl Supervisor {
         }
         if record.has_orphans {
             entry.set_exited_with_orphans(status, record.cpu_us, record.peak);
-            self.note_left(index);
+            self.on_leftovers(index);
         } else {
             entry.set_exited(status, record.cpu_us, record.peak);
         }

@@ -9,115 +9,128 @@ use prism_sys::creds;
 use rustix::process::{Resource, getrlimit};
 
 use super::launch::setup_concurrency;
-use super::shortage::ALONE;
+use super::shortage::SHORTAGE_TIMEOUT;
 use super::state::Supervisor;
 use crate::child::Stdio;
 use crate::{cgroup, procfs};
 
-/// What a small task has: the first process of its sandbox, a shell, and two that this starts.
-const EACH: u64 = 4;
+/// Estimated processes of a small task: the sandbox's init, a shell and two children.
+const PROCESSES_PER_RUN: u64 = 4;
 
-/// Files that are open now and then, and those that each run writes its output to.
-const FILES: u64 = 16;
-const FILES_EACH: u64 = 2;
+/// Descriptors reserved for temporary use. Each run also needs some for its output files.
+const RESERVED_FDS: u64 = 16;
+const FDS_PER_RUN: u64 = 2;
 
-/// More runs than this begin without another count.
-const MANY: u64 = 10_000;
+/// Starts allowed between counts when there is no process limit.
+const UNLIMITED_BUDGET: u64 = 10_000;
 
-/// How soon processes are counted again while there is no room; longer where that takes long.
-const AGAIN: Duration = Duration::from_millis(20);
+/// Minimum time between process counts. The interval grows if counting is slow.
+const RECOUNT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a count holds, and how much longer for each run that may still begin by it.
-const HOLDS: Duration = Duration::from_secs(1);
-const HOLDS_EACH: Duration = Duration::from_millis(50);
+/// How long a count stays valid. Each start that it allows extends this time.
+const COUNT_TTL: Duration = Duration::from_secs(1);
+const COUNT_TTL_PER_RUN: Duration = Duration::from_millis(50);
 
-/// What the last count has left.
+/// The start budget from the last process count.
 #[derive(Debug, Default)]
 pub struct StartCapacity {
-    /// Runs that may begin before the next count.
-    left: u64,
-    /// When it is too old, and before when there is no other.
-    old: Option<Instant>,
-    next: Option<Instant>,
-    /// Since when there is none.
-    pub none_since: Option<Instant>,
+    /// Runs that may start before the next count.
+    remaining: u64,
+    /// When the count becomes stale.
+    expires_at: Option<Instant>,
+    next_count_at: Option<Instant>,
+    /// When the budget ran out.
+    pub exhausted_since: Option<Instant>,
 }
 
 impl Supervisor {
-    /// The most processes and threads that this account may have, if it has such a limit.
-    pub(super) fn most_processes(&self) -> Option<u64> {
+    /// Returns this account's limit on processes and threads, if one applies.
+    pub(super) fn account_process_limit(&self) -> Option<u64> {
         let is_root = self.user.is_none() && creds::uid() == 0;
         (!is_root)
             .then(|| getrlimit(Resource::Nproc).current)
             .flatten()
     }
 
-    /// Whether one more run finds room for its processes; else when to ask again.
-    pub(super) fn take_room(&mut self, now: Instant) -> Result<(), Instant> {
-        if self.capacity.left == 0 || self.capacity.old.is_none_or(|old| old <= now) {
-            if let Some(next) = self.capacity.next.filter(|next| *next > now) {
-                return Err(next);
+    /// Reserves process capacity for one more run, or returns when to retry.
+    pub(super) fn reserve_start_capacity(&mut self, now: Instant) -> Result<(), Instant> {
+        if self.capacity.remaining == 0
+            || self
+                .capacity
+                .expires_at
+                .is_none_or(|expires_at| expires_at <= now)
+        {
+            if let Some(next_count_at) = self
+                .capacity
+                .next_count_at
+                .filter(|next_count_at| *next_count_at > now)
+            {
+                return Err(next_count_at);
             }
-            self.capacity.left = self.free_processes().map_or(MANY, |free| free / EACH);
-            let soon = AGAIN.max(now.elapsed() * 10);
-            let more = HOLDS_EACH * u32::try_from(self.capacity.left.min(MANY)).unwrap_or(0);
-            self.capacity.next = Some(now + soon);
-            self.capacity.old = Some(now + soon + HOLDS + more);
+            self.capacity.remaining = self
+                .free_processes()
+                .map_or(UNLIMITED_BUDGET, |free| free / PROCESSES_PER_RUN);
+            let interval = RECOUNT_INTERVAL.max(now.elapsed() * 10);
+            let extra_ttl = COUNT_TTL_PER_RUN
+                * u32::try_from(self.capacity.remaining.min(UNLIMITED_BUDGET)).unwrap_or(0);
+            self.capacity.next_count_at = Some(now + interval);
+            self.capacity.expires_at = Some(now + interval + COUNT_TTL + extra_ttl);
         }
-        if let Some(left) = self.capacity.left.checked_sub(1) {
-            (self.capacity.left, self.capacity.none_since) = (left, None);
+        if let Some(remaining) = self.capacity.remaining.checked_sub(1) {
+            (self.capacity.remaining, self.capacity.exhausted_since) = (remaining, None);
             return Ok(());
         }
-        // Others of this account may make room. If they do not, it is one after the other, and the kernel has the last word.
-        let since = *self.capacity.none_since.get_or_insert(now);
-        let alone = self.starting.is_empty() && !self.will_give_back();
-        match alone && now.duration_since(since) >= ALONE {
+        // Other processes of this account may exit. If none do, start runs one at a time and let
+        // the kernel enforce the limit.
+        let since = *self.capacity.exhausted_since.get_or_insert(now);
+        let is_idle = self.starting.is_empty() && !self.will_free_resources();
+        match is_idle && now.duration_since(since) >= SHORTAGE_TIMEOUT {
             true => Ok(()),
-            false => Err(now + AGAIN),
+            false => Err(now + RECOUNT_INTERVAL),
         }
     }
 
-    /// Makes sure that room is left for the files of output when a run has these streams. The kernel gives the lowest number that is
-    /// free, so it says how many are in use.
-    pub(super) fn leave_files(&self, streams: &Stdio) -> std::io::Result<()> {
+    /// Checks that enough descriptors remain for output files after opening `streams`. The kernel
+    /// allocates the lowest free number, so the newest descriptor shows how many are in use.
+    pub(super) fn check_fd_headroom(&self, streams: &Stdio) -> std::io::Result<()> {
         let newest = streams.error.as_ref().or(streams.terminal.as_ref());
         let used = newest.map_or(0, |fd| u64::from(fd.as_raw_fd().unsigned_abs()));
-        let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let spare = (FILES + FILES_EACH * self.by_id.len() as u64).min(most / 4);
-        match used < most - spare {
+        let max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let spare = (RESERVED_FDS + FDS_PER_RUN * self.by_id.len() as u64).min(max / 4);
+        match used < max - spare {
             true => Ok(()),
             false => Err(std::io::Error::from_raw_os_error(libc::EMFILE)),
         }
     }
 
-    /// How many more processes there may be once all runs have theirs; nothing where they have no limit.
+    /// Returns how many processes can be added once all runs have started theirs, or `None` without a limit.
     fn free_processes(&self) -> Option<u64> {
-        let (account, groups) = (self.most_processes(), cgroup::free_processes());
+        let (account, groups) = (self.account_process_limit(), cgroup::free_processes());
         if account.is_none() && groups.is_none() {
             return None;
         }
-        let (live, coming) = self.processes();
-        let of_account = account.map_or(u64::MAX, |most| (most - most / 16).saturating_sub(live));
+        let (live, expected) = self.processes();
+        let account_free = account.map_or(u64::MAX, |max| (max - max / 16).saturating_sub(live));
         let spawners = setup_concurrency().saturating_sub(self.spawner_pids().count()) as u64;
-        let free = of_account.min(groups.unwrap_or(u64::MAX));
-        Some(free.saturating_sub(coming + spawners))
+        let free = account_free.min(groups.unwrap_or(u64::MAX));
+        Some(free.saturating_sub(expected + spawners))
     }
 
-    /// Processes and threads of this account, and how many more its runs are about to start.
+    /// Returns this account's process and thread count, and how many more its runs are expected to start.
     pub(super) fn processes(&self) -> (u64, u64) {
         let mut seen = HashSet::new();
-        let (mut live, mut coming) = (0, 0);
+        let (mut live, mut expected) = (0, 0);
         for run in self.runs.iter().flatten() {
-            let mut own = procfs::descendants(run.pid);
-            own.push(run.pid);
-            own.retain(|pid| *pid != 0 && seen.insert(*pid));
-            let has: u64 = own.iter().map(|pid| procfs::threads(*pid)).sum();
-            live += has;
+            let mut pids = procfs::descendants(run.pid);
+            pids.push(run.pid);
+            pids.retain(|pid| *pid != 0 && seen.insert(*pid));
+            let threads: u64 = pids.iter().map(|pid| procfs::threads(*pid)).sum();
+            live += threads;
             if !run.is_instance() {
-                coming += EACH.saturating_sub(has);
+                expected += PROCESSES_PER_RUN.saturating_sub(threads);
             }
         }
         let others = procfs::of_user(creds::uid()).filter(|pid| !seen.contains(pid));
-        (live + others.map(procfs::threads).sum::<u64>(), coming)
+        (live + others.map(procfs::threads).sum::<u64>(), expected)
     }
 }

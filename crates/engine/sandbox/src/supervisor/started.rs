@@ -37,7 +37,7 @@ impl Supervisor {
                 State::Running(_) | State::Preparing | State::Failed(_) => {}
             }
         }
-        self.look_for_left();
+        self.scan_for_leftovers();
         self.release_job_slots();
     }
 
@@ -94,7 +94,7 @@ impl Supervisor {
         self.starting.retain(|i| *i != index);
         // The process may have been spawned and reported its start since PIDs were last collected.
         self.collect_spawned_pid(index);
-        self.leave_out_preparing(index);
+        self.exclude_setup_time(index);
         let active = self.by_id.len();
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
@@ -104,7 +104,7 @@ impl Supervisor {
         }
         run.phase = RunPhase::Running;
         run.next_poll = None;
-        self.start_retries.has_begun(&run.id);
+        self.start_retries.mark_started(&run.id);
         if matches!(run.kind, RunKind::Exec(_)) {
             run.pid = reported_pid;
             run.inner_pid = self.table[index].inner_pid();

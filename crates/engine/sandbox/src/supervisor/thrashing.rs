@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use super::state::Supervisor;
 use crate::procfs;
 
-/// So long a task has to stand almost still before it is ended.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// With more room than this, what it waits for is its data rather than its code.
-const ROOM_MAX: u64 = 32 << 20;
-/// Pages a second that it waits for; the slowest disk brings more.
-const FAULTS_MIN: u64 = 20;
+/// How long a task must be nearly stalled before it is stopped.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// With more memory headroom than this, page faults are for data rather than code.
+const HEADROOM_MAX: u64 = 32 << 20;
+/// Major faults per second that count as paging. Even the slowest disk serves more.
+const FAULTS_PER_SECOND_MIN: u64 = 20;
 
-/// Counts of a task at its limit.
+/// Counters of a task at its memory limit.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Instant,
@@ -21,49 +21,52 @@ struct Sample {
     user_time: Duration,
 }
 
-/// What was seen of one.
+/// Paging history of one task.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ThrashingState {
     last: Option<Sample>,
     stalled: Duration,
-    /// How long it has waited for pages at its limit, in all.
-    held_back: Duration,
+    /// Total time spent paging at the memory limit.
+    paging_time: Duration,
 }
 
 impl ThrashingState {
-    /// What its report says of it.
-    pub fn told(&self) -> Option<String> {
-        let time = prism_types::Millis(self.held_back.as_secs() * 1_000);
+    /// Returns a note for the task's report if it was slowed noticeably.
+    pub fn report_note(&self) -> Option<String> {
+        let time = prism_types::Millis(self.paging_time.as_secs() * 1_000);
         (time.0 > 1_000).then(|| format!("stalled for {time} at its memory limit, repeatedly reloading its code from disk (thrashing)"))
     }
 
-    /// `now` is none while it has room. `share`: thousandths of one processor that it may use. Answers whether it is to be ended.
-    fn see(&mut self, now: Option<Sample>, share: u32) -> bool {
+    /// Records a sample and returns whether the task should be stopped. `sample` is `None` while
+    /// the task has memory headroom. `share` is its CPU allowance in millicores.
+    fn observe(&mut self, sample: Option<Sample>, share: u32) -> bool {
         let stalled = std::mem::take(&mut self.stalled);
-        let Some((last, now)) = std::mem::replace(&mut self.last, now).zip(now) else {
+        let Some((last, sample)) = std::mem::replace(&mut self.last, sample).zip(sample) else {
             return false;
         };
-        let time = now.at - last.at;
-        if now.major_faults.saturating_sub(last.major_faults) < FAULTS_MIN * time.as_secs().max(1) {
+        let time = sample.at - last.at;
+        if sample.major_faults.saturating_sub(last.major_faults)
+            < FAULTS_PER_SECOND_MIN * time.as_secs().max(1)
+        {
             return false;
         }
-        self.held_back += time;
-        // It gets less when a process ends, which is progress.
-        let worked = now.user_time.checked_sub(last.user_time);
-        if worked.is_some_and(|worked| worked * 8 < time * share / 1_000) {
+        self.paging_time += time;
+        // The total decreases when a process exits, which counts as progress.
+        let cpu_time = sample.user_time.checked_sub(last.user_time);
+        if cpu_time.is_some_and(|cpu_time| cpu_time * 8 < time * share / 1_000) {
             self.stalled = stalled + time;
         }
-        self.stalled >= PATIENCE
+        self.stalled >= STALL_TIMEOUT
     }
 }
 
 impl Supervisor {
-    /// Takes a look at a task; answers whether it is to be ended as out of memory.
+    /// Samples a task and returns whether it should be stopped as out of memory.
     pub(super) fn is_thrashing(&mut self, index: usize, at: Instant) -> bool {
         let sample = self.sample_at_limit(index, at);
         self.run(index).is_some_and(|run| {
             let share = Some(run.limits.cpu.0).filter(|cpu| (1..1_000).contains(cpu));
-            run.thrashing.see(sample, share.unwrap_or(1_000))
+            run.thrashing.observe(sample, share.unwrap_or(1_000))
         })
     }
 
@@ -78,7 +81,7 @@ impl Supervisor {
             &run.slot.as_ref()?.group.as_ref()?.name,
         );
         let (paging, limit) = (driver.paging(group)?, run.limits.memory.0);
-        (limit.saturating_sub(paging.unreclaimable) < ROOM_MAX.min(limit / 4)).then(|| Sample {
+        (limit.saturating_sub(paging.unreclaimable) < HEADROOM_MAX.min(limit / 4)).then(|| Sample {
             at,
             major_faults: paging.major_faults,
             user_time: driver
@@ -94,24 +97,24 @@ impl Supervisor {
 mod tests {
     use super::*;
 
-    /// The second at which a task is ended that has so many faults and milliseconds of work in each.
-    fn ended_at(faults: u64, work_ms: u64, share: u32) -> Option<u64> {
-        let (mut seen, start) = (ThrashingState::default(), Instant::now());
+    /// Returns the second at which a task is stopped, given its faults and CPU milliseconds per second.
+    fn stopped_at(faults: u64, work_ms: u64, share: u32) -> Option<u64> {
+        let (mut state, start) = (ThrashingState::default(), Instant::now());
         (0..60).find(|second| {
             let sample = Sample {
                 at: start + Duration::from_secs(*second),
                 major_faults: faults * second,
                 user_time: Duration::from_millis(work_ms * second),
             };
-            seen.see(Some(sample), share)
+            state.observe(Some(sample), share)
         })
     }
 
     #[test]
-    fn only_a_task_that_does_nothing_but_wait_for_pages_is_ended() {
-        assert_eq!(ended_at(1_500, 50, 1_000), Some(10));
-        assert_eq!(ended_at(0, 0, 1_000), None, "it sleeps");
-        assert_eq!(ended_at(1_500, 400, 1_000), None, "it gets on");
-        assert_eq!(ended_at(1_500, 50, 100), None, "with its small share");
+    fn only_a_task_stalled_on_page_faults_is_stopped() {
+        assert_eq!(stopped_at(1_500, 50, 1_000), Some(10));
+        assert_eq!(stopped_at(0, 0, 1_000), None, "it sleeps");
+        assert_eq!(stopped_at(1_500, 400, 1_000), None, "it gets on");
+        assert_eq!(stopped_at(1_500, 50, 100), None, "with its small share");
     }
 }

@@ -13,76 +13,82 @@ use super::run::{Run, RunKind};
 use super::state::Supervisor;
 use crate::child::ProcessLimits;
 
-/// Bytes and files up to which a sandbox is counted.
-pub(super) const COUNTED: (u64, u64) = (u64::MAX, 2 << 20);
+/// Bytes and files at which a sandbox's disk scan stops.
+pub(super) const SCAN_LIMITS: (u64, u64) = (u64::MAX, 2 << 20);
 
-/// Between two counts of a full one in which a command may be making room.
+/// Interval between scans of a full sandbox while a command may be freeing space.
 pub(super) const AGAIN: Duration = Duration::from_millis(100);
 
-/// Bytes and files by which a full one may still grow: folders and empty files are not refused.
-const SLACK: (u64, u64) = (64 << 20, 100_000);
+/// Bytes and files by which a full sandbox may still grow. `RLIMIT_FSIZE` does not block directories or empty files.
+const GROWTH_ALLOWANCE: (u64, u64) = (64 << 20, 100_000);
 
-/// How far it is with a full one.
+/// Progress of write blocking in a sandbox that exceeded its disk limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum DiskFullPhase {
-    /// Writes were still going on while it was counted.
-    Found,
-    /// It had so many bytes and files when nothing could be written any more.
-    At(u64, u64),
-    /// It has room again; what was forked while the others were told is still to be.
+    /// A scan found the sandbox full, but writes were still possible during the scan.
+    Detected,
+    /// Bytes and files measured after writes were blocked.
+    Blocked(u64, u64),
+    /// The sandbox has space again. Processes forked while the limit was being lifted need another pass.
     Freed,
 }
 
 impl Supervisor {
-    fn account_of(&mut self, sandbox: usize) -> Option<&mut DiskAccount> {
+    fn sandbox_disk_account(&mut self, sandbox: usize) -> Option<&mut DiskAccount> {
         self.run(sandbox)
             .filter(|run| run.kind == RunKind::Sandbox)?
             .disk
             .as_mut()
     }
 
-    /// Refuses the writes of a run that was found above its limit; false if that does not help.
-    pub(super) fn refuse_writes(&mut self, index: usize, (bytes, files): (u64, u64)) -> bool {
-        let Some(account) = self.account_of(index).filter(|_| files <= COUNTED.1) else {
+    /// Blocks writes in a run that is over its limit. Returns false if blocking cannot contain it.
+    pub(super) fn block_writes(&mut self, index: usize, (bytes, files): (u64, u64)) -> bool {
+        let Some(account) = self
+            .sandbox_disk_account(index)
+            .filter(|_| files <= SCAN_LIMITS.1)
+        else {
             return false;
         };
         account.full = Some(match account.full {
-            None | Some(DiskFullPhase::Freed) => DiskFullPhase::Found,
-            Some(DiskFullPhase::Found) => DiskFullPhase::At(bytes, files),
-            Some(DiskFullPhase::At(b, f)) if bytes > b + SLACK.0 || files > f + SLACK.1 => {
+            None | Some(DiskFullPhase::Freed) => DiskFullPhase::Detected,
+            Some(DiskFullPhase::Detected) => DiskFullPhase::Blocked(bytes, files),
+            Some(DiskFullPhase::Blocked(b, f))
+                if bytes > b + GROWTH_ALLOWANCE.0 || files > f + GROWTH_ALLOWANCE.1 =>
+            {
                 return false;
             }
-            Some(at) => at,
+            Some(phase) => phase,
         });
-        self.limit_files(index);
+        self.apply_file_size_limit(index);
         true
     }
 
-    /// A run was found within its limit.
+    /// Unblocks writes in a run that is within its limit.
     pub(super) fn allow_writes(&mut self, index: usize) {
-        if let Some(account) = self.account_of(index)
-            && let Some(was) = account.full
+        if let Some(account) = self.sandbox_disk_account(index)
+            && let Some(previous) = account.full
         {
-            account.full = (!matches!(was, DiskFullPhase::Freed)).then_some(DiskFullPhase::Freed);
-            self.limit_files(index);
+            account.full =
+                (!matches!(previous, DiskFullPhase::Freed)).then_some(DiskFullPhase::Freed);
+            self.apply_file_size_limit(index);
         }
     }
 
-    /// The command before may have made room, which the next one must not have to wait for.
-    pub(super) fn look_for_room(&mut self, sandbox: usize) {
+    /// Rechecks a full sandbox now, so that the next command can use any space that the previous one freed.
+    pub(super) fn recheck_full_disk(&mut self, sandbox: usize) {
         if self
-            .account_of(sandbox)
+            .sandbox_disk_account(sandbox)
             .is_some_and(|a| is_full(a) && a.is_within_limits() == Some(true))
         {
             self.allow_writes(sandbox);
         }
     }
 
-    fn limit_files(&self, index: usize) {
+    fn apply_file_size_limit(&self, index: usize) {
         let Some(sandbox) = &self.runs[index] else {
             return;
         };
-        let (soft, hard) = limits_in(sandbox).file_sizes();
+        let (soft, hard) = sandbox_process_limits(sandbox).file_sizes();
         let hard = getrlimit(Resource::Fsize)
             .maximum
             .map_or(hard, |ours| ours.min(hard));
@@ -91,16 +97,17 @@ impl Supervisor {
             maximum: Some(hard),
         };
         for pid in self
-            .all_in(index)
+            .sandbox_pids(index)
             .into_iter()
             .filter_map(|pid| Pid::from_raw(pid.cast_signed()))
         {
-            let _ended_meanwhile = prlimit(Some(pid), Resource::Fsize, limit);
+            // The process may have exited.
+            let _ = prlimit(Some(pid), Resource::Fsize, limit);
         }
     }
 
-    /// Programs only say "File too large".
-    pub(super) fn name_full_disk(&self, command: &Run, report: &mut RunReport) {
+    /// Reports a full disk as the cause of a failed command. Programs only print "File too large".
+    pub(super) fn report_full_disk(&self, command: &Run, report: &mut RunReport) {
         let RunKind::Exec(sandbox) = command.kind else {
             return;
         };
@@ -111,15 +118,15 @@ impl Supervisor {
         if failed
             && account
                 .is_within_limits()
-                .map_or(is_full(account), |room| !room)
+                .map_or(is_full(account), |has_space| !has_space)
         {
             report.cause = StopCause::DiskExceeded;
-            let why = format!(
+            let message = format!(
                 "the sandbox's disk is full (limit {} or {} files): writes fail until files are removed",
                 format_size(account.bytes()),
                 super::file_count_limit(account.bytes())
             );
-            report.replace_detail(why);
+            report.replace_detail(message);
         }
     }
 }
@@ -127,20 +134,20 @@ impl Supervisor {
 fn is_full(account: &DiskAccount) -> bool {
     matches!(
         account.full,
-        Some(DiskFullPhase::Found | DiskFullPhase::At(..))
+        Some(DiskFullPhase::Detected | DiskFullPhase::Blocked(..))
     )
 }
 
-/// The limits of each process in a sandbox, as its disk is now.
-pub(super) fn limits_in(sandbox: &Run) -> ProcessLimits {
-    let each = ProcessLimits::of(&sandbox.limits);
+/// Returns the per-process limits for a sandbox, given its current disk usage.
+pub(super) fn sandbox_process_limits(sandbox: &Run) -> ProcessLimits {
+    let base = ProcessLimits::of(&sandbox.limits);
     match &sandbox.disk {
         Some(account) if is_full(account) => {
-            each.with_disk_size(account.bytes()).with_soft_file_limit(0)
+            base.with_disk_size(account.bytes()).with_soft_file_limit(0)
         }
-        Some(account) => each
+        Some(account) => base
             .with_disk_size(account.bytes())
             .with_soft_file_limit(account.bytes()),
-        None => each,
+        None => base,
     }
 }

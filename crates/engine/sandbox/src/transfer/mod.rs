@@ -1,47 +1,47 @@
 //! Copies files into and out of sandboxes as tar streams. Sender diagnostics travel as global PAX
 //! comments, which other tar readers ignore.
 
+mod consistent_read;
 mod pack;
 mod patterns;
-mod place;
-mod steady;
+mod staged_path;
 pub(crate) mod times;
 mod unpack;
 
 use std::io;
 use std::path::Path;
 
+pub(crate) use consistent_read::FixedSizeReader;
 pub use pack::pack;
 pub(crate) use patterns::expand_all;
-pub(crate) use steady::FixedSizeReader;
 pub use unpack::{Target, unpack};
 
-/// Comment: more than one thing follows, so the target is a folder.
-const SEVERAL: &str = "several";
-/// Comment: what cannot be copied by its nature.
-const LEFT_OUT: &str = "left out: ";
-/// Comment: what could not be read.
+/// PAX comment: several sources follow, so the target is a directory.
+const MULTIPLE_SOURCES: &str = "several";
+/// PAX comment prefix: a file was skipped because its type cannot be copied.
+const SKIPPED: &str = "left out: ";
+/// PAX comment prefix: a file could not be read.
 const FAILED: &str = "failed: ";
-/// Comment: the file just before is not whole, and must not be kept.
+/// PAX comment prefix: the preceding file is inconsistent and must be discarded.
 const TORN: &str = "torn: ";
 
-/// What a copy came to.
+/// The result of a copy.
 #[derive(Debug, Default)]
 pub struct CopySummary {
-    /// Files and links.
+    /// Number of files and links copied.
     pub files: u64,
-    /// Bytes in them.
+    /// Total size of the copied files.
     pub bytes: u64,
-    /// Sockets, pipes and devices.
-    pub left_out: Vec<String>,
-    /// What should have been copied and was not, each with its cause.
+    /// Skipped sockets, pipes and devices.
+    pub skipped: Vec<String>,
+    /// Paths that could not be copied, each with its error.
     pub failed: Vec<String>,
-    /// Those that the target did not take, as for a name that another kind of thing has: the sender knows nothing of them.
-    pub clashes: Vec<String>,
+    /// Failures at the destination, such as a name used by another file type. The sender does not know about them.
+    pub rejected: Vec<String>,
 }
 
-/// The error with the path that it is about.
-pub(crate) fn about(path: &Path, e: impl Into<io::Error>) -> io::Error {
+/// Prefixes an error with its path.
+pub(crate) fn path_error(path: &Path, e: impl Into<io::Error>) -> io::Error {
     let e = e.into();
     io::Error::new(e.kind(), format!("{}: {e}", path.display()))
 }

@@ -9,54 +9,58 @@ use std::path::{Path, PathBuf};
 
 use tar::{Builder, EntryType, Header};
 
-use super::{CopySummary, FAILED, FixedSizeReader, LEFT_OUT, SEVERAL, TORN, about};
+use super::{CopySummary, FAILED, FixedSizeReader, MULTIPLE_SOURCES, SKIPPED, TORN, path_error};
 
-/// Writes an archive that has each source under its last name; for `folder/.`, what is in the folder. A source that is a link is
-/// followed, links beneath it are not. What cannot be read is named in the answer, and the rest is still sent.
+/// Writes an archive with each source under its base name. `dir/.` packs the contents of `dir`.
+///
+/// A source that is a symlink is followed, but symlinks under it are not. Unreadable files are
+/// skipped and listed in the summary.
 ///
 /// # Errors
-/// When `to` takes no more.
-pub fn pack(sources: &[PathBuf], to: impl Write) -> io::Result<CopySummary> {
+/// Fails if the archive cannot be written.
+pub fn pack(sources: &[PathBuf], writer: impl Write) -> io::Result<CopySummary> {
     let mut packer = Packer {
-        archive: Builder::new(BufWriter::with_capacity(256 << 10, to)),
-        copied: CopySummary::default(),
-        linked: BTreeMap::new(),
+        archive: Builder::new(BufWriter::with_capacity(256 << 10, writer)),
+        summary: CopySummary::default(),
+        hard_links: BTreeMap::new(),
     };
     if sources.len() > 1 {
-        packer.say(SEVERAL)?;
+        packer.append_comment(MULTIPLE_SOURCES)?;
     }
     let (mut names, mut seen) = (BTreeSet::new(), BTreeSet::new());
     for source in sources.iter().filter(|source| seen.insert(*source)) {
-        let whole = !source.as_os_str().as_bytes().ends_with(b"/.");
-        let name = source.file_name().filter(|_| whole);
+        let keeps_name = !source.as_os_str().as_bytes().ends_with(b"/.");
+        let name = source.file_name().filter(|_| keeps_name);
         let meta = match name.is_none_or(|name| names.insert(name)) {
             true => fs::metadata(source),
             false => Err(io::Error::other("another source has the same name")),
         };
         match meta {
-            Ok(meta) => packer.tree(source, Path::new(name.unwrap_or(".".as_ref())), &meta)?,
-            Err(e) => packer.fail(FAILED, source, e)?,
+            Ok(meta) => {
+                packer.append_tree(source, Path::new(name.unwrap_or(".".as_ref())), &meta)?
+            }
+            Err(e) => packer.record_failure(FAILED, source, e)?,
         }
     }
     packer.archive.into_inner()?.flush()?;
-    Ok(packer.copied)
+    Ok(packer.summary)
 }
 
 struct Packer<W: Write> {
     archive: Builder<W>,
-    copied: CopySummary,
-    /// The first name of each file that has several.
-    linked: BTreeMap<(u64, u64), PathBuf>,
+    summary: CopySummary,
+    /// The first archive path of each hard-linked file, by device and inode.
+    hard_links: BTreeMap<(u64, u64), PathBuf>,
 }
 
 impl<W: Write> Packer<W> {
-    fn tree(&mut self, path: &Path, name: &Path, meta: &Metadata) -> io::Result<()> {
-        let mut todo = Vec::new();
-        self.entry(path, name, meta, &mut todo)?;
-        while let Some((path, name)) = todo.pop() {
+    fn append_tree(&mut self, path: &Path, name: &Path, meta: &Metadata) -> io::Result<()> {
+        let mut pending = Vec::new();
+        self.entry(path, name, meta, &mut pending)?;
+        while let Some((path, name)) = pending.pop() {
             match fs::symlink_metadata(&path) {
-                Ok(meta) => self.entry(&path, &name, &meta, &mut todo)?,
-                Err(e) => self.unreadable(&path, e)?,
+                Ok(meta) => self.entry(&path, &name, &meta, &mut pending)?,
+                Err(e) => self.on_read_error(&path, e)?,
             }
         }
         Ok(())
@@ -67,7 +71,7 @@ impl<W: Write> Packer<W> {
         path: &Path,
         name: &Path,
         meta: &Metadata,
-        todo: &mut Vec<(PathBuf, PathBuf)>,
+        pending: &mut Vec<(PathBuf, PathBuf)>,
     ) -> io::Result<()> {
         if meta.is_file() {
             self.file(path, name)
@@ -77,25 +81,27 @@ impl<W: Write> Packer<W> {
                     .collect::<io::Result<BTreeSet<_>>>()
             });
             match names {
-                Ok(names) => todo.extend(names.iter().rev().map(|n| (path.join(n), name.join(n)))),
-                Err(e) => return self.unreadable(path, e),
+                Ok(names) => {
+                    pending.extend(names.iter().rev().map(|n| (path.join(n), name.join(n))))
+                }
+                Err(e) => return self.on_read_error(path, e),
             }
             self.archive
                 .append_data(&mut header(EntryType::Directory, meta), name, io::empty())
         } else if meta.is_symlink() {
             match fs::read_link(path) {
-                Ok(target) => self.link(header(EntryType::Symlink, meta), name, &target),
-                Err(e) => self.unreadable(path, e),
+                Ok(target) => self.append_link(header(EntryType::Symlink, meta), name, &target),
+                Err(e) => self.on_read_error(path, e),
             }
         } else {
-            self.copied.left_out.push(path.display().to_string());
-            self.say(&format!("{LEFT_OUT}{}", path.display()))
+            self.summary.skipped.push(path.display().to_string());
+            self.append_comment(&format!("{SKIPPED}{}", path.display()))
         }
     }
 
-    fn link(&mut self, mut header: Header, name: &Path, target: &Path) -> io::Result<()> {
-        self.copied.files += 1;
-        // As it is written, where that fits: the other way tidies it.
+    fn append_link(&mut self, mut header: Header, name: &Path, target: &Path) -> io::Result<()> {
+        self.summary.files += 1;
+        // Store the target literally if it fits, because `append_link` normalizes it.
         match header.set_link_name_literal(target.as_os_str().as_bytes()) {
             Ok(()) => self.archive.append_data(&mut header, name, io::empty()),
             Err(_) => self.archive.append_link(&mut header, name, target),
@@ -105,51 +111,51 @@ impl<W: Write> Packer<W> {
     fn file(&mut self, path: &Path, name: &Path) -> io::Result<()> {
         let mut file = match FixedSizeReader::open(path, 0) {
             Ok(file) => file,
-            Err(e) => return self.unreadable(path, e),
+            Err(e) => return self.on_read_error(path, e),
         };
         let meta = file.meta.clone();
         let shared = (meta.nlink() > 1).then(|| (meta.dev(), meta.ino()));
-        if let Some(first) = shared.and_then(|inode| self.linked.get(&inode).cloned()) {
-            return self.link(header(EntryType::Link, &meta), name, &first);
+        if let Some(first) = shared.and_then(|inode| self.hard_links.get(&inode).cloned()) {
+            return self.append_link(header(EntryType::Link, &meta), name, &first);
         }
-        // A header has whole seconds, and `make` tells apart what lies within one.
+        // A tar header has only whole seconds, but `make` compares subsecond times.
         if meta.mtime() >= 0 && meta.mtime_nsec() > 0 {
             let time = format!("{}.{:09}", meta.mtime(), meta.mtime_nsec());
-            self.record((EntryType::XHeader, "PaxHeader"), "mtime", &time)?;
+            self.append_pax_record((EntryType::XHeader, "PaxHeader"), "mtime", &time)?;
         }
         self.archive
             .append_data(&mut header(EntryType::Regular, &meta), name, &mut file)?;
         if let Err(e) = file.check() {
-            return self.fail(TORN, path, e);
+            return self.record_failure(TORN, path, e);
         }
-        self.linked
+        self.hard_links
             .extend(shared.map(|inode| (inode, name.to_owned())));
-        self.copied.files += 1;
-        self.copied.bytes += meta.len();
+        self.summary.files += 1;
+        self.summary.bytes += meta.len();
         Ok(())
     }
 
-    /// What has gone since its folder was listed is simply not there.
-    fn unreadable(&mut self, path: &Path, e: io::Error) -> io::Result<()> {
+    /// Records a read error, unless the file was removed after its directory was listed.
+    fn on_read_error(&mut self, path: &Path, e: io::Error) -> io::Result<()> {
         match e.kind() {
             io::ErrorKind::NotFound => Ok(()),
-            _ => self.fail(FAILED, path, e),
+            _ => self.record_failure(FAILED, path, e),
         }
     }
 
-    fn fail(&mut self, how: &str, path: &Path, e: io::Error) -> io::Result<()> {
-        let why = about(path, e).to_string();
-        self.say(&format!("{how}{why}"))?;
-        self.copied.failed.push(why);
+    fn record_failure(&mut self, prefix: &str, path: &Path, e: io::Error) -> io::Result<()> {
+        let message = path_error(path, e).to_string();
+        self.append_comment(&format!("{prefix}{message}"))?;
+        self.summary.failed.push(message);
         Ok(())
     }
 
-    fn say(&mut self, comment: &str) -> io::Result<()> {
+    fn append_comment(&mut self, comment: &str) -> io::Result<()> {
         let global = (EntryType::XGlobalHeader, "pax_global_header");
-        self.record(global, "comment", comment)
+        self.append_pax_record(global, "comment", comment)
     }
 
-    fn record(
+    fn append_pax_record(
         &mut self,
         (kind, name): (EntryType, &str),
         key: &str,

@@ -5,28 +5,29 @@ use std::{fs, io};
 
 use glob::{MatchOptions, Pattern};
 
-/// So many paths one with braces may stand for.
+/// Maximum number of paths that brace expansion may produce.
 const ALTERNATIVES_MAX: usize = 1_000;
 
-/// What paths name. One that names nothing stands for itself, and is told of as it is packed, unless all do.
+/// Expands all patterns. A pattern without matches is kept literally, so that packing reports it.
+/// Fails if no pattern matches.
 pub(crate) fn expand_all(paths: &[String]) -> io::Result<Vec<PathBuf>> {
-    let mut todo: Vec<String> = paths.iter().rev().cloned().collect();
-    let (mut found, mut missing, mut any, mut made) = (Vec::new(), None, false, 0);
-    while let Some(path) = todo.pop() {
-        if let Some(each) = alternatives(&path).filter(|_| fs::metadata(&path).is_err()) {
-            made += each.len();
-            if made > ALTERNATIVES_MAX {
+    let mut pending: Vec<String> = paths.iter().rev().cloned().collect();
+    let (mut found, mut missing, mut any_matched, mut expansions) = (Vec::new(), None, false, 0);
+    while let Some(path) = pending.pop() {
+        if let Some(variants) = alternatives(&path).filter(|_| fs::metadata(&path).is_err()) {
+            expansions += variants.len();
+            if expansions > ALTERNATIVES_MAX {
                 return Err(io::Error::other(format!(
                     "the braces expand to more than {ALTERNATIVES_MAX} paths"
                 )));
             }
-            todo.extend(each.into_iter().rev());
+            pending.extend(variants.into_iter().rev());
             continue;
         }
         match expand(&path) {
-            Ok(named) => {
-                found.extend(named);
-                any = true;
+            Ok(matched) => {
+                found.extend(matched);
+                any_matched = true;
             }
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 found.push(path.into());
@@ -35,10 +36,10 @@ pub(crate) fn expand_all(paths: &[String]) -> io::Result<Vec<PathBuf>> {
             Err(e) => return Err(e),
         }
     }
-    missing.filter(|_| !any).map_or(Ok(found), Err)
+    missing.filter(|_| !any_matched).map_or(Ok(found), Err)
 }
 
-/// A path with each of what stands between its innermost braces, as in `*.{csv,png}`.
+/// Expands the first innermost brace list, as in `*.{csv,png}`.
 fn alternatives(path: &str) -> Option<Vec<String>> {
     let (head, after) = path.split_once('}')?;
     let (before, list) = head
@@ -51,8 +52,8 @@ fn alternatives(path: &str) -> Option<Vec<String>> {
     )
 }
 
-/// What a path names: itself if it is there, else all that it matches, by name. Walks by itself, since `glob` passes over names that are
-/// not UTF-8.
+/// Returns `path` itself if it exists, otherwise its sorted glob matches. Walks directories itself,
+/// because the `glob` crate skips non-UTF-8 names.
 fn expand(path: &str) -> io::Result<Vec<PathBuf>> {
     if fs::metadata(path).is_ok() {
         return Ok(vec![path.into()]);
@@ -68,8 +69,8 @@ fn expand(path: &str) -> io::Result<Vec<PathBuf>> {
     }
     found.retain(|found| !path.ends_with('/') || found.is_dir());
     if found.is_empty() {
-        let why = format!("{path}: no such file or directory in the sandbox");
-        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        let message = format!("{path}: no such file or directory in the sandbox");
+        return Err(io::Error::new(io::ErrorKind::NotFound, message));
     }
     found.sort();
     Ok(found)
@@ -82,13 +83,13 @@ fn matches(dir: &Path, part: &str) -> Vec<PathBuf> {
     let Ok(pattern) = Pattern::new(part) else {
         return Vec::new();
     };
-    let as_shells = MatchOptions {
+    let shell_options = MatchOptions {
         require_literal_leading_dot: true,
         ..MatchOptions::new()
     };
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries
-        .filter(|entry| pattern.matches_with(&entry.file_name().to_string_lossy(), as_shells))
+        .filter(|entry| pattern.matches_with(&entry.file_name().to_string_lossy(), shell_options))
         .map(|entry| entry.path())
         .collect()
 }

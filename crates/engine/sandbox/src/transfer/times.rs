@@ -10,20 +10,19 @@ use rustix::fs::{self as at, Mode, OFlags, Stat, Timespec};
 use rustix::time::{ClockId, clock_gettime};
 use tar::Entry;
 
-/// Larger files are no sources.
-const SOURCE_MAX: u64 = 1 << 20;
-/// So many seconds a file may be ahead by earlier changes that came quickly.
-const AHEAD_MAX: i64 = 60;
+/// Larger files are assumed not to be source code.
+const SOURCE_BYTES_MAX: u64 = 1 << 20;
+/// Maximum number of seconds by which rapid earlier changes may have advanced a file's mtime.
+const AHEAD_SECONDS_MAX: i64 = 60;
 
-/// The beginning of a second.
-pub(crate) fn whole(seconds: u64) -> Timespec {
+pub(crate) fn from_seconds(seconds: u64) -> Timespec {
     Timespec {
         tv_sec: i64::try_from(seconds).unwrap_or(0),
         tv_nsec: 0,
     }
 }
 
-/// When an entry was changed, as exactly as its archive says.
+/// Returns an entry's mtime, with subsecond precision if the archive has it.
 pub(super) fn modified(entry: &mut Entry<'_, impl Read>) -> io::Result<Timespec> {
     let mut records = entry.pax_extensions()?.into_iter().flatten().flatten();
     let exact = records
@@ -34,64 +33,65 @@ pub(super) fn modified(entry: &mut Entry<'_, impl Read>) -> io::Result<Timespec>
             tv_sec,
             tv_nsec: nanos.into(),
         }),
-        None => entry.header().mtime().map(whole),
+        None => entry.header().mtime().map(from_seconds),
     }
 }
 
-/// The time for `new`, which was changed at `changed`, or within that second if it is a whole one, and replaces `old` under a name in a folder.
-pub(crate) fn replacing(
-    place: (&OwnedFd, &OsStr),
+/// Chooses the mtime for `new`, which replaces `old` at `location` (directory and name). `mtime`
+/// comes from the archive and may be truncated to whole seconds.
+pub(crate) fn replacement_mtime(
+    location: (&OwnedFd, &OsStr),
     old: &Stat,
     new: &mut File,
-    changed: Timespec,
+    mtime: Timespec,
 ) -> Timespec {
-    let before = Timespec {
+    let old_mtime = Timespec {
         tv_sec: old.st_mtime,
         tv_nsec: old.st_mtime_nsec.try_into().unwrap_or(0),
     };
-    // Archives that a program makes from memory often have no times.
-    let changed = match changed.tv_sec {
-        0 if is_same(place, new) == Some(true) => return before,
-        0 => whole(clock_gettime(ClockId::Realtime).tv_sec.unsigned_abs()),
-        _ => changed,
+    // Archives generated in memory often have no timestamps.
+    let mtime = match mtime.tv_sec {
+        0 if has_same_content(location, new) == Some(true) => return old_mtime,
+        0 => from_seconds(clock_gettime(ClockId::Realtime).tv_sec.unsigned_abs()),
+        _ => mtime,
     };
-    let is_close = (0..=AHEAD_MAX).contains(&before.tv_sec.saturating_sub(changed.tv_sec));
-    match is_close.then(|| is_same(place, new)).flatten() {
-        // Python goes by the size and the whole second.
+    let is_close = (0..=AHEAD_SECONDS_MAX).contains(&old_mtime.tv_sec.saturating_sub(mtime.tv_sec));
+    match is_close.then(|| has_same_content(location, new)).flatten() {
+        // Python validates cached bytecode by size and whole-second mtime.
         Some(false) => Timespec {
-            tv_sec: before.tv_sec.saturating_add(1),
+            tv_sec: old_mtime.tv_sec.saturating_add(1),
             tv_nsec: 0,
         },
-        // The later second that it was given stays: Python may have compiled the version before.
-        Some(true) if before.tv_nsec == 0 && before.tv_sec > changed.tv_sec => before,
-        _ if changed.tv_nsec > 0 => changed,
-        Some(true) if before.tv_sec == changed.tv_sec => before,
-        // After whatever was built within that second.
+        // Keep the advanced mtime, because Python may have cached the previous version.
+        Some(true) if old_mtime.tv_nsec == 0 && old_mtime.tv_sec > mtime.tv_sec => old_mtime,
+        _ if mtime.tv_nsec > 0 => mtime,
+        Some(true) if old_mtime.tv_sec == mtime.tv_sec => old_mtime,
+        // Make the file newer than anything built within that second.
         _ => {
             let end = Timespec {
                 tv_nsec: 999_999_999,
-                ..changed
+                ..mtime
             };
-            clock_gettime(ClockId::Realtime).clamp(changed, end)
+            clock_gettime(ClockId::Realtime).clamp(mtime, end)
         }
     }
 }
 
-/// Whether both have the same content, if they are small and of one size.
-fn is_same(place: (&OwnedFd, &OsStr), new: &mut File) -> Option<bool> {
+/// Compares the contents of the old and new files. Returns `None` if they are large, differ in size or cannot be read.
+fn has_same_content(location: (&OwnedFd, &OsStr), new: &mut File) -> Option<bool> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let old = File::from(at::openat(place.0, place.1, flags, Mode::empty()).ok()?);
+    let old = File::from(at::openat(location.0, location.1, flags, Mode::empty()).ok()?);
     let size = new.metadata().ok()?.len();
-    if size > SOURCE_MAX || size != old.metadata().ok()?.len() {
+    if size > SOURCE_BYTES_MAX || size != old.metadata().ok()?.len() {
         return None;
     }
     new.rewind().ok()?;
     let content = |file: &File| {
-        let mut all = Vec::new();
-        file.take(SOURCE_MAX)
-            .read_to_end(&mut all)
+        let mut bytes = Vec::new();
+        file.take(SOURCE_BYTES_MAX)
+            .read_to_end(&mut bytes)
             .ok()
-            .and(Some(all))
+            .and(Some(bytes))
     };
     Some(content(&old)? == content(new)?)
 }

@@ -13,77 +13,79 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{self as at, AtFlags, FileType, Mode, OFlags, Timespec};
 use tar::{Archive, Entry, EntryType};
 
-use super::place::{StagedPath, descend};
+use super::staged_path::{StagedPath, open_or_create_dir};
 use super::times;
-use super::{CopySummary, FAILED, LEFT_OUT, SEVERAL, TORN, about};
+use super::{CopySummary, FAILED, MULTIPLE_SOURCES, SKIPPED, TORN, path_error};
 
-/// Where an archive goes.
+/// The destination and options for unpacking.
 #[derive(Debug)]
 pub struct Target {
-    /// A folder that is there, or a path that ends with `/`, takes all in. Any other is the new name of the one thing in the archive.
+    /// An existing directory, or a path ending in `/`, receives all entries. Any other path is the
+    /// new name of the archive's single top-level entry.
     pub path: PathBuf,
-    /// Most bytes to add.
-    pub room: u64,
-    /// Whether what is new belongs to the owner of its folder.
+    /// Maximum number of bytes to add.
+    pub bytes_available: u64,
+    /// Whether new entries get the owner of their parent directory.
     pub inherits_owner: bool,
     /// Whether a single directory becomes a missing `path` even if that ends with `/`, as with `cp -r`.
     pub renames_directory: bool,
 }
 
-/// Unpacks an archive, up to its mark of the end.
+/// Unpacks an archive up to its end-of-archive marker.
 ///
 /// # Errors
-/// When it breaks off or something cannot be written; the files before stay.
-pub fn unpack(from: impl Read, target: Target) -> io::Result<CopySummary> {
-    let mut archive = Archive::new(BufReader::with_capacity(256 << 10, NoEofReader(from)));
-    let into = target.path.is_dir() || target.path.as_os_str().as_bytes().ends_with(b"/");
-    let mut to = Unpacker {
+/// Fails if the archive is truncated or a write fails. Files already unpacked remain.
+pub fn unpack(reader: impl Read, target: Target) -> io::Result<CopySummary> {
+    let mut archive = Archive::new(BufReader::with_capacity(256 << 10, NoEofReader(reader)));
+    let into_dir = target.path.is_dir() || target.path.as_os_str().as_bytes().ends_with(b"/");
+    let mut unpacker = Unpacker {
         may_rename: target.renames_directory && !target.path.is_dir(),
         target,
-        into,
-        top: None,
-        first: None,
-        last: None,
-        folders: Vec::new(),
-        refused: BTreeSet::new(),
-        copied: CopySummary::default(),
+        into_dir,
+        root: None,
+        top_level_name: None,
+        uncommitted: None,
+        deferred_dirs: Vec::new(),
+        rejected: BTreeSet::new(),
+        summary: CopySummary::default(),
     };
     for entry in archive.entries()? {
         let mut entry = entry?;
         if entry.header().entry_type().is_pax_global_extensions() {
-            to.hear(&mut entry)?;
+            unpacker.read_comment(&mut entry)?;
             continue;
         }
-        to.commit()?;
-        if std::mem::take(&mut to.may_rename) && entry.header().entry_type().is_dir() {
-            to.into = false;
+        unpacker.commit()?;
+        if std::mem::take(&mut unpacker.may_rename) && entry.header().entry_type().is_dir() {
+            unpacker.into_dir = false;
         }
-        let path = to.path_of(&entry.path()?)?;
-        if to.is_refused(&path) {
+        let path = unpacker.destination_path(&entry.path()?)?;
+        if unpacker.is_rejected(&path) {
             continue;
         }
-        match to.entry(&mut entry, &path) {
-            Err(e) if is_of_one(&e) && to.top.is_some() => {
-                let why = about(&to.folder().join(&path), e).to_string();
-                to.copied.clashes.push(why.clone());
-                to.copied.failed.push(why);
-                to.refused.insert(path);
+        match unpacker.entry(&mut entry, &path) {
+            Err(e) if is_entry_error(&e) && unpacker.root.is_some() => {
+                let message = path_error(&unpacker.base_dir().join(&path), e).to_string();
+                unpacker.summary.rejected.push(message.clone());
+                unpacker.summary.failed.push(message);
+                unpacker.rejected.insert(path);
             }
-            done => done.map_err(|e| about(&to.folder().join(&path), e))?,
+            result => result.map_err(|e| path_error(&unpacker.base_dir().join(&path), e))?,
         }
     }
-    to.commit()?;
-    for (path, mode, time) in std::mem::take(&mut to.folders).iter().rev() {
-        let place = to.place(path)?;
-        place.date(*time);
-        let _not_on_every_file_system = place
-            .folder()?
+    unpacker.commit()?;
+    for (path, mode, time) in std::mem::take(&mut unpacker.deferred_dirs).iter().rev() {
+        let staged = unpacker.stage(path)?;
+        staged.set_times(*time);
+        // Some file systems do not support modes.
+        let _ = staged
+            .open_dir()?
             .set_permissions(Permissions::from_mode(*mode));
     }
-    Ok(to.copied)
+    Ok(unpacker.summary)
 }
 
-/// A stream whose end is an error: an archive has its own mark before that.
+/// Treats EOF as an error, because a complete archive ends with its own marker.
 struct NoEofReader<R>(R);
 
 impl<R: Read> Read for NoEofReader<R> {
@@ -100,128 +102,137 @@ impl<R: Read> Read for NoEofReader<R> {
 
 struct Unpacker {
     target: Target,
-    into: bool,
+    into_dir: bool,
     /// Whether the next entry takes the name of the target if it is a directory.
     may_rename: bool,
-    top: Option<OwnedFd>,
-    /// What the one thing is called in the archive, if it gets a new name.
-    first: Option<OsString>,
-    /// The file before, with its path and size: the sender may still take it back.
-    last: Option<(StagedPath, PathBuf, u64)>,
-    /// New and read-only ones, which get their modes and times when they are full.
-    folders: Vec<(PathBuf, u32, Timespec)>,
-    /// What did not arrive: a second name for it would be one of nothing, or of its old version.
-    refused: BTreeSet<PathBuf>,
-    copied: CopySummary,
+    root: Option<OwnedFd>,
+    /// The archive's name for its single top-level entry, if that is being renamed.
+    top_level_name: Option<OsString>,
+    /// The previous file, with its path and size. It is not committed yet because the sender may retract it.
+    uncommitted: Option<(StagedPath, PathBuf, u64)>,
+    /// Directories whose modes and times are set after their contents are written.
+    deferred_dirs: Vec<(PathBuf, u32, Timespec)>,
+    /// Paths that were not copied. A hard link to one would refer to a missing or outdated file.
+    rejected: BTreeSet<PathBuf>,
+    summary: CopySummary,
 }
 
 impl Unpacker {
-    fn hear(&mut self, entry: &mut impl Read) -> io::Result<()> {
+    fn read_comment(&mut self, entry: &mut impl Read) -> io::Result<()> {
         let mut record = Vec::new();
         entry.take(16 << 10).read_to_end(&mut record)?;
         let record = String::from_utf8_lossy(&record);
-        let said = record
+        let comment = record
             .split_once(" comment=")
-            .map_or("", |(_, said)| said.trim_end());
-        if let Some(why) = said.strip_prefix(TORN) {
-            self.refused
-                .extend(self.last.take().map(|(_, path, _)| path));
-            self.copied.failed.push(why.to_owned());
+            .map_or("", |(_, comment)| comment.trim_end());
+        if let Some(message) = comment.strip_prefix(TORN) {
+            self.rejected
+                .extend(self.uncommitted.take().map(|(_, path, _)| path));
+            self.summary.failed.push(message.to_owned());
         }
-        self.copied
+        self.summary
             .failed
-            .extend(said.strip_prefix(FAILED).map(str::to_owned));
-        self.copied
-            .left_out
-            .extend(said.strip_prefix(LEFT_OUT).map(str::to_owned));
-        self.may_rename &= said != SEVERAL;
-        self.into |= said == SEVERAL && self.top.is_none();
+            .extend(comment.strip_prefix(FAILED).map(str::to_owned));
+        self.summary
+            .skipped
+            .extend(comment.strip_prefix(SKIPPED).map(str::to_owned));
+        self.may_rename &= comment != MULTIPLE_SOURCES;
+        self.into_dir |= comment == MULTIPLE_SOURCES && self.root.is_none();
         Ok(())
     }
 
-    fn is_refused(&self, path: &Path) -> bool {
-        !self.refused.is_empty() && path.ancestors().any(|top| self.refused.contains(top))
+    fn is_rejected(&self, path: &Path) -> bool {
+        !self.rejected.is_empty()
+            && path
+                .ancestors()
+                .any(|ancestor| self.rejected.contains(ancestor))
     }
 
-    /// Makes room for a folder, and opens one that is read-only until it is full. Answers whether it is there already.
-    fn prepare_folder(
+    /// Prepares the destination of a directory entry: removes a symlink, or makes an existing
+    /// directory temporarily writable. Returns whether the directory exists.
+    fn prepare_dir(
         &mut self,
-        place: &StagedPath,
+        staged: &StagedPath,
         path: &Path,
         (wanted, time): (u32, Timespec),
     ) -> io::Result<bool> {
-        let Some(before) = place.stat() else {
+        let Some(before) = staged.stat() else {
             return Ok(false);
         };
         let mode = before.st_mode & 0o7777;
         match FileType::from_raw_mode(before.st_mode) {
             FileType::Directory => {
-                let open =
-                    |folder: File| folder.set_permissions(Permissions::from_mode(mode | 0o200));
-                // The target itself, and one that all share as `/tmp`, stay as they are.
-                let stays = path.as_os_str().is_empty() || mode & 0o1000 != 0;
-                let after = if stays {
+                let set_writable =
+                    |dir: File| dir.set_permissions(Permissions::from_mode(mode | 0o200));
+                // The target itself and sticky directories such as `/tmp` keep their modes.
+                let keeps_mode = path.as_os_str().is_empty() || mode & 0o1000 != 0;
+                let final_mode = if keeps_mode {
                     mode
                 } else {
                     mode & 0o6000 | wanted & 0o1777
                 };
-                if (!stays || mode & 0o200 == 0) && place.folder().and_then(open).is_ok() {
-                    self.folders.push((path.to_owned(), after, time));
+                if (!keeps_mode || mode & 0o200 == 0)
+                    && staged.open_dir().and_then(set_writable).is_ok()
+                {
+                    self.deferred_dirs.push((path.to_owned(), final_mode, time));
                 }
                 Ok(true)
             }
             FileType::Symlink => {
-                at::unlinkat(&place.dir, &place.name, AtFlags::empty())?;
+                at::unlinkat(&staged.dir, &staged.name, AtFlags::empty())?;
                 Ok(false)
             }
-            _ => Err(taken("a file")),
+            _ => Err(already_exists("a file")),
         }
     }
 
     fn commit(&mut self) -> io::Result<()> {
-        if let Some((place, path, size)) = self.last.take() {
-            place
+        if let Some((staged, path, size)) = self.uncommitted.take() {
+            staged
                 .commit()
-                .map_err(|e| about(&self.folder().join(path), e))?;
-            self.copied.files += 1;
-            self.copied.bytes += size;
+                .map_err(|e| path_error(&self.base_dir().join(path), e))?;
+            self.summary.files += 1;
+            self.summary.bytes += size;
         }
         Ok(())
     }
 
-    /// The folder that paths are beneath.
-    fn folder(&self) -> &Path {
+    /// Returns the directory that entry paths are relative to.
+    fn base_dir(&self) -> &Path {
         let parent = self
             .target
             .path
             .parent()
             .filter(|p| !p.as_os_str().is_empty());
-        match self.into {
+        match self.into_dir {
             true => &self.target.path,
             false => parent.unwrap_or(Path::new(".")),
         }
     }
 
-    fn path_of(&mut self, written: &Path) -> io::Result<PathBuf> {
-        let refuse = |why| Err(about(written, io::Error::other(why)));
+    fn destination_path(&mut self, archive_path: &Path) -> io::Result<PathBuf> {
+        let reject = |message| Err(path_error(archive_path, io::Error::other(message)));
         let mut names = Vec::new();
-        for part in written.components() {
+        for part in archive_path.components() {
             match part {
                 Component::Normal(name) => names.push(name),
                 Component::CurDir => {}
-                _ => return refuse("this archive path points outside the destination"),
+                _ => return reject("this archive path points outside the destination"),
             }
         }
-        self.into |= names.is_empty() && self.top.is_none();
-        if !self.into {
+        self.into_dir |= names.is_empty() && self.root.is_none();
+        if !self.into_dir {
             match (names.first_mut(), self.target.path.file_name()) {
                 (Some(name), Some(new))
-                    if self.first.get_or_insert_with(|| (*name).to_owned()) == name =>
+                    if self
+                        .top_level_name
+                        .get_or_insert_with(|| (*name).to_owned())
+                        == name =>
                 {
                     *name = new
                 }
                 _ => {
-                    return refuse(
+                    return reject(
                         "the archive has more than one top-level entry; end the destination with /",
                     );
                 }
@@ -230,35 +241,39 @@ impl Unpacker {
         Ok(names.iter().collect())
     }
 
-    fn place(&mut self, path: &Path) -> io::Result<StagedPath> {
-        let top = match self.top.take() {
-            Some(top) => top,
+    fn stage(&mut self, path: &Path) -> io::Result<StagedPath> {
+        let root = match self.root.take() {
+            Some(root) => root,
             None => {
-                let folder = std::path::absolute(self.folder())?;
-                let there = folder
+                let base_dir = std::path::absolute(self.base_dir())?;
+                let existing = base_dir
                     .ancestors()
                     .find(|dir| dir.exists())
-                    .unwrap_or(&folder);
-                let top = at::open(
-                    there,
+                    .unwrap_or(&base_dir);
+                let root = at::open(
+                    existing,
                     OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
                     Mode::empty(),
                 )?;
-                descend(
-                    top,
-                    folder.strip_prefix(there).map_err(io::Error::other)?,
+                open_or_create_dir(
+                    root,
+                    base_dir.strip_prefix(existing).map_err(io::Error::other)?,
                     self.target.inherits_owner,
                 )?
             }
         };
-        StagedPath::of(self.top.insert(top), path, self.target.inherits_owner)
+        StagedPath::resolve(self.root.insert(root), path, self.target.inherits_owner)
     }
 
-    /// Counts a file of this size in place of what was there.
-    fn take_room(&mut self, size: u64, before: Option<at::Stat>) -> io::Result<()> {
+    /// Charges `size` to the byte budget, crediting the file that it replaces.
+    fn reserve_bytes(&mut self, size: u64, before: Option<at::Stat>) -> io::Result<()> {
         let freed = before.map_or(0, |stat| u64::try_from(stat.st_blocks).unwrap_or(0) * 512);
-        let room = self.target.room.saturating_add(freed).checked_sub(size);
-        self.target.room = room.ok_or_else(|| {
+        let bytes_available = self
+            .target
+            .bytes_available
+            .saturating_add(freed)
+            .checked_sub(size);
+        self.target.bytes_available = bytes_available.ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::FileTooLarge,
                 "not enough space on the sandbox's disk",
@@ -269,77 +284,80 @@ impl Unpacker {
 
     fn entry(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
         let (mode, mut time) = (entry.header().mode()?, times::modified(entry)?);
-        let mut place = self.place(path)?;
-        let before = place.stat();
+        let mut staged = self.stage(path)?;
+        let before = staged.stat();
         let kind = before.map(|stat| FileType::from_raw_mode(stat.st_mode));
         let link = entry.link_name()?.unwrap_or_default().into_owned();
         match entry.header().entry_type() {
-            EntryType::Directory if self.prepare_folder(&place, path, (mode, time))? => {
+            EntryType::Directory if self.prepare_dir(&staged, path, (mode, time))? => {
                 return Ok(());
             }
             EntryType::Directory => {
                 at::mkdirat(
-                    &place.dir,
-                    &place.name,
+                    &staged.dir,
+                    &staged.name,
                     Mode::RWXU | Mode::from_raw_mode(mode & 0o777),
                 )?;
-                self.folders.push((path.to_owned(), mode & 0o1777, time));
+                self.deferred_dirs
+                    .push((path.to_owned(), mode & 0o1777, time));
             }
             _ if !matches!(kind, None | Some(FileType::RegularFile | FileType::Symlink)) => {
-                return Err(taken("a directory, device or pipe"));
+                return Err(already_exists("a directory, device or pipe"));
             }
-            EntryType::Symlink => place.make(|dir, name| at::symlinkat(&link, dir, name))?,
+            EntryType::Symlink => {
+                staged.create_temp(|dir, name| at::symlinkat(&link, dir, name))?
+            }
             EntryType::Link => {
-                let first = self.path_of(&link)?;
-                if self.is_refused(&first) {
-                    let why = format!(
+                let original = self.destination_path(&link)?;
+                if self.is_rejected(&original) {
+                    let message = format!(
                         "it is a hard link to {}, which was not copied",
-                        first.display()
+                        original.display()
                     );
-                    return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
+                    return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
                 }
-                let first = self.place(&first)?;
-                place.make(|dir, name| {
-                    at::linkat(&first.dir, &first.name, dir, name, AtFlags::empty())
+                let original = self.stage(&original)?;
+                staged.create_temp(|dir, name| {
+                    at::linkat(&original.dir, &original.name, dir, name, AtFlags::empty())
                 })?;
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                self.take_room(entry.size(), before)?;
+                self.reserve_bytes(entry.size(), before)?;
                 let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
-                let mut file = File::from(
-                    place
-                        .make(|dir, name| at::openat(dir, name, flags, Mode::RUSR | Mode::WUSR))?,
-                );
-                fill(entry, &mut file)?;
+                let mut file = File::from(staged.create_temp(|dir, name| {
+                    at::openat(dir, name, flags, Mode::RUSR | Mode::WUSR)
+                })?);
+                copy_sparse(entry, &mut file)?;
                 if let Some(old) = &before {
-                    time = times::replacing((&place.dir, &place.name), old, &mut file, time);
+                    time =
+                        times::replacement_mtime((&staged.dir, &staged.name), old, &mut file, time);
                 }
-                let _not_on_every_file_system =
-                    file.set_permissions(Permissions::from_mode(mode & 0o777));
+                // Some file systems do not support modes.
+                let _ = file.set_permissions(Permissions::from_mode(mode & 0o777));
             }
             _ => {
-                self.copied.left_out.push(path.display().to_string());
+                self.summary.skipped.push(path.display().to_string());
                 return Ok(());
             }
         }
-        let folder = || {
-            at::fstat(&place.dir)
+        let parent_stat = || {
+            at::fstat(&staged.dir)
                 .ok()
                 .filter(|_| self.target.inherits_owner)
         };
-        if let Some(other) = before.or_else(folder) {
-            place.own_like(&other);
+        if let Some(other) = before.or_else(parent_stat) {
+            staged.copy_owner(&other);
         }
-        place.date(time);
+        staged.set_times(time);
         if !entry.header().entry_type().is_dir() {
-            self.last = Some((place, path.to_owned(), entry.size()));
+            self.uncommitted = Some((staged, path.to_owned(), entry.size()));
         }
         Ok(())
     }
 }
 
-/// Whether what follows may still be copied.
-fn is_of_one(error: &io::Error) -> bool {
+/// Whether the error affects only one entry, so that unpacking can continue.
+fn is_entry_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::AlreadyExists
@@ -348,25 +366,25 @@ fn is_of_one(error: &io::Error) -> bool {
     )
 }
 
-fn taken(by: &str) -> io::Error {
+fn already_exists(file_type: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::AlreadyExists,
-        format!("{by} with that name already exists"),
+        format!("{file_type} with that name already exists"),
     )
 }
 
-/// Long runs of zeroes become holes.
-fn fill(from: &mut impl Read, file: &mut File) -> io::Result<()> {
-    const PIECE: u32 = 128 << 10;
-    let mut piece = Vec::new();
-    while from.take(PIECE.into()).read_to_end(&mut piece)? > 0 {
-        if piece.len() == PIECE as usize && piece.iter().all(|byte| *byte == 0) {
-            let end = file.seek(io::SeekFrom::Current(PIECE.into()))?;
+/// Copies data into `file`, turning long runs of zeroes into holes.
+fn copy_sparse(reader: &mut impl Read, file: &mut File) -> io::Result<()> {
+    const CHUNK_BYTES: u32 = 128 << 10;
+    let mut chunk = Vec::new();
+    while reader.take(CHUNK_BYTES.into()).read_to_end(&mut chunk)? > 0 {
+        if chunk.len() == CHUNK_BYTES as usize && chunk.iter().all(|byte| *byte == 0) {
+            let end = file.seek(io::SeekFrom::Current(CHUNK_BYTES.into()))?;
             file.set_len(end)?;
         } else {
-            file.write_all(&piece)?;
+            file.write_all(&chunk)?;
         }
-        piece.clear();
+        chunk.clear();
     }
     Ok(())
 }

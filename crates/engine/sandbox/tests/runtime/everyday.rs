@@ -9,45 +9,45 @@ use crate::support::{Case, Node, id, is_root};
 pub const CASES: &[Case] = &[
     (
         "programs_find_what_every_machine_has",
-        programs_find_what_every_machine_has,
+        standard_system_facilities_are_available,
     ),
     (
         "what_a_program_leaves_running_may_go_on_printing",
-        what_a_program_leaves_running_may_go_on_printing,
+        background_processes_can_keep_writing_output,
     ),
     (
         "what_is_installed_later_is_found",
-        what_is_installed_later_is_found,
+        newly_installed_host_programs_are_visible,
     ),
     (
         "folders_that_were_sent_can_be_renamed",
-        folders_that_were_sent_can_be_renamed,
+        uploaded_directories_can_be_renamed,
     ),
     (
         "only_who_was_killed_for_memory_is_said_to_be",
-        only_who_was_killed_for_memory_is_said_to_be,
+        only_the_oom_victim_reports_out_of_memory,
     ),
     (
         "shared_memory_is_no_file_on_disk",
-        shared_memory_is_no_file_on_disk,
+        shared_memory_does_not_count_as_disk,
     ),
     (
         "a_file_that_was_cut_off_is_no_success",
-        a_file_that_was_cut_off_is_no_success,
+        a_truncated_write_fails_the_task,
     ),
-    ("packages_may_make_users", packages_may_make_users),
-    ("what_a_script_lacks_is_named", what_a_script_lacks_is_named),
+    ("packages_may_make_users", packages_can_create_users),
+    ("what_a_script_lacks_is_named", a_bad_shebang_is_explained),
     (
         "streams_can_be_opened_by_name",
         streams_can_be_opened_by_name,
     ),
     (
         "programs_out_of_sight_are_told_of",
-        programs_out_of_sight_are_told_of,
+        a_program_outside_the_sandbox_gets_a_hint,
     ),
 ];
 
-/// As scripts print their errors.
+/// Scripts often print errors by redirecting to `/dev/stderr`.
 fn streams_can_be_opened_by_name() {
     let node = Node::new();
     let mut script = "cat </dev/stdin >/dev/stdout; echo err >/dev/stderr".to_owned();
@@ -58,8 +58,11 @@ fn streams_can_be_opened_by_name() {
     let check = |name: &str| {
         node.rt().input(&id(name), b"in", true).unwrap();
         node.wait_exit(&id(name));
-        let told = String::from_utf8(node.output(name, "stderr")).unwrap();
-        assert_eq!((node.stdout(name).as_str(), told.as_str()), ("in", errors));
+        let stderr = String::from_utf8(node.output(name, "stderr")).unwrap();
+        assert_eq!(
+            (node.stdout(name).as_str(), stderr.as_str()),
+            ("in", errors)
+        );
     };
     for isolation in [Sandboxed, Plain] {
         let name = format!("open-{isolation:?}").to_lowercase();
@@ -77,7 +80,7 @@ fn streams_can_be_opened_by_name() {
     check("open");
 }
 
-fn programs_out_of_sight_are_told_of() {
+fn a_program_outside_the_sandbox_gets_a_hint() {
     let node = Node::new();
     let tool = node.dir.join("tool");
     std::fs::write(&tool, "#!/bin/sh\n").unwrap();
@@ -105,9 +108,9 @@ fn programs_out_of_sight_are_told_of() {
     }
 }
 
-fn what_a_script_lacks_is_named() {
+fn a_bad_shebang_is_explained() {
     let node = Node::new();
-    for (name, first, why) in [
+    for (name, shebang, expected) in [
         (
             "conda",
             "#!/opt/none/python3",
@@ -118,17 +121,17 @@ fn what_a_script_lacks_is_named() {
         let mut launch = node.task(name, Sandboxed, "");
         launch.files = vec![InlineFile {
             path: "script".into(),
-            content: format!("{first}\necho hi\n").as_bytes().into(),
+            content: format!("{shebang}\necho hi\n").as_bytes().into(),
             mode: 0o755,
         }];
         launch.program = Some(node.program(Sandboxed, &["./script"]));
         let report = node.run(launch);
-        assert!(report.detail.contains(why), "{report:?}");
+        assert!(report.detail.contains(expected), "{report:?}");
     }
 }
 
-/// The shell goes on after the kernel has stopped the program that wrote.
-fn a_file_that_was_cut_off_is_no_success() {
+/// The shell continues after the kernel kills the writer, so the exit status alone would show success.
+fn a_truncated_write_fails_the_task() {
     let node = Node::new();
     let script = "head -c 200000000 /dev/zero > all; echo finished";
     let mut launch = node.task("write", Sandboxed, script);
@@ -140,7 +143,7 @@ fn a_file_that_was_cut_off_is_no_success() {
     assert_eq!(report.cause, StopCause::DiskExceeded, "{report:?}");
 }
 
-fn packages_may_make_users() {
+fn packages_can_create_users() {
     let node = Node::new();
     let script = "/usr/sbin/useradd --system svc && getent passwd svc | cut -d: -f1
 if grep -q 65535 /proc/self/uid_map; then su nobody -s /bin/sh -c 'id -un'; else echo nobody; fi";
@@ -154,8 +157,8 @@ if grep -q 65535 /proc/self/uid_map; then su nobody -s /bin/sh -c 'id -un'; else
     );
 }
 
-/// Whoever gives a task little disk for its files may still give it much memory to share among its processes.
-fn shared_memory_is_no_file_on_disk() {
+/// A task with a small disk limit may still use its memory limit for shared memory.
+fn shared_memory_does_not_count_as_disk() {
     let node = Node::new();
     let script = "head -c 40000000 /dev/zero > /dev/shm/array && wc -c < /dev/shm/array && stat -fc %T /dev/shm/";
     let mut launch = node.task("share", Sandboxed, script);
@@ -169,7 +172,7 @@ fn shared_memory_is_no_file_on_disk() {
     assert_eq!(node.stdout("share"), "40000000\ntmpfs\n");
 }
 
-fn programs_find_what_every_machine_has() {
+fn standard_system_facilities_are_available() {
     let node = Node::new();
     let script = "set -e
 python3 -c 'import socket, pty; print(socket.gethostbyname(socket.gethostname())); pty.openpty()'
@@ -177,34 +180,34 @@ getent hosts localhost > /dev/null
 test -s /etc/os-release && test -r /etc/mtab
 grep -v ':[*]:' /etc/shadow || ls -A /etc/sudoers.d | grep . || ls /etc | grep -E 'sudoers$|ssh|machine-id' || echo nothing of the host";
     let report = node.run(node.task("look", Sandboxed, script));
-    let said = format!(
+    let output = format!(
         "{} {}",
         node.stdout("look"),
         String::from_utf8_lossy(&node.output("look", "stderr"))
     );
-    assert_eq!(report.exit, ExitStatus::Code(0), "{said}");
-    assert_eq!(said, "127.0.1.1\nnothing of the host\n ");
+    assert_eq!(report.exit, ExitStatus::Code(0), "{output}");
+    assert_eq!(output, "127.0.1.1\nnothing of the host\n ");
 }
 
-/// A server that a program started in the background must outlive it, though it prints a line for each request.
-fn what_a_program_leaves_running_may_go_on_printing() {
+/// A background server must outlive the command that started it, even if it logs every request.
+fn background_processes_can_keep_writing_output() {
     let node = Node::new();
     node.rt().launch(vec![node.sandbox("box")]).unwrap();
     // More than a pipe holds.
     let script = "(until [ -e /work/go ]; do sleep 0.01; done; for i in 1 2 3; do head -c 100000 /dev/zero; done; echo $? > /work/ended) & echo started";
-    let left = node.exec("left", "box", &["sh", "-c", script]);
-    node.rt().exec(left).unwrap();
+    let background = node.exec("left", "box", &["sh", "-c", script]);
+    node.rt().exec(background).unwrap();
     node.wait_exit(&id("left"));
     assert_eq!(node.stdout("left"), "started\n");
     let script = "touch /work/go; while [ ! -s /work/ended ]; do sleep 0.01; done; cat /work/ended";
-    let look = node.exec("look", "box", &["timeout", "20", "sh", "-c", script]);
-    node.rt().exec(look).unwrap();
+    let check = node.exec("look", "box", &["timeout", "20", "sh", "-c", script]);
+    node.rt().exec(check).unwrap();
     node.wait_exit(&id("look"));
     assert_eq!(node.stdout("look"), "0\n");
 }
 
-/// A supervisor lives through many upgrades of its machine.
-fn what_is_installed_later_is_found() {
+/// A supervisor keeps running across many package upgrades on its host.
+fn newly_installed_host_programs_are_visible() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
@@ -225,15 +228,15 @@ fn what_is_installed_later_is_found() {
     assert_eq!(node.stdout("before"), "none\n");
     let installed = Installed(format!("/etc/alternatives/{name}").into());
     std::os::unix::fs::symlink("/usr/bin/true", &installed.0).unwrap();
-    let all: Vec<_> = (0..8).map(|n| format!("after-{n}")).collect();
-    let batch = all.iter().map(|task| node.task(task, Sandboxed, &script));
+    let names: Vec<_> = (0..8).map(|n| format!("after-{n}")).collect();
+    let batch = names.iter().map(|task| node.task(task, Sandboxed, &script));
     node.rt().launch(batch.collect()).unwrap();
-    for task in &all {
+    for task in &names {
         node.wait_exit(&id(task));
         assert_eq!(node.stdout(task), "/usr/bin/true\n");
     }
-    // One from before has what it had.
-    let look = node.exec(
+    // A sandbox created earlier keeps its original files.
+    let check = node.exec(
         "look",
         "old",
         &[
@@ -242,31 +245,30 @@ fn what_is_installed_later_is_found() {
             "test -s /etc/passwd && ls /etc/alternatives | wc -l",
         ],
     );
-    node.rt().exec(look).unwrap();
+    node.rt().exec(check).unwrap();
     assert_eq!(node.wait_exit(&id("look")).exit, ExitStatus::Code(0));
 }
 
-/// Where root starts sandboxes; an ordinary account's overlays cannot have it.
-fn folders_that_were_sent_can_be_renamed() {
+/// Needs root, because rootless overlays cannot rename lower-layer directories.
+fn uploaded_directories_can_be_renamed() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
-    let sent = node.dir.join("sent");
-    std::fs::create_dir_all(sent.join("work/pkg")).unwrap();
-    std::fs::write(sent.join("work/pkg/module"), "sent\n").unwrap();
+    let layer = node.dir.join("sent");
+    std::fs::create_dir_all(layer.join("work/pkg")).unwrap();
+    std::fs::write(layer.join("work/pkg/module"), "sent\n").unwrap();
     let script = "python3 -c 'import os; os.rename(\"pkg\", \"lib\")' && cat lib/module && ls; \
                   setpriv --reuid 65534 --regid 65534 --clear-groups id -u";
     let mut launch = node.task("rename", Sandboxed, script);
-    launch.layers = vec![sent];
+    launch.layers = vec![layer];
     let report = node.run(launch);
     let err = String::from_utf8_lossy(&node.output("rename", "stderr")).into_owned();
     assert_eq!(report.exit, ExitStatus::Code(0), "{err}");
     assert_eq!(node.stdout("rename"), "sent\nlib\n65534\n");
 }
 
-/// Of two programs in a sandbox.
-fn only_who_was_killed_for_memory_is_said_to_be() {
+fn only_the_oom_victim_reports_out_of_memory() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }

@@ -13,15 +13,15 @@ use super::support::{Case, Node};
 pub const CASES: &[Case] = &[
     (
         "files_that_others_left_in_memory_take_none_of_a_tasks",
-        files_that_others_left_in_memory_take_none_of_a_tasks,
+        earlier_tmpfs_files_do_not_count_against_a_task,
     ),
     (
         "tasks_in_one_sandbox_have_all_their_own",
-        tasks_in_one_sandbox_have_all_their_own,
+        each_task_has_its_own_pid_hostname_and_files,
     ),
     (
         "nothing_that_a_task_leaves_meets_the_next",
-        nothing_that_a_task_leaves_meets_the_next,
+        no_state_leaks_to_the_next_task,
     ),
     (
         "clearing_a_sandbox_spares_its_volumes",
@@ -29,25 +29,25 @@ pub const CASES: &[Case] = &[
     ),
     (
         "an_end_in_a_used_sandbox_is_one_tasks",
-        an_end_in_a_used_sandbox_is_one_tasks,
+        a_failure_or_stop_affects_only_one_task,
     ),
 ];
 
-/// Runs job `n`, whose tasks all complete; answers the first process and the output of each.
+/// Runs job `n` and asserts that all tasks succeed. Returns each task's init PID and stdout.
 fn run(
     node: &Node,
     (n, count): (u128, u32),
     script: &str,
-    change: impl Fn(u32, &mut Launch),
+    customize: impl Fn(u32, &mut Launch),
 ) -> Vec<(u32, String)> {
     let task = |index| {
         let mut launch = serial_task(node, ("reuse", n), index, Sandboxed, script);
-        change(index, &mut launch);
+        customize(index, &mut launch);
         launch
     };
     let tasks: Vec<Launch> = (0..count).map(task).collect();
     node.rt().launch(tasks.clone()).unwrap();
-    let ended = |(index, task): (usize, &Launch)| {
+    let wait_success = |(index, task): (usize, &Launch)| {
         let (report, name) = (wait_relaunching(node, task), format!("reuse-{n}-{index}"));
         let errors = String::from_utf8_lossy(&node.output(&name, "stderr")).into_owned();
         assert_eq!(
@@ -57,14 +57,14 @@ fn run(
         );
         (node.wait_start(&task.id), node.stdout(&name))
     };
-    tasks.iter().enumerate().map(ended).collect()
+    tasks.iter().enumerate().map(wait_success).collect()
 }
 
-fn sandboxes(ran: &[(u32, String)]) -> BTreeSet<u32> {
-    ran.iter().map(|(first, _)| *first).collect()
+fn init_pids(results: &[(u32, String)]) -> BTreeSet<u32> {
+    results.iter().map(|(init_pid, _)| *init_pid).collect()
 }
 
-fn tasks_in_one_sandbox_have_all_their_own() {
+fn each_task_has_its_own_pid_hostname_and_files() {
     let node = Node::new();
     let script = "read h </proc/sys/kernel/hostname; read mine <mine; while read _ it; do known=$it; done </etc/hosts
         echo $$ $h $known $mine * /tmp/*; : >out; : >/tmp/left";
@@ -78,15 +78,15 @@ fn tasks_in_one_sandbox_have_all_their_own() {
         }];
     };
     let jobs = [1, 2].map(|n| run(&node, (n, 40), script, name));
-    for ran in &jobs {
-        let mut numbers = BTreeSet::new();
-        for (n, (_, said)) in ran.iter().enumerate() {
-            let (number, rest) = said.split_once(' ').unwrap();
+    for results in &jobs {
+        let mut pids = BTreeSet::new();
+        for (n, (_, stdout)) in results.iter().enumerate() {
+            let (pid, rest) = stdout.split_once(' ').unwrap();
             assert_eq!(rest, format!("task-{n} task-{n} {n} mine /tmp/*\n"));
-            assert!(numbers.insert(number), "{ran:?}");
+            assert!(pids.insert(pid), "{results:?}");
         }
     }
-    let [one, other] = jobs.map(|ran| sandboxes(&ran));
+    let [one, other] = jobs.map(|results| init_pids(&results));
     assert!(one.is_disjoint(&other));
     let limit = run(&node, (3, 1), "cat /proc/sys/kernel/pid_max", |_, _| {});
     if limit[0].1 == "4194304\n" {
@@ -94,8 +94,8 @@ fn tasks_in_one_sandbox_have_all_their_own() {
     }
 }
 
-/// What a task may leave, and how the next would see it.
-const TRACES: &[(&str, &str)] = &[
+/// Pairs of a command that leaves state behind and one that would detect it in the next task.
+const LEAK_CASES: &[(&str, &str)] = &[
     ("mkdir -p a/b /tmp/c; echo x >a/b/c", "ls -A . /tmp"),
     ("echo x >/var/tmp/a", "ls /var/tmp"),
     ("echo x >/dev/shm/a", "ls /dev/shm/"),
@@ -123,7 +123,7 @@ const TRACES: &[(&str, &str)] = &[
         "(sleep 0.05; echo x >late) &",
         "ls; set /proc/[0-9]*; echo $#",
     ),
-    // These look and leave in one.
+    // These commands both detect and leave state.
     (
         "",
         "python3 -Sc \"from _socket import *; s, c = socket(), socket(); s.bind(('', 80)); s.listen(); c.connect(('127.0.0.1', 80)); close(s._accept()[0]); c.recv(1)\"",
@@ -138,28 +138,29 @@ const TRACES: &[(&str, &str)] = &[
     ),
 ];
 
-fn nothing_that_a_task_leaves_meets_the_next() {
+fn no_state_leaks_to_the_next_task() {
     let node = Node::new();
-    for (n, (leave, look)) in (1..).zip(TRACES) {
-        let script = format!("set -e; {look}; exec >/dev/null; {leave}");
-        let ran = run(&node, (n, 5), &script, |_, _| {});
+    for (n, (pollute, detect)) in (1..).zip(LEAK_CASES) {
+        let script = format!("set -e; {detect}; exec >/dev/null; {pollute}");
+        let results = run(&node, (n, 5), &script, |_, _| {});
         assert!(
-            ran.iter().all(|(_, saw)| *saw == ran[0].1),
-            "{script}: {ran:?}"
+            results.iter().all(|(_, stdout)| *stdout == results[0].1),
+            "{script}: {results:?}"
         );
     }
 }
 
 fn clearing_a_sandbox_spares_its_volumes() {
     let node = Node::new();
-    let places = [
+    let cases = [
         ("/work", ""),
         ("/tmp", ""),
         ("/work/a/out", ""),
-        // Where that is refused, as before Linux 6.6 to an account, `mv` would copy and remove.
+        // Avoid `mv`, which falls back to copy and delete if the rename fails, as for non-root
+        // users before Linux 6.6.
         ("/work/a/out", "perl -e 'rename a, b'"),
     ];
-    for (n, (at, then)) in (1..).zip(places) {
+    for (n, (at, then)) in (1..).zip(cases) {
         let path = node.dir.join(format!("volume-{n}"));
         fs::create_dir(&path).unwrap();
         let volume = Volume {
@@ -180,7 +181,7 @@ fn clearing_a_sandbox_spares_its_volumes() {
     }
 }
 
-fn an_end_in_a_used_sandbox_is_one_tasks() {
+fn a_failure_or_stop_affects_only_one_task() {
     let node = Node::new();
     let task = |index| {
         let script = match index {
@@ -192,7 +193,7 @@ fn an_end_in_a_used_sandbox_is_one_tasks() {
     };
     let tasks: Vec<Launch> = (0..14).map(task).collect();
     node.rt().launch(tasks.clone()).unwrap();
-    let ends = std::thread::scope(|scope| {
+    let reports = std::thread::scope(|scope| {
         scope.spawn(|| {
             node.wait_output("ends-1-9", "here");
             node.rt()
@@ -201,20 +202,20 @@ fn an_end_in_a_used_sandbox_is_one_tasks() {
         });
         Vec::from_iter(tasks.iter().map(|task| wait_relaunching(&node, task)))
     });
-    for (index, report) in ends.iter().enumerate() {
-        let right = match index {
+    for (index, report) in reports.iter().enumerate() {
+        let expected = match index {
             4 => (ExitStatus::Code(3), StopCause::None),
             9 => (ExitStatus::Signal(9), StopCause::Requested),
             _ => (ExitStatus::Code(0), StopCause::None),
         };
-        assert_eq!((report.exit, report.cause), right, "{index}");
+        assert_eq!((report.exit, report.cause), expected, "{index}");
     }
 }
 
-fn files_that_others_left_in_memory_take_none_of_a_tasks() {
-    let (node, folder) = (Node::new(), tempfile::tempdir_in("/dev/shm").unwrap());
+fn earlier_tmpfs_files_do_not_count_against_a_task() {
+    let (node, dir) = (Node::new(), tempfile::tempdir_in("/dev/shm").unwrap());
     let volume = Volume {
-        path: folder.path().into(),
+        path: dir.path().into(),
         at: "/work/out".into(),
         read_only: false,
     };
@@ -223,5 +224,5 @@ fn files_that_others_left_in_memory_take_none_of_a_tasks() {
         launch.volumes = vec![volume.clone()];
         launch.limits.memory = prism_types::Bytes(32 << 20);
     });
-    assert_eq!(fs::read_dir(&folder).unwrap().count(), 20);
+    assert_eq!(fs::read_dir(&dir).unwrap().count(), 20);
 }

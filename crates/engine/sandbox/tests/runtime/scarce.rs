@@ -12,44 +12,44 @@ use crate::support::{Case, Node, id, is_root};
 pub const CASES: &[Case] = &[
     (
         "many_run_where_an_account_may_have_few_processes",
-        many_run_where_an_account_may_have_few_processes,
+        many_tasks_run_under_a_low_process_limit,
     ),
     (
         "many_run_where_few_files_may_be_open",
-        many_run_where_few_files_may_be_open,
+        many_tasks_run_under_a_low_open_file_limit,
     ),
     (
         "what_finds_no_room_is_told_whose_limit_it_is",
-        what_finds_no_room_is_told_whose_limit_it_is,
+        a_failed_start_names_the_exhausted_limit,
     ),
     (
         "what_finds_no_room_waits_for_it",
-        what_finds_no_room_waits_for_it,
+        starts_wait_for_process_capacity,
     ),
-    ("a_chroot_is_told_of", a_chroot_is_told_of),
+    ("a_chroot_is_told_of", a_chroot_is_diagnosed),
 ];
 
-/// Limits a node's supervisor, and those that start programs for it; answers what the limit was.
-fn limit(node: &Node, resource: Resource, most: Option<u64>) -> Option<u64> {
+/// Sets a soft limit on the node's supervisor and its children. Returns the previous limit.
+fn limit(node: &Node, resource: Resource, max: Option<u64>) -> Option<u64> {
     let supervisor = node.supervisor();
     let children = format!("/proc/{supervisor}/task/{supervisor}/children");
     let children = std::fs::read_to_string(children).unwrap();
     let set = |pid: i32| {
         let limit = Rlimit {
-            current: most,
+            current: max,
             maximum: getrlimit(resource).maximum,
         };
         prlimit(Pid::from_raw(pid), resource, limit)
     };
     for child in children.split_whitespace() {
-        // Those in sandboxes cannot be, and need not.
+        // This fails for processes in sandboxes, which do not need the limit.
         let _ = set(child.parse().unwrap());
     }
     set(supervisor.cast_signed()).unwrap().current
 }
 
-/// Processes and threads of this account.
-fn processes() -> u64 {
+/// Counts this account's processes and threads.
+fn process_count() -> u64 {
     let uid = rustix::process::geteuid().as_raw().to_string();
     let listed = Command::new("ps")
         .args(["-L", "-o", "lwp=", "-U", &uid])
@@ -58,9 +58,9 @@ fn processes() -> u64 {
     listed.stdout.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-/// Runs many at once, of which each starts programs of its own, and has all of them succeed.
-fn all_succeed(node: &Node, many: usize) {
-    let names: Vec<String> = (0..many).map(|n| format!("task-{n}")).collect();
+/// Launches `count` concurrent tasks that each fork, and asserts that all succeed.
+fn assert_all_succeed(node: &Node, count: usize) {
+    let names: Vec<String> = (0..count).map(|n| format!("task-{n}")).collect();
     let task = |name: &String| node.task(name, Sandboxed, "sleep 0.3; echo done | cat");
     let batch: Vec<Launch> = names.iter().map(task).collect();
     node.rt().launch(batch).unwrap();
@@ -71,22 +71,22 @@ fn all_succeed(node: &Node, many: usize) {
     }
 }
 
-fn many_run_where_an_account_may_have_few_processes() {
+fn many_tasks_run_under_a_low_process_limit() {
     if is_root() {
         prism_test_kit::skip_optional!("needs an ordinary user");
     }
     let node = Node::new();
-    limit(&node, Resource::Nproc, Some(processes() + 100));
-    all_succeed(&node, 80);
+    limit(&node, Resource::Nproc, Some(process_count() + 100));
+    assert_all_succeed(&node, 80);
 }
 
-fn many_run_where_few_files_may_be_open() {
+fn many_tasks_run_under_a_low_open_file_limit() {
     let node = Node::new();
     limit(&node, Resource::Nofile, Some(200));
-    all_succeed(&node, 60);
+    assert_all_succeed(&node, 60);
 }
 
-fn what_finds_no_room_waits_for_it() {
+fn starts_wait_for_process_capacity() {
     if is_root() {
         prism_test_kit::skip_optional!("needs an ordinary user");
     }
@@ -107,7 +107,7 @@ fn what_finds_no_room_waits_for_it() {
     }
     node.rt().stop(&[id("stopped")], Millis(0)).unwrap();
     assert_eq!(node.wait_exit(&id("stopped")).cause, StopCause::Requested);
-    // With the second answer all was tried.
+    // After two round trips, every start has been attempted.
     for _ in 0..2 {
         node.rt().observe().unwrap();
     }
@@ -118,7 +118,7 @@ fn what_finds_no_room_waits_for_it() {
     }
 }
 
-fn what_finds_no_room_is_told_whose_limit_it_is() {
+fn a_failed_start_names_the_exhausted_limit() {
     if is_root() {
         prism_test_kit::skip_optional!("needs an ordinary user");
     }
@@ -129,13 +129,13 @@ fn what_finds_no_room_is_told_whose_limit_it_is() {
     assert!(report.detail.contains("`ulimit -u`"), "{report:?}");
 }
 
-fn a_chroot_is_told_of() {
+fn a_chroot_is_diagnosed() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
     let dir = tempfile::tempdir().unwrap();
     std::fs::copy("/proc/self/exe", dir.path().join("tests")).unwrap();
-    // The mounts end with the shell.
+    // The mounts disappear when the shell exits.
     let script = "set -e; mkdir usr dev proc tmp; for d in bin lib lib64; do [ ! -e /usr/$d ] || ln -s usr/$d $d; done
 mount --rbind /usr usr; mount --rbind /dev dev
 chroot . /tests probe /tmp/data; mount -t proc proc proc; chroot . /tests probe /tmp/data";
@@ -144,17 +144,26 @@ chroot . /tests probe /tmp/data; mount -t proc proc proc; chroot . /tests probe 
         .current_dir(dir.path())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
-    let (without, with) = said.split_once("end\n").expect(&errors);
-    assert!(without.contains("mount -t proc proc /proc"), "{said}");
-    assert!(with.contains("in a chroot: start Prism"), "{said}{errors}");
+    let (without_proc, with_proc) = stdout.split_once("end\n").expect(&errors);
+    assert!(
+        without_proc.contains("mount -t proc proc /proc"),
+        "{stdout}"
+    );
+    assert!(
+        with_proc.contains("in a chroot: start Prism"),
+        "{stdout}{errors}"
+    );
 }
 
-/// Says what works here.
+/// Prints the host's capabilities and exits.
 pub fn probe(dir: &str) -> ! {
-    for found in prism_sandbox::probe(dir.as_ref()) {
-        println!("{}: {} {}", found.name, found.found, found.lost);
+    for capability in prism_sandbox::probe(dir.as_ref()) {
+        println!(
+            "{}: {} {}",
+            capability.name, capability.found, capability.lost
+        );
     }
     println!("end");
     std::process::exit(0)

@@ -114,7 +114,7 @@ fn limited_tasks(state: &State, id: JobId) -> Option<TasksByNode> {
             attempt: cell.attempt,
         })
     };
-    let nodes = job.lanes().keys().filter_map(|no| {
+    let nodes = job.slots().keys().filter_map(|no| {
         Some((
             state.node_id(*no)?,
             job.tasks_on(*no).filter_map(running).collect(),

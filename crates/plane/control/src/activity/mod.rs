@@ -136,7 +136,7 @@ impl Control {
             .unwrap_or(longest);
         let mut intervals = series.read(log.since, self.steady(), visibility);
         for interval in &mut intervals {
-            interval.start = self.shared.clock.shown(interval.start);
+            interval.start = self.shared.clock.to_wall_time(interval.start);
         }
         intervals
     }

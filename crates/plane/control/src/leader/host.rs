@@ -44,11 +44,11 @@ impl RoundHost for DaemonHost<'_> {
     }
 
     fn id_time(&self) -> TimeMs {
-        self.control.shared.clock.for_ids()
+        self.control.shared.clock.id_time()
     }
 
     fn follow_clock(&mut self) -> Option<i64> {
-        self.control.shared.clock.follow()
+        self.control.shared.clock.follow_wall_clock()
     }
 
     fn silence(&self, node: NodeId) -> Millis {

@@ -24,7 +24,7 @@ impl Control {
             .fetch_add(round.answers.len() as u64 - rejected, Ordering::Relaxed);
         counters.rejected.fetch_add(rejected, Ordering::Relaxed);
         let deliveries = Deliveries::new(round.actions);
-        self.deliver(deliveries.before_answers).await;
+        self.deliver(deliveries.before_responses).await;
         for (request, reply) in requests.zip(round.answers) {
             // The caller may have stopped waiting, which does not affect the decision.
             let _ = request.reply_to.send(reply);
@@ -40,7 +40,7 @@ impl Control {
         if round.releases_volumes {
             self.shared.volumes_released.notify_one();
         }
-        self.deliver(deliveries.after_answers).await;
+        self.deliver(deliveries.after_responses).await;
         for job in round.finished_jobs {
             self.notify_job_finished(job);
             self.remove_scratch_volumes(job).await;

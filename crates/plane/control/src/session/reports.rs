@@ -71,7 +71,7 @@ impl Control {
             ToControl::Leaving(reason) => self.on_leaving(node, &reason).await?,
             ToControl::Agent(frame) => self.on_agent_frame(node, agents, frame)?,
             ToControl::Want(number, want) => {
-                self.give(node, number, want);
+                self.serve_data_request(node, number, want);
             }
             ToControl::Services(report) => {
                 self.read(|s| self.change_services(|p| p.on_report(s, node, report)))

@@ -30,7 +30,7 @@ impl WorkerState {
         let desired = state.desired_for(node);
         let runs = desired.jobs.iter().flat_map(DesiredJob::runs);
         let tasks: Vec<TaskRef> = runs.map(|(task, _)| task).collect();
-        if !self.summed {
+        if !self.from_summary {
             return ToWorker::Desired {
                 tasks,
                 instances: desired.instances,
@@ -71,8 +71,12 @@ pub fn job_messages(state: &State, node: NodeId, jobs: &[JobId]) -> Vec<ToWorker
     let mut messages = Vec::new();
     let all = state.desired_for(node).jobs;
     for desired in all.iter().filter(|j| jobs.contains(&j.job)) {
-        let (job, lanes, tasks) = (desired.job, desired.slots, Vec::new());
-        messages.push(ToWorker::Assign { job, lanes, tasks });
+        let (job, slots, tasks) = (desired.job, desired.slots, Vec::new());
+        messages.push(ToWorker::Assign {
+            job,
+            lanes: slots,
+            tasks,
+        });
         if desired.recall {
             messages.push(ToWorker::Recall(job));
         }

@@ -16,7 +16,7 @@ pub enum Delivery {
         /// The job.
         job: JobId,
         /// How many of its tasks may run at once.
-        lanes: u32,
+        slots: u32,
         /// The new tasks, without their inputs.
         tasks: Vec<AssignedTask>,
     },
@@ -27,14 +27,14 @@ pub enum Delivery {
 /// The deliveries of one round, in order.
 #[derive(Debug, Default)]
 pub struct Deliveries {
-    /// Stops of jobs with too many failures. A worker continues a job once a failure in it is
-    /// acknowledged, so these precede the round's answers.
-    pub before_answers: Vec<(NodeId, Delivery)>,
-    /// All others.
-    pub after_answers: Vec<(NodeId, Delivery)>,
+    /// Stop requests for jobs with too many failures. A worker resumes a job once its failure is
+    /// acknowledged, so these precede the round's responses.
+    pub before_responses: Vec<(NodeId, Delivery)>,
+    /// All other deliveries, sent after the responses.
+    pub after_responses: Vec<(NodeId, Delivery)>,
 }
 
-/// The position in [`Deliveries::after_answers`] of each assignment that can take more tasks.
+/// The position in [`Deliveries::after_responses`] of each assignment that can take more tasks.
 type OpenAssignments = BTreeMap<(NodeId, JobId), usize>;
 
 impl Deliveries {
@@ -50,14 +50,14 @@ impl Deliveries {
                 Action::Assign {
                     node,
                     job,
-                    slots: lanes,
+                    slots: slots,
                     tasks,
-                } => all.assign(&mut open, (node, job), lanes, &tasks),
+                } => all.assign(&mut open, (node, job), slots, &tasks),
                 Action::SetSlots {
                     node,
                     job,
-                    slots: lanes,
-                } => all.assign(&mut open, (node, job), lanes, &[]),
+                    slots: slots,
+                } => all.assign(&mut open, (node, job), slots, &[]),
                 Action::StopTasks {
                     node,
                     tasks,
@@ -69,15 +69,15 @@ impl Deliveries {
                     };
                     let stop = (node, message(ToWorker::Stop { tasks, why }));
                     if reason == Reason::TooManyFailures {
-                        all.before_answers.push(stop);
+                        all.before_responses.push(stop);
                     } else {
                         // No later assignment may move ahead of the stop.
                         open.clear();
-                        all.after_answers.push(stop);
+                        all.after_responses.push(stop);
                     }
                 }
                 Action::Recall { node, job } => all
-                    .after_answers
+                    .after_responses
                     .push((node, message(ToWorker::Recall(job)))),
                 Action::RemoveLogs { node, id } => {
                     removed_logs.entry(node).or_default().push((id, None))
@@ -86,10 +86,10 @@ impl Deliveries {
             }
         }
         for (node, ids) in orders {
-            all.after_answers.push((node, Delivery::Orders(ids)));
+            all.after_responses.push((node, Delivery::Orders(ids)));
         }
         for (node, ids) in removed_logs {
-            all.after_answers
+            all.after_responses
                 .push((node, message(ToWorker::LogOwners(ids))));
         }
         all
@@ -100,7 +100,7 @@ impl Deliveries {
         &mut self,
         open: &mut OpenAssignments,
         (node, job): (NodeId, JobId),
-        new_lanes: u32,
+        new_slots: u32,
         attempts: &[(u32, u32)],
     ) {
         let new_tasks = attempts.iter().map(|&(index, attempt)| AssignedTask {
@@ -108,14 +108,14 @@ impl Deliveries {
             attempt,
             input: None,
         });
-        let list = &mut self.after_answers;
+        let list = &mut self.after_responses;
         let position = *open.entry((node, job)).or_insert(list.len());
-        if let Some((_, Delivery::Assign { lanes, tasks, .. })) = list.get_mut(position) {
-            *lanes = new_lanes;
+        if let Some((_, Delivery::Assign { slots, tasks, .. })) = list.get_mut(position) {
+            *slots = new_slots;
             tasks.extend(new_tasks);
         } else {
-            let (lanes, tasks) = (new_lanes, new_tasks.collect());
-            list.push((node, Delivery::Assign { job, lanes, tasks }));
+            let (slots, tasks) = (new_slots, new_tasks.collect());
+            list.push((node, Delivery::Assign { job, slots, tasks }));
         }
     }
 }

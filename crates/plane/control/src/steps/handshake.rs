@@ -79,7 +79,7 @@ impl Handshake {
             }
         };
         Ok(Self {
-            held: WorkerState::listed(&hello),
+            held: WorkerState::from_hello(&hello),
             hello,
             summary,
             stages: None,
@@ -126,7 +126,7 @@ impl Handshake {
     pub fn compared(&mut self, result: SummaryMatch) -> Option<(ToWorker, Comparison)> {
         match result {
             SummaryMatch::Known(items) => {
-                self.held = WorkerState::summed(items, &WorkerInventory::default());
+                self.held = WorkerState::from_summary(items, &WorkerInventory::default());
                 None
             }
             SummaryMatch::Differs(comparison) => {
@@ -144,7 +144,7 @@ impl Handshake {
         comparison: Comparison,
         diff: &InventoryDiff,
     ) -> Result<(), Mismatch> {
-        self.held = WorkerState::settled(comparison, diff)?;
+        self.held = WorkerState::from_diff(comparison, diff)?;
         Ok(())
     }
 

@@ -9,17 +9,17 @@ use prism_types::{JobId, Millis, NodeId, TimeMs};
 
 use super::session::{RELIABILITY_STEP, Session, SessionLink};
 
-/// Outlives a session, so that reconnecting makes a node neither late nor reliable again.
+/// Outlives a session, so that reconnecting does not reset a node's last contact or reliability.
 #[derive(Clone, Copy, Debug)]
 struct NodeHistory {
-    heard: Option<TimeMs>,
+    last_contact: Option<TimeMs>,
     reliability: f64,
 }
 
 impl Default for NodeHistory {
     fn default() -> Self {
         Self {
-            heard: None,
+            last_contact: None,
             reliability: 1.0,
         }
     }
@@ -81,13 +81,17 @@ impl<L: SessionLink> SessionTable<L> {
     /// Records that a node is reachable, even if it has no session yet.
     pub fn record_contact(&mut self, node: NodeId, steady: TimeMs) {
         let history = self.history.entry(node).or_default();
-        history.heard = history.heard.max(Some(steady));
+        history.last_contact = history.last_contact.max(Some(steady));
     }
 
     /// The time of this leader's last contact with a node.
     pub fn last_contact(&self, node: NodeId) -> Option<TimeMs> {
         let live = self.sessions.get(&node).map(|s| s.live.last_heartbeat);
-        live.max(self.history.get(&node).and_then(|history| history.heard))
+        live.max(
+            self.history
+                .get(&node)
+                .and_then(|history| history.last_contact),
+        )
     }
 
     /// The time since the last contact with a node, or since this leader took over.

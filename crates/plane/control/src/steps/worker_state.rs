@@ -18,17 +18,17 @@ pub struct WorkerState {
     pub(super) tasks: BTreeSet<TaskRef>,
     /// Running tasks whose start the state may have missed.
     pub started: Vec<(TaskRef, TimeMs)>,
-    /// Its instances.
+    /// The worker's instances.
     pub instances: HeldInstances,
-    /// The jobs whose spec it has, with their concurrency slots.
+    /// The jobs whose spec the worker has, with their concurrency slots.
     pub(super) jobs: BTreeMap<JobId, u32>,
-    /// Whether it sent a summary. The leader then also responds with differences only.
-    pub(super) summed: bool,
+    /// Whether the worker sent a summary. The leader then also responds with differences only.
+    pub(super) from_summary: bool,
 }
 
 impl WorkerState {
-    /// From a greeting that lists the work.
-    pub(super) fn listed(hello: &Hello) -> Self {
+    /// Builds the state from a `Hello` that lists all work.
+    pub(super) fn from_hello(hello: &Hello) -> Self {
         Self {
             tasks: hello.tasks.iter().map(|(task, _)| *task).collect(),
             started: hello.tasks.iter().filter_map(running).collect(),
@@ -37,25 +37,28 @@ impl WorkerState {
         }
     }
 
-    /// From a comparison. `items` is complete, and `differing` has the details that were sent.
-    pub(super) fn summed(items: BTreeSet<SyncItem>, differing: &WorkerInventory) -> Self {
-        let mut held = Self {
-            summed: true,
+    /// Builds the state from a summary. `items` is complete, and `differing` has the details that were sent.
+    pub(super) fn from_summary(items: BTreeSet<SyncItem>, differing: &WorkerInventory) -> Self {
+        let mut worker = Self {
+            from_summary: true,
             instances: HeldInstances::summed(&items, &differing.instances),
             ..Self::default()
         };
         for item in items {
             match item {
-                SyncItem::Task(task, _) => _ = held.tasks.insert(task),
+                SyncItem::Task(task, _) => _ = worker.tasks.insert(task),
                 SyncItem::Instance(..) => {}
-                SyncItem::Job(job, lanes) => _ = held.jobs.insert(job, lanes),
+                SyncItem::Job(job, slots) => _ = worker.jobs.insert(job, slots),
             }
         }
-        held
+        worker
     }
 
-    /// From the worker's response to a comparison.
-    pub(super) fn settled(comparison: Comparison, diff: &InventoryDiff) -> Result<Self, Mismatch> {
+    /// Builds the state from the worker's response to a comparison.
+    pub(super) fn from_diff(
+        comparison: Comparison,
+        diff: &InventoryDiff,
+    ) -> Result<Self, Mismatch> {
         let started = diff
             .holdings
             .tasks
@@ -65,7 +68,7 @@ impl WorkerState {
             .collect();
         Ok(Self {
             started,
-            ..Self::summed(comparison.reconstruct(diff)?, &diff.holdings)
+            ..Self::from_summary(comparison.reconstruct(diff)?, &diff.holdings)
         })
     }
 
@@ -97,8 +100,8 @@ impl WorkerState {
     }
 }
 
-fn running((task, holding): &(TaskRef, TaskPhase)) -> Option<(TaskRef, TimeMs)> {
-    match holding {
+fn running((task, phase): &(TaskRef, TaskPhase)) -> Option<(TaskRef, TimeMs)> {
+    match phase {
         TaskPhase::Running(at) => Some((*task, *at)),
         TaskPhase::Waiting | TaskPhase::Over => None,
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use prism_driver_microvm::MicroVmConfig;
 use prism_driver_vm::StorageRoots;
-use prism_runtime::make_own;
+use prism_runtime::create_dir_with_own_group;
 use prism_spec::{VmDisk, VmSpec};
 use prism_vm_protocol::machine::MonitorKind;
 use prism_vmm::probe;
@@ -54,8 +54,8 @@ pub fn select(
     let microvm = has_files(&data.join(MICROVM_DIR)) || (settings.microvm && wants_microvm());
     if vm {
         let pool = data.join(DEFAULT_POOL_DIR);
-        make_own(&worker.data_dir)
-            .and_then(|()| make_own(&pool))
+        create_dir_with_own_group(&worker.data_dir)
+            .and_then(|()| create_dir_with_own_group(&pool))
             .and_then(|()| libvirt::record_uri(data, settings.libvirt_uri.as_deref()))
             .map_err(|e| NodeError::Directory(worker.data_dir.display().to_string(), e))?;
         worker

@@ -22,7 +22,7 @@ pub(crate) async fn start(config: &NodeConfig) -> Result<Node, NodeError> {
     let lock = joining::lock(&config.data_dir)?;
     let dialer = PeerDialer::new(&[]);
     let store = StoreBackend::open_raft(config, FIRST_SERVER, true, &dialer).await?;
-    permissions::close_own_folders(&config.data_dir);
+    permissions::restrict_subdirs(&config.data_dir);
     match start_on(config, store.clone(), dialer).await {
         Ok(mut node) => {
             node._lock = Some(lock);

@@ -110,7 +110,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 )),
                 cautions: request
                     .is_admin_everywhere()
-                    .then(|| crate::api_cluster::cautions::of(s, app.config.tls, now)),
+                    .then(|| crate::api_cluster::warnings::collect(s, app.config.tls, now)),
                 allow_plain: Some(request.may_run_plain(s)),
                 revision: store.revision.0,
                 started: app.started,

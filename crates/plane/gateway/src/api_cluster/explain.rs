@@ -311,7 +311,7 @@ async fn message(
     };
     let error = match record.report.stderr_bytes {
         0 => None,
-        _ => crate::api_jobs::log_location::error_of(app, task).await,
+        _ => crate::api_jobs::log_location::attempt_error(app, task).await,
     };
     let error = error.map_or(String::new(), |text| format!("; on standard error: {text}"));
     Some(format!(

@@ -161,7 +161,7 @@ async fn of_removal(app: &App, request: &ApiRequest, op: Op) -> Entries {
             DataAction::RemoveJob(app.control.read(find).await?)
         }
         Op::SandboxDelete => {
-            DataAction::RemoveSandbox(sandboxes::with_files(app, request).await?.id)
+            DataAction::RemoveSandbox(sandboxes::find_with_files(app, request).await?.id)
         }
         Op::AgentDelete => DataAction::RemoveAgent(agents::find(app, request).await?.id),
         _ => return Err(ApiError::invalid(format!("{} has no preview", op.name()))),

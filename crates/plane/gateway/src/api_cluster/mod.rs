@@ -2,7 +2,6 @@
 
 pub(crate) mod backups;
 pub(crate) mod ca;
-pub(crate) mod cautions;
 pub(crate) mod certificates;
 pub(crate) mod changes;
 pub(crate) mod cluster;
@@ -18,6 +17,7 @@ pub(crate) mod overview;
 pub(crate) mod peers;
 pub(crate) mod pools;
 pub(crate) mod tokens;
+pub(crate) mod warnings;
 pub(crate) mod webhooks;
 
 use std::future::ready;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{NamespaceView, QuotaView, RetentionChange, RetentionView, UsageView};
-use prism_control::{LocatedSnapshot, room_for_jobs, snapshot_namespace};
+use prism_control::{LocatedSnapshot, finished_job_budget, snapshot_namespace};
 use prism_protocol::SnapshotCall;
 use prism_state::{
     AccessCommand, ClusterCommand, Command, Limits, NamespaceRecord, Quota, Retention, State,
@@ -26,14 +26,14 @@ pub(crate) fn retention_view(app: &App, limits: Limits) -> RetentionView {
         keep: limits.age.map(Millis::to_exact_string),
         keep_jobs: limits.jobs,
         keep_size: limits.size,
-        keep_size_in_all: limits.age.and(app.config.memory).map(room_for_jobs),
+        keep_size_in_all: limits.age.and(app.config.memory).map(finished_job_budget),
     }
 }
 
 fn view(app: &App, state: &State, record: &NamespaceRecord) -> NamespaceView {
     let (quota, used) = (record.quota, state.usage(&record.name));
     let limits = state.limits(Some(&record.name), app.control.now());
-    let (kept_jobs, kept_size) = state.kept(&record.name);
+    let (kept_jobs, kept_size) = state.finished_job_usage(&record.name);
     NamespaceView {
         name: record.name.clone(),
         quota: QuotaView {
@@ -89,7 +89,7 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
     let jobs = state.jobs().filter(|job| job.spec().namespace == *name);
     let waiting = jobs.filter(|job| !job.record().state.is_final());
     let blocked_jobs = waiting.filter_map(|job| {
-        let next = (job.lanes_total() == 0).then(|| job.task_resources());
+        let next = (job.slots_total() == 0).then(|| job.task_resources());
         let aggregate = job.spec().aggregate_reserves();
         let mut needs = next.into_iter().chain(&aggregate);
         let (why, name) = (
@@ -241,7 +241,7 @@ pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
         return by_name(app, text, &request.visibility()).await;
     };
     let record = app.control.read(|s| s.namespace(&name).cloned()).await;
-    crate::api_instances::snapshots::may_go_with(app, &request, &name).await?;
+    crate::api_instances::snapshots::check_namespace_removal(app, &request, &name).await?;
     let remove = || Command::Access(AccessCommand::RemoveNamespace { name: name.clone() });
     while let Err(why) = app.propose(&request, remove()).await {
         if why.reason != Reason::Overloaded {

@@ -14,7 +14,7 @@ use crate::api_data::{pulls, secrets, volumes};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// A job, sandbox or workload.
+/// The parts of a job, sandbox or workload that admission checks.
 pub(crate) struct AdmissionRequest<'a> {
     /// `job`, `sandbox` or `workload`, for messages.
     pub noun: &'static str,
@@ -49,8 +49,8 @@ pub(crate) struct VolumeChange {
     pub is_new: bool,
 }
 
-/// A node's refusal as one of a field.
-pub(crate) fn about(field: &str, e: Rejection) -> ApiError {
+/// Attributes a node's rejection to a spec field.
+pub(crate) fn field_error(field: &str, e: Rejection) -> ApiError {
     ApiError::from(Rejection {
         message: format!("{field}: {}", e.message),
         ..e
@@ -58,22 +58,23 @@ pub(crate) fn about(field: &str, e: Rejection) -> ApiError {
     .detail("field", field)
 }
 
-/// Removes the volumes that were made for work that the state has refused for certain.
-pub(crate) async fn undo(app: &App, attached: &Attachments, refusal: &Rejection) {
-    let is_certain = refusal.outcome == prism_types::Outcome::NotApplied;
-    let own = attached
+/// Removes the volumes created for a submission, if it was definitely rejected.
+pub(crate) async fn roll_back_volumes(app: &App, attached: &Attachments, rejection: &Rejection) {
+    let is_certain = rejection.outcome == prism_types::Outcome::NotApplied;
+    let owned = attached
         .volumes
         .iter()
         .filter(|volume| is_certain && volume.size.is_some() && !volume.keep);
-    for key in Vec::from_iter(own.filter_map(|volume| volume.managed.as_deref())) {
+    for key in Vec::from_iter(owned.filter_map(|volume| volume.managed.as_deref())) {
         if let Some((node, _)) = app.control.read(|s| volumes::find(s, key)).await {
-            let _else_as_of_unknown_work = volumes::change(app, node, key, None).await;
+            // On failure, the volume is cleaned up later as an orphan.
+            let _ = volumes::change(app, node, key, None).await;
         }
     }
 }
 
 impl AdmissionRequest<'_> {
-    /// `fit` is the parameter of that name.
+    /// Admits the work. `fit` is the API parameter that controls whether some node must be able to run it.
     pub(crate) async fn admit(self, app: &App, fit: Option<bool>) -> ApiResult<()> {
         self.run(app, fit, AdmissionMode::Apply).await.map(drop)
     }
@@ -84,7 +85,7 @@ impl AdmissionRequest<'_> {
         fit: Option<bool>,
         mode: AdmissionMode,
     ) -> ApiResult<Vec<VolumeChange>> {
-        // The state refuses it, and nothing is to be made for it first.
+        // The state will reject this work, so create nothing for it.
         if !self.may_run_plain
             && prism_state::reaches_node(self.isolation, self.paths, self.attached).is_some()
         {
@@ -108,9 +109,9 @@ impl AdmissionRequest<'_> {
             match pulls::resolve(app, name, false).await {
                 Ok(pinned) => *self.image = ImageRef::Named(pinned),
                 Err(e) if fit == Some(true) || self.image.digest().is_some() => {
-                    return Err(about("image", e));
+                    return Err(field_error("image", e));
                 }
-                // It may be loaded later.
+                // The image may be loaded later.
                 Err(_) => {}
             }
         }
@@ -177,14 +178,14 @@ impl AdmissionRequest<'_> {
             &volume.name,
             (volume.size.is_some() && !volume.keep).then_some(owner),
         );
-        volumes::refuse_offered(app, &key)
+        volumes::reject_shadowing(app, &key)
             .await
             .or_else(|e| volume.size.map_or(Ok(()), |_| Err(e)))?;
-        let kept = NamedVolume::key(namespace, &volume.name, None);
-        if kept != key
+        let persistent_key = NamedVolume::key(namespace, &volume.name, None);
+        if persistent_key != key
             && app
                 .control
-                .read(|s| volumes::find(s, &kept))
+                .read(|s| volumes::find(s, &persistent_key))
                 .await
                 .is_some()
         {
@@ -201,20 +202,20 @@ impl AdmissionRequest<'_> {
         app: &App,
         mode: AdmissionMode,
     ) -> ApiResult<Vec<VolumeChange>> {
-        let _turn = app.volumes.lock().await;
+        let _guard = app.volumes.lock().await;
         let (mut new, mut changes) = (BTreeMap::new(), Vec::new());
         for volume in &mut self.attached.volumes {
             let key = Self::volume_key(app, (self.namespace, self.id), volume).await?;
             if mode != AdmissionMode::DryRunReplacingLost || volume.size.is_none() {
-                app.control.read(|s| volumes::refuse_lost(s, &key)).await?;
+                app.control.read(|s| volumes::reject_lost(s, &key)).await?;
             }
             let known = app.control.read(|s| volumes::find(s, &key)).await;
-            if let Some(((node, has), wanted)) = known
+            if let Some(((node, current), wanted)) = known
                 .zip(volume.size)
-                .filter(|((_, has), wanted)| wanted > has)
+                .filter(|((_, current), wanted)| wanted > current)
             {
                 app.control
-                    .read(|s| volumes::place(s, &[node], self.namespace, wanted.0 - has.0))
+                    .read(|s| volumes::place(s, &[node], self.namespace, wanted.0 - current.0))
                     .await?;
                 if mode == AdmissionMode::Apply {
                     volumes::change(app, node, &key, Some(wanted)).await?;
@@ -239,7 +240,10 @@ impl AdmissionRequest<'_> {
         if new.is_empty() {
             return Ok(changes);
         }
-        let node = app.control.read(|s| self.node_for_new(s, &new)).await?;
+        let node = app
+            .control
+            .read(|s| self.node_for_new_volumes(s, &new))
+            .await?;
         for (key, (name, size)) in new {
             if mode == AdmissionMode::Apply {
                 volumes::change(app, node, &key, Some(size)).await?;
@@ -259,7 +263,7 @@ impl AdmissionRequest<'_> {
         Ok(changes)
     }
 
-    fn node_for_new(
+    fn node_for_new_volumes(
         &self,
         state: &State,
         new: &BTreeMap<String, (Name, Bytes)>,
@@ -274,8 +278,8 @@ impl AdmissionRequest<'_> {
         volumes::place(state, &nodes, self.namespace, bytes)
     }
 
-    /// So many of the nodes that could run it, whether or not they are there now.
-    pub(crate) fn nodes(&self, state: &State, most: usize) -> ApiResult<Vec<NodeId>> {
+    /// Returns up to `limit` nodes that could run the work, including offline ones.
+    pub(crate) fn nodes(&self, state: &State, limit: usize) -> ApiResult<Vec<NodeId>> {
         let mut attached = self.attached.clone();
         attached.paths.extend_from_slice(self.paths);
         attached
@@ -286,17 +290,17 @@ impl AdmissionRequest<'_> {
             ..spec.clone()
         });
         let infeasible_reason = |node: &NodeRecord| {
-            // Room can be made on a disk, and a node that offers nothing now may later.
-            let has = Resources {
+            // Disk space can be freed, and a node that offers no capacity now may offer some later.
+            let capacity = Resources {
                 disk: node.facts.disk.max(node.capacity.disk),
                 ..node.capacity
             };
-            let size = (has.cpu.0 > 0 && !self.resources.fits(&has)).then(|| {
+            let size = (capacity.cpu.0 > 0 && !self.resources.fits(&capacity)).then(|| {
                 let message = format!(
                     "has only {} in total, but the {} requests {} (`resources`)",
-                    prism_scheduler::lacking(&self.resources, &has),
+                    prism_scheduler::lacking(&self.resources, &capacity),
                     self.noun,
-                    prism_scheduler::exceeding(&self.resources, &has)
+                    prism_scheduler::exceeding(&self.resources, &capacity)
                 );
                 NodeMisfit::new(FailureCause::NodeTooSmall, message)
             });
@@ -316,7 +320,7 @@ impl AdmissionRequest<'_> {
         };
         let fitting: Vec<NodeId> = all()
             .filter(|node| infeasible_reason(node).is_none())
-            .take(most)
+            .take(limit)
             .map(|node| node.id)
             .collect();
         if !fitting.is_empty() || all().next().is_none() {

@@ -89,7 +89,7 @@ pub(crate) async fn check(app: &App, namespace: &Name, trees: &[&str]) -> ApiRes
     if !trees.is_empty() {
         call(app, hold(namespace, trees))
             .await
-            .map_err(|e| crate::api_data::admission::about("trees", e))?;
+            .map_err(|e| crate::api_data::admission::field_error("trees", e))?;
     }
     Ok(())
 }

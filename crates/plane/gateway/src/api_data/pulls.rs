@@ -15,20 +15,21 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
 
-/// The name with its digest.
-pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String, NodeError> {
-    let mut first = None;
+/// Resolves an image name to a reference pinned by digest.
+pub(crate) async fn resolve(app: &App, name: &str, refresh: bool) -> Result<String, NodeError> {
+    let mut first_error = None;
     for node in app.control.pullers().await {
         match node
             .service
-            .call(rpc::PinImage(name.to_owned(), anew))
+            .call(rpc::PinImage(name.to_owned(), refresh))
             .await
         {
             Ok(pinned) => return Ok(pinned),
-            other => first = first.or(other.err()),
+            other => first_error = first_error.or(other.err()),
         }
     }
-    let Some(Rejection { message: why, .. }) = first.filter(|e| e.reason != Reason::Lost) else {
+    let Some(Rejection { message: why, .. }) = first_error.filter(|e| e.reason != Reason::Lost)
+    else {
         return Err(Rejection::retryable(
             Reason::Lost,
             format!("no connected node can pull {name}; try again"),
@@ -42,27 +43,30 @@ pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String,
     ))
 }
 
-/// What work that is submitted now would run on.
+/// Returns the image that work submitted now would use.
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let asked = request.param("name")?;
-    let having = |s: &prism_state::State| {
+    let requested = request.param("name")?;
+    let nodes_with_image = |s: &prism_state::State| {
         let all = s
             .nodes()
             .map(|node| node.record())
-            .filter(|node| prism_state::has_image(&node.facts.images, asked));
+            .filter(|node| prism_state::has_image(&node.facts.images, requested));
         all.map(|node| (node.id, node.name.to_string())).unzip()
     };
-    let (ids, nodes): (Vec<_>, Vec<_>) = app.control.read(having).await;
+    let (ids, nodes): (Vec<_>, Vec<_>) = app.control.read(nodes_with_image).await;
     let name = match ids.iter().find_map(|id| app.control.node(*id)) {
-        Some(node) => node.call(rpc::PinImage(asked.to_owned(), false)).await?,
-        None if ids.is_empty() => resolve(app, asked, false).await.map_err(|e| {
+        Some(node) => {
+            node.call(rpc::PinImage(requested.to_owned(), false))
+                .await?
+        }
+        None if ids.is_empty() => resolve(app, requested, false).await.map_err(|e| {
             if e.retryable {
                 e.into()
             } else {
                 ApiError::not_found(e.message)
             }
         })?,
-        None => asked.to_owned(),
+        None => requested.to_owned(),
     };
     response::json(&ImageView { name, nodes })
 }
@@ -71,15 +75,15 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let body: ImagePull = request.json()?;
     let nodes = nodes(app, body.node.as_deref()).await?;
     let name = resolve(app, &body.name, true).await?;
-    // The others get it from the first that can; if none can, each says why below.
-    for first in app
+    // Pull on one node first, so that the others can copy from it. If that fails, each node reports its error below.
+    for puller in app
         .control
         .pullers()
         .await
         .iter()
         .filter(|_| nodes.len() > 1)
     {
-        if first
+        if puller
             .service
             .call(DataCall::Pull(name.clone()))
             .await
@@ -88,8 +92,8 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
             break;
         }
     }
-    for turn in nodes.chunks(4) {
-        let pulls: Vec<_> = turn
+    for batch in nodes.chunks(4) {
+        let pulls: Vec<_> = batch
             .iter()
             .map(|node| {
                 app.on_node(
@@ -99,8 +103,8 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
                 )
             })
             .collect();
-        for (node, done) in turn.iter().zip(join_all(pulls).await) {
-            done.map_err(|e| Rejection {
+        for (node, result) in batch.iter().zip(join_all(pulls).await) {
+            result.map_err(|e| Rejection {
                 message: format!(
                     "image {} on {}: {}",
                     body.name, node.name, e.rejection.message
@@ -115,19 +119,19 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
     })
 }
 
-/// What the nodes say in time to a call that is answered with usage, each with its node's name.
+/// Sends a usage call to all nodes and labels each entry with its node. Skips nodes that fail or time out.
 pub(crate) async fn usage(
     app: &App,
     call: impl NodeCall<Response = Vec<(String, u64, u64)>> + Clone + Sync,
 ) -> Vec<PullView> {
     let (nodes, mut all) = (nodes(app, None).await.unwrap_or_default(), Vec::new());
-    let asked: Vec<_> = nodes
+    let calls: Vec<_> = nodes
         .iter()
         .map(|node| tokio::time::timeout(NODE_TIMEOUT, node.service.call(call.clone())))
         .collect();
-    for (node, answer) in nodes.iter().zip(join_all(asked).await) {
-        if let Ok(Ok(each)) = answer {
-            all.extend(each.into_iter().map(|(name, done, total)| PullView {
+    for (node, result) in nodes.iter().zip(join_all(calls).await) {
+        if let Ok(Ok(entries)) = result {
+            all.extend(entries.into_iter().map(|(name, done, total)| PullView {
                 name,
                 node: node.name.clone(),
                 done,
@@ -148,7 +152,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let name = request.param("name")?;
-    let short = |name: &str| {
+    let short_name = |name: &str| {
         name.trim_start_matches("docker.io/")
             .trim_start_matches("library/")
             .trim_end_matches(":latest")
@@ -156,7 +160,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     };
     let uses = |job: &prism_state::Job| {
         !job.record().state.is_final()
-            && matches!(&job.spec().image, prism_spec::ImageRef::Named(own) if short(own) == short(name))
+            && matches!(&job.spec().image, prism_spec::ImageRef::Named(image) if short_name(image) == short_name(name))
     };
     if app.control.read(|s| s.jobs().any(uses)).await {
         return Err(ApiError::new(
@@ -165,9 +169,9 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
         ));
     }
     let user = |s: &prism_state::State| {
-        let is_meant = |own: &str| short(own) == short(name);
-        crate::api_data::in_use::image_user(s, is_meant)
-            .or_else(|| crate::api_data::in_use::schedule_using_image(s, is_meant))
+        let is_same_image = |image: &str| short_name(image) == short_name(name);
+        crate::api_data::in_use::image_user(s, is_same_image)
+            .or_else(|| crate::api_data::in_use::schedule_using_image(s, is_same_image))
     };
     if let Some(user) = app.control.read(user).await {
         return Err(ApiError::new(
@@ -175,7 +179,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             format!("the image is in use by {user}"),
         ));
     }
-    let mut answer = Err(ApiError::not_found(format!(
+    let mut result = Err(ApiError::not_found(format!(
         "no connected node has the image {name}"
     )));
     for node in nodes(app, None).await? {
@@ -188,8 +192,8 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .await
         {
             Err(e) if e.rejection.reason == Reason::NotFound => {}
-            done => answer = Ok(done.map(|_| response::no_content())?),
+            removed => result = Ok(removed.map(|_| response::no_content())?),
         }
     }
-    answer
+    result
 }

@@ -48,14 +48,17 @@ pub(crate) fn versions(
     Ok(versions)
 }
 
-pub(crate) async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
+pub(crate) async fn namespace_and_name(
+    app: &App,
+    request: &ApiRequest,
+) -> ApiResult<(Name, String)> {
     let name = request.param("name")?;
     SecretUse::check_name(name).map_err(ApiError::invalid)?;
     Ok((app.namespace(request).await?, name.to_owned()))
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let is_meant = |secret: &&SecretRecord| {
+    let is_listed = |secret: &&SecretRecord| {
         request.can_see(&secret.namespace)
             && !prism_control::is_internal_secret(&secret.name)
             && request
@@ -63,17 +66,17 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                 .text("namespace")
                 .is_none_or(|only| only == secret.namespace.as_str())
     };
-    let mut all: Vec<_> = app
+    let mut secrets: Vec<_> = app
         .control
-        .read(|s| s.secrets().filter(is_meant).map(view).collect())
+        .read(|s| s.secrets().filter(is_listed).map(view).collect())
         .await;
     let key = |secret: &SecretView| format!("{}.{}", secret.namespace, secret.name);
-    all.sort_by_key(key);
-    response::json(&list::paginate(request, all, "x", key)?)
+    secrets.sort_by_key(key);
+    response::json(&list::paginate(request, secrets, "x", key)?)
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, name) = named(app, request).await?;
+    let (namespace, name) = namespace_and_name(app, request).await?;
     let found = app
         .control
         .read(|s| s.secret(&namespace, &name).map(view))
@@ -86,7 +89,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 }
 
 pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, name) = named(app, request).await?;
+    let (namespace, name) = namespace_and_name(app, request).await?;
     if !(1..=limits::SECRET_MAX).contains(&request.body.len()) {
         return Err(ApiError::invalid(format!(
             "a secret must be 1 to {} bytes long",
@@ -101,14 +104,14 @@ pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         name,
     };
     let view = view(&secret);
-    // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
+    // Omit the idempotency key. It is stored with a digest of the body, which would allow guessing the value.
     app.propose_step(request, Command::Access(AccessCommand::SetSecret(secret)))
         .await?;
     response::json(&view)
 }
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, name) = named(app, request).await?;
+    let (namespace, name) = namespace_and_name(app, request).await?;
     if !idempotency::is_repeat(app, request).await?
         && let Some(user) = app
             .control

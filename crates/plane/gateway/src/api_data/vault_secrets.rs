@@ -46,7 +46,7 @@ async fn has_value(app: &App, secret: &SecretRecord, value: &[u8]) -> Result<boo
 }
 
 pub(crate) async fn link(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, name) = secrets::named(app, request).await?;
+    let (namespace, name) = secrets::namespace_and_name(app, request).await?;
     let reference = request.json::<VaultSecretBody>()?.vault;
     let value = read(app, &reference).await?;
     let old = app

@@ -20,9 +20,9 @@ use crate::handler::response;
 pub(crate) use remove::remove;
 pub(crate) use view::{get, list};
 
-/// How long a node may take to tell of a change.
-const TOLD: std::time::Duration = std::time::Duration::from_secs(10);
-/// Most of one namespace.
+/// How long to wait for a node to report a volume change.
+const CONFIRM_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+/// Maximum number of volumes per namespace.
 const VOLUMES_MAX: usize = 1_000;
 
 /// The key, node and size of each available or lost volume.
@@ -67,7 +67,7 @@ pub(crate) fn select(state: &State, request: &ApiRequest, key: &str) -> ApiResul
     Err(ApiError::not_found(message))
 }
 
-pub(crate) fn refuse_lost(state: &State, key: &str) -> ApiResult<()> {
+pub(crate) fn reject_lost(state: &State, key: &str) -> ApiResult<()> {
     state.lost_volume_message(key).map_or(Ok(()), |message| {
         Err(ApiError::new(Reason::Conflict, message))
     })
@@ -98,7 +98,7 @@ async fn set_removing(app: &App, node: NodeId, key: &str, removing: bool) -> Api
     Ok(())
 }
 
-fn away() -> ApiError {
+fn node_unavailable() -> ApiError {
     ApiError::new(
         Reason::Lost,
         "the volume's node is not responding; try again when it reconnects: prismctl node ls",
@@ -106,7 +106,7 @@ fn away() -> ApiError {
     .retryable()
 }
 
-/// Gives a volume a size or removes it, and waits until the state says so.
+/// Creates or resizes a volume, or removes it if `size` is `None`. Waits until the state reflects the change.
 pub(crate) async fn change(
     app: &App,
     node: NodeId,
@@ -117,19 +117,22 @@ pub(crate) async fn change(
     let call = size.map_or(DataCall::RemoveVolume(key.to_owned()), |size| {
         DataCall::CreateVolume(key.to_owned(), size)
     });
-    let (mut changed, end) = (app.control.changed(), tokio::time::Instant::now() + TOLD);
-    let service = app.control.node(node).ok_or_else(away)?;
+    let (mut changed, deadline) = (
+        app.control.changed(),
+        tokio::time::Instant::now() + CONFIRM_TIMEOUT,
+    );
+    let service = app.control.node(node).ok_or_else(node_unavailable)?;
     if size.is_none() {
         set_removing(app, node, key, true).await?;
     }
-    if let Err(refusal) = service.call(call).await {
+    if let Err(rejection) = service.call(call).await {
         if size.is_none()
-            && refusal.outcome == Outcome::NotApplied
-            && refusal.reason != Reason::NotFound
+            && rejection.outcome == Outcome::NotApplied
+            && rejection.reason != Reason::NotFound
         {
             set_removing(app, node, key, false).await?;
         }
-        return Err(refusal.into());
+        return Err(rejection.into());
     }
     let reported = |s: &State| {
         s.volume_on(key, node)
@@ -137,7 +140,7 @@ pub(crate) async fn change(
             .map(|it| it.size)
     };
     while app.control.read(reported).await != size {
-        tokio::time::timeout_at(end, changed.changed())
+        tokio::time::timeout_at(deadline, changed.changed())
             .await
             .ok()
             .and_then(Result::ok)
@@ -151,14 +154,15 @@ pub(crate) async fn change(
     Ok(())
 }
 
-/// Of these nodes the one with most room, if that and the namespace's quota are enough; a cordoned one only if it is the only one.
+/// Checks the namespace's limits, then picks the candidate with the most free disk. A cordoned node
+/// is chosen only if it is the sole candidate.
 pub(crate) fn place(
     state: &State,
-    among: &[NodeId],
+    candidates: &[NodeId],
     namespace: &Name,
-    more: u64,
+    extra_bytes: u64,
 ) -> ApiResult<NodeId> {
-    let own: Vec<u64> = state
+    let sizes: Vec<u64> = state
         .volumes_in(namespace)
         .filter(|it| it.is_present())
         .map(|it| it.size.0)
@@ -167,14 +171,16 @@ pub(crate) fn place(
         .namespace(namespace)
         .and_then(|record| record.quota.disk);
     let vm_disks = quota.map_or(0, |_| state.vm_disk_bytes(namespace));
-    let left = quota.map(|quota| quota.0.saturating_sub(vm_disks));
-    if own.len() >= VOLUMES_MAX
-        || left.is_some_and(|left| own.iter().sum::<u64>().saturating_add(more) > left)
+    let available = quota.map(|quota| quota.0.saturating_sub(vm_disks));
+    if sizes.len() >= VOLUMES_MAX
+        || available.is_some_and(|available| {
+            sizes.iter().sum::<u64>().saturating_add(extra_bytes) > available
+        })
     {
         return Err(ApiError::invalid(format!(
             "volumes: limit reached: namespace {namespace} has {} of at most {VOLUMES_MAX} volumes, totalling {}{}; list them with prismctl volume ls, and remove some with `volume rm`, or with `job rm` on the job that owns them",
-            own.len(),
-            Bytes(own.iter().sum()),
+            sizes.len(),
+            Bytes(sizes.iter().sum()),
             quota.map_or(String::new(), |quota| match vm_disks {
                 0 => format!(" of a quota of {quota}"),
                 _ => format!(
@@ -184,12 +190,12 @@ pub(crate) fn place(
             })
         )));
     }
-    let roomy = among
+    let with_space = candidates
         .iter()
         .filter_map(|id| state.node(*id))
-        .filter(|node| node.free().disk.0 >= more);
-    // Work would wait for ever beside its volume on a cordoned node, so one that is away comes before that.
-    let best = roomy
+        .filter(|node| node.free().disk.0 >= extra_bytes);
+    // Rank an offline node above a cordoned one, where work pinned by the volume would wait forever.
+    let best = with_space
         .map(|node| {
             (
                 !node.record().cordoned,
@@ -200,21 +206,21 @@ pub(crate) fn place(
         })
         .max();
     match best {
-        Some((false, ..)) if among.len() > 1 => Err(ApiError::new(
+        Some((false, ..)) if candidates.len() > 1 => Err(ApiError::new(
             Reason::WrongState,
             "volumes: all eligible nodes with enough free disk are cordoned or drained; try again after prismctl node uncordon",
         )
         .retryable()),
         Some((_, true, _, id)) => Ok(id),
-        Some(_) => Err(away()),
+        Some(_) => Err(node_unavailable()),
         None => Err(ApiError::invalid(format!(
             "volumes: no eligible node has {} of disk free",
-            Bytes(more)
+            Bytes(extra_bytes)
         ))),
     }
 }
 
-async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
+async fn namespace_and_key(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
     let (namespace, name) = (
         app.namespace(request).await?,
         request
@@ -226,17 +232,17 @@ async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
     Ok((namespace, key))
 }
 
-/// A new one that is kept would hide a folder that a node offers under its name.
-pub(crate) async fn refuse_offered(app: &App, key: &str) -> ApiResult<()> {
+/// Rejects a new persistent volume that would shadow a directory offered by a node under the same name.
+pub(crate) async fn reject_shadowing(app: &App, key: &str) -> ApiResult<()> {
     let Some(Ok(name)) = key.split_once('.').map(|(_, name)| name.parse::<Name>()) else {
         return Ok(());
     };
-    let hides = |s: &State| {
+    let shadows = |s: &State| {
         find(s, key).is_none()
             && s.nodes()
                 .any(|node| node.record().offers.volumes.contains_key(&name))
     };
-    match app.control.read(hides).await {
+    match app.control.read(shadows).await {
         true => Err(ApiError::new(
             Reason::Conflict,
             format!("volumes: a node already offers a directory as {name}; choose another name"),
@@ -246,7 +252,7 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> ApiResult<()> {
 }
 
 pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, key) = named(app, request).await?;
+    let (namespace, key) = namespace_and_key(app, request).await?;
     let body = request.json_without::<VolumeCreate>(&[
         "name",
         "namespace",
@@ -259,17 +265,17 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         "message",
     ])?;
     check(request, &namespace, &body)?;
-    let _turn = app.volumes.lock().await;
-    let mut among = app.control.read(permanent_nodes).await;
-    among.retain(|id| {
+    let _guard = app.volumes.lock().await;
+    let mut candidates = app.control.read(permanent_nodes).await;
+    candidates.retain(|id| {
         app.control
             .node(*id)
             .is_none_or(|node| node.supports_staging())
     });
-    refuse_offered(app, &key).await?;
+    reject_shadowing(app, &key).await?;
     let node = app
         .control
-        .read(|s| choose_node(s, among, &namespace, &key, &body))
+        .read(|s| choose_node(s, candidates, &namespace, &key, &body))
         .await?;
     app.on_node(request, Subject::Namespace(namespace), async {
         change(app, node, &key, Some(body.size))
@@ -283,19 +289,19 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 
 fn choose_node(
     state: &State,
-    mut among: Vec<NodeId>,
+    mut candidates: Vec<NodeId>,
     namespace: &Name,
     key: &str,
     body: &VolumeCreate,
 ) -> ApiResult<NodeId> {
-    refuse_lost(state, key)?;
-    if let Some(asked) = &body.node {
-        let asked = state.find_node(asked)?.record().id;
-        among.retain(|id| *id == asked);
+    reject_lost(state, key)?;
+    if let Some(requested) = &body.node {
+        let requested = state.find_node(requested)?.record().id;
+        candidates.retain(|id| *id == requested);
     }
-    let conflict = |why: String| Err(ApiError::new(Reason::Conflict, why));
+    let conflict = |message: String| Err(ApiError::new(Reason::Conflict, message));
     if let Some(known) = state.volume(key) {
-        if !among.contains(&known.node) {
+        if !candidates.contains(&known.node) {
             return conflict(format!(
                 "the volume is on node {} and stays there until it is removed",
                 known.node_name
@@ -308,24 +314,24 @@ fn choose_node(
             body.size.0.saturating_sub(known.size.0),
         );
     }
-    let misfit = among
+    let misfit = candidates
         .first()
         .and_then(|id| replacement_misfit(state, key, *id));
-    among.retain(|id| replacement_misfit(state, key, *id).is_none());
-    if let Some(misfit) = misfit.filter(|_| among.is_empty()) {
+    candidates.retain(|id| replacement_misfit(state, key, *id).is_none());
+    if let Some(misfit) = misfit.filter(|_| candidates.is_empty()) {
         return conflict(format!("the node {misfit}"));
     }
-    prefer_users_node(state, key, &mut among);
-    place(state, &among, namespace, body.size.0)
+    prefer_users_node(state, key, &mut candidates);
+    place(state, &candidates, namespace, body.size.0)
 }
 
-/// Refuses what cannot be set as it was sent.
+/// Rejects unsupported fields and invalid sizes.
 fn check(request: &ApiRequest, namespace: &Name, body: &VolumeCreate) -> ApiResult<()> {
     let sent: serde_json::Value = request.json()?;
     if sent["read_only"] == true
         || sent["namespace"]
             .as_str()
-            .is_some_and(|said| said != namespace.as_str())
+            .is_some_and(|value| value != namespace.as_str())
     {
         return Err(ApiError::invalid(
             "only size and node can be set here: pass the namespace as ?namespace=, and set read_only in the job or sandbox that mounts the volume",

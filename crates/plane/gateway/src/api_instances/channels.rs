@@ -13,7 +13,7 @@ use prism_types::file_session::SessionKind;
 use prism_types::{Endpoint, Noun, Reason};
 
 use crate::api_instances::files::absolute;
-use crate::api_instances::sandboxes::place;
+use crate::api_instances::sandboxes::locate;
 use crate::api_instances::workloads::locate;
 use crate::app::App;
 use crate::handler::accept::BYTES;
@@ -27,45 +27,51 @@ use crate::middleware::pipeline;
 
 /// A channel on its node.
 pub(crate) struct Channel {
-    place: LocatedInstance,
+    instance: LocatedInstance,
     number: u64,
 }
 
 impl Channel {
-    pub(crate) async fn open(place: &LocatedInstance, to: Endpoint) -> Result<Self, NodeError> {
-        let number = place.node.call(rpc::OpenChannel(place.id, to)).await?;
-        let place = place.clone();
-        Ok(Self { place, number })
+    pub(crate) async fn open(
+        instance: &LocatedInstance,
+        endpoint: Endpoint,
+    ) -> Result<Self, NodeError> {
+        let number = instance
+            .node
+            .call(rpc::OpenChannel(instance.id, endpoint))
+            .await?;
+        let instance = instance.clone();
+        Ok(Self { instance, number })
     }
 
-    async fn named(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
-        let place = match request.route.noun {
+    async fn from_request(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
+        let instance = match request.route.noun {
             Noun::Workloads => locate::for_exec(app, request, true).await?,
-            _ => place(app, request, true).await?,
+            _ => locate(app, request, true).await?,
         };
         let number = u64::from_str_radix(id, 16)
             .map_err(|_| ApiError::not_found("there is no such channel"))?;
-        Ok(Self { place, number })
+        Ok(Self { instance, number })
     }
 
     async fn read(&self, max: u32) -> Result<Option<Bytes>, NodeError> {
-        let call = rpc::ReadChannel(self.place.id, self.number, max);
-        self.place.node.call(call).await
+        let call = rpc::ReadChannel(self.instance.id, self.number, max);
+        self.instance.node.call(call).await
     }
 
-    /// Answers how many of the bytes it took.
-    pub(crate) async fn write(&self, data: Bytes, last: bool) -> Result<usize, NodeError> {
-        let most = data.len();
-        let call = rpc::WriteChannel(self.place.id, self.number, data, last);
-        usize::try_from(self.place.node.call(call).await?)
+    /// Returns the number of bytes accepted.
+    pub(crate) async fn write(&self, data: Bytes, eof: bool) -> Result<usize, NodeError> {
+        let len = data.len();
+        let call = rpc::WriteChannel(self.instance.id, self.number, data, eof);
+        usize::try_from(self.instance.node.call(call).await?)
             .ok()
-            .filter(|n| *n <= most)
+            .filter(|n| *n <= len)
             .ok_or_else(invalid_response)
     }
 
     pub(crate) async fn close(&self) -> Result<(), NodeError> {
-        let call = rpc::CloseChannel(self.place.id, self.number);
-        self.place.node.call(call).await
+        let call = rpc::CloseChannel(self.instance.id, self.number);
+        self.instance.node.call(call).await
     }
 
     /// Responds with the channel's output. With `closes`, a failure in the sandbox aborts the response.
@@ -100,9 +106,9 @@ impl Channel {
         once: bool,
     ) -> Result<(), NodeError> {
         if !once {
-            let request = StreamRequest::Channel(self.place.id, self.number);
+            let request = StreamRequest::Channel(self.instance.id, self.number);
             return delivery
-                .copy(self.place.node.clone(), request, sink)
+                .copy(self.instance.node.clone(), request, sink)
                 .await
                 .map(drop);
         }
@@ -132,13 +138,13 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         unpack,
         files,
     } = request.json()?;
-    let to = match (connect, listen, accept, pack, unpack, files) {
+    let endpoint = match (connect, listen, accept, pack, unpack, files) {
         (Some(port @ 1..), None, None, None, None, None) => Endpoint::Connect(port),
         (None, Some(port @ 1..), None, None, None, None) => Endpoint::Listen(port),
         (None, None, Some(id), None, None, None) => {
-            let listener = Channel::named(app, request, &id).await?;
-            let call = rpc::AcceptChannel(listener.place.id, listener.number);
-            return view(listener.place.node.call(call).await?);
+            let listener = Channel::from_request(app, request, &id).await?;
+            let call = rpc::AcceptChannel(listener.instance.id, listener.number);
+            return view(listener.instance.node.call(call).await?);
         }
         (None, None, None, Some(paths), None, None) => {
             Endpoint::Pack(paths.iter().map(|path| absolute(path)).collect())
@@ -161,12 +167,12 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             ));
         }
     };
-    let place = place(app, request, false).await?;
+    let place = locate(app, request, false).await?;
     let channel = app
         .on_node(
             request,
             Subject::Sandbox(place.id),
-            Channel::open(&place, to),
+            Channel::open(&place, endpoint),
         )
         .await?;
     view(Some(channel.number))
@@ -188,18 +194,18 @@ pub(crate) async fn open_console(
 }
 
 pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let channel = Channel::named(app, request, request.param("channel")?).await?;
+    let channel = Channel::from_request(app, request, request.param("channel")?).await?;
     channel.read(0).await?;
-    let mut answer = channel.respond(app, request, false).await;
-    answer.headers_mut().insert(
+    let mut response = channel.respond(app, request, false).await;
+    response.headers_mut().insert(
         "x-accel-buffering",
         axum::http::HeaderValue::from_static("no"),
     );
-    Ok(answer)
+    Ok(response)
 }
 
 pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let channel = Channel::named(app, request, request.param("channel")?).await?;
+    let channel = Channel::from_request(app, request, request.param("channel")?).await?;
     let bytes = channel
         .write(request.body.clone(), request.query.flag("eof"))
         .await? as u64;
@@ -207,17 +213,17 @@ pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
 }
 
 pub(crate) async fn close(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    Channel::named(app, request, request.param("channel")?)
+    Channel::from_request(app, request, request.param("channel")?)
         .await?
         .close()
         .await
         .map_err(|why| {
-            let mut refusal = ApiError::from(why);
-            // What was unpacked before it failed stays.
-            if refusal.rejection.reason != Reason::NotFound {
-                refusal.rejection.outcome = prism_types::Outcome::Unknown;
+            let mut error = ApiError::from(why);
+            // Files unpacked before the failure remain.
+            if error.rejection.reason != Reason::NotFound {
+                error.rejection.outcome = prism_types::Outcome::Unknown;
             }
-            refusal
+            error
         })?;
     Ok(response::no_content())
 }

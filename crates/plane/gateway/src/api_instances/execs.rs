@@ -30,73 +30,78 @@ mod validate;
 pub(crate) use self::control::{input, resize, signal, signal_all};
 
 /// The request's instance and its node.
-async fn place(
+async fn locate_instance(
     app: &Arc<App>,
     request: &ApiRequest,
     may_have_stopped: bool,
 ) -> ApiResult<LocatedInstance> {
     match request.route.noun {
         Noun::Workloads => workloads::locate::for_exec(app, request, may_have_stopped).await,
-        _ => sandboxes::place(app, request, may_have_stopped).await,
+        _ => sandboxes::locate(app, request, may_have_stopped).await,
     }
 }
 
-/// The instance that has stopped since it ran this very command.
-async fn where_it_ran(
+/// Returns the instance if it ran this same command before it stopped.
+async fn locate_previous_run(
     app: &Arc<App>,
     api_request: &ApiRequest,
     request: &ExecRequest,
 ) -> Option<LocatedInstance> {
-    let place = place(app, api_request, true).await.ok()?;
-    place.exec_status(request.id.clone()).await.ok()?;
-    // As the id is taken this starts nothing, and is refused unless the request is the same.
-    place
+    let located = locate_instance(app, api_request, true).await.ok()?;
+    located.exec_status(request.id.clone()).await.ok()?;
+    // The ID already exists, so this starts nothing. The node rejects it unless the request is identical.
+    located
         .node
         .call(rpc::Exec {
-            sandbox: place.id,
+            sandbox: located.id,
             exec: request.clone(),
         })
         .await
         .ok()?;
-    Some(place)
+    Some(located)
 }
 
-/// Starts it unless that was done; `key` is stored.
-async fn begin(
+/// Starts the exec unless the request is a repeat, and stores the idempotency `key`.
+async fn start_once(
     app: &Arc<App>,
     api_request: &ApiRequest,
     key: Option<&prism_state::IdempotencyKey>,
     request: ExecRequest,
 ) -> ApiResult<(LocatedInstance, prism_protocol::ExecInfo)> {
     let is_repeat = crate::middleware::idempotency::is_repeat(app, api_request).await?;
-    let (place, is_repeat) = match place(app, api_request, is_repeat).await {
-        Err(why) if !why.rejection.retryable => (
-            where_it_ran(app, api_request, &request).await.ok_or(why)?,
+    let (located, is_repeat) = match locate_instance(app, api_request, is_repeat).await {
+        Err(error) if !error.rejection.retryable => (
+            locate_previous_run(app, api_request, &request)
+                .await
+                .ok_or(error)?,
             true,
         ),
-        place => (place?, is_repeat),
+        located => (located?, is_repeat),
     };
     let info = match key.zip(api_request.legacy_digest) {
-        _ if is_repeat => place.exec_status(request.id).await?,
-        Some((key, of_bytes)) => match place.exec_status(id_of_key(&key.key, of_bytes)).await {
-            Ok(of_earlier_release) => of_earlier_release,
+        _ if is_repeat => located.exec_status(request.id).await?,
+        Some((key, legacy_digest)) => match located
+            .exec_status(id_of_key(&key.key, legacy_digest))
+            .await
+        {
+            Ok(legacy_exec) => legacy_exec,
             Err(_) => {
                 let info = app
                     .on_node(
                         api_request,
-                        place.subject.clone(),
-                        place.node.call(rpc::Exec {
-                            sandbox: place.id,
+                        located.subject.clone(),
+                        located.node.call(rpc::Exec {
+                            sandbox: located.id,
                             exec: request,
                         }),
                     )
                     .await?;
-                let keep_key = Command::Access(AccessCommand::RecordAudit {
-                    subject: place.subject.clone(),
+                let store_key = Command::Access(AccessCommand::RecordAudit {
+                    subject: located.subject.clone(),
                     outcome: Outcome::Applied,
                 });
                 app.control
-                    .propose_for(keep_key, api_request.key.clone(), None)
+                    .propose_for(store_key, api_request.key.clone(), None)
                     .await?;
                 info
             }
@@ -104,31 +109,31 @@ async fn begin(
         None => {
             app.on_node(
                 api_request,
-                place.subject.clone(),
-                place.node.call(rpc::Exec {
-                    sandbox: place.id,
+                located.subject.clone(),
+                located.node.call(rpc::Exec {
+                    sandbox: located.id,
                     exec: request,
                 }),
             )
             .await?
         }
     };
-    Ok((place, info))
+    Ok((located, info))
 }
 
-/// The exec that is remembered under a key, whichever sandbox has the name now.
-async fn begun_before(
+/// Looks up the exec recorded for an idempotency key, even if another sandbox now has the name.
+async fn recorded_exec(
     app: &App,
     noun: Noun,
-    remembered: &[u8],
+    recorded: &[u8],
 ) -> ApiResult<(LocatedInstance, prism_protocol::ExecInfo)> {
-    let (instance, exec) = serde_json::from_slice(remembered)
+    let (instance, exec) = serde_json::from_slice(recorded)
         .map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
-    let place = match noun {
+    let located = match noun {
         Noun::Workloads => workloads::locate::by_id(app, instance).await?,
-        _ => sandboxes::place_of(app, instance, true).await?,
+        _ => sandboxes::locate_by_id(app, instance, true).await?,
     };
-    let info = place
+    let info = located
         .node
         .call(rpc::ExecInfo {
             sandbox: instance,
@@ -136,40 +141,42 @@ async fn begun_before(
             wait: None,
         })
         .await?;
-    Ok((place, info))
+    Ok((located, info))
 }
 
 /// `POST /sandboxes/{id}/exec` and `POST /workloads/{name}/exec`
 pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: ExecBody = api_request.json()?;
-    // An id of the client's has it run once by itself, and without a commit.
+    // A client-supplied ID already makes the exec idempotent, without a commit.
     let key = api_request.key.as_ref().filter(|_| body.id.is_none());
     let request = validate::request(&api_request, body)?;
     let noun = api_request.route.noun;
-    let mut begun = None;
+    let mut started = None;
     let first = async {
-        let (place, info) = begun.insert(begin(app, &api_request, key, request).await?);
-        Ok(response::line(&(place.id, &info.id)))
+        let (located, info) = started.insert(start_once(app, &api_request, key, request).await?);
+        Ok(response::line(&(located.id, &info.id)))
     };
     let first = app.replays.once(api_request.key.as_ref(), first).await?;
-    let (place, mut info) = match begun {
-        Some(begun) => begun,
-        None => begun_before(app, noun, &first).await.map_err(|mut why| {
-            why.rejection.outcome = if why.rejection.retryable {
-                Outcome::Unknown
-            } else {
-                Outcome::Applied
-            };
-            why
-        })?,
+    let (located, mut info) = match started {
+        Some(started) => started,
+        None => recorded_exec(app, noun, &first)
+            .await
+            .map_err(|mut error| {
+                error.rejection.outcome = if error.rejection.retryable {
+                    Outcome::Unknown
+                } else {
+                    Outcome::Applied
+                };
+                error
+            })?,
     };
     let streams = api_request
         .query
         .optional_flag("stream")
         .unwrap_or_else(|| api_request.preferred_type(&[JSON, LINES]) == LINES);
-    let instance = place.id;
+    let instance = located.id;
     let mut response = if streams {
-        streamed(app, place, info, api_request).await
+        streamed(app, located, info, api_request).await
     } else {
         if let Some(report) = &mut info.report {
             add_stop_reason(app, instance, report).await;
@@ -184,32 +191,32 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
 
 /// `GET /sandboxes/{id}/execs/{exec}/events`
 pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
-    let place = place(app, &api_request, true).await?;
-    let info = place
+    let located = locate_instance(app, &api_request, true).await?;
+    let info = located
         .exec_status(api_request.param("exec")?.to_owned())
         .await?;
-    Ok(streamed(app, place, info, api_request).await)
+    Ok(streamed(app, located, info, api_request).await)
 }
 
 /// If a stop of its instance interrupted a command, adds the reason for that stop to its report.
 async fn add_stop_reason(app: &App, instance: InstanceId, report: &mut RunReport) {
-    /// The two ends are further apart than this when the sandbox was started again in between.
-    const APART_MS: u64 = 30_000;
+    /// A larger gap between the exec's exit and the instance's stop means that the sandbox restarted in between.
+    const STOP_GAP_MAX_MS: u64 = 30_000;
     if report.cause != StopCause::Requested {
         return;
     }
     let ended = report.started.after(report.wall);
-    let why = |state: &prism_state::State| {
+    let reason = |state: &prism_state::State| {
         let record = state.instance(instance)?;
-        let is_that_end = match record.finished {
-            Some(at) => at.0.abs_diff(ended.0) < APART_MS,
+        let is_same_stop = match record.finished {
+            Some(at) => at.0.abs_diff(ended.0) < STOP_GAP_MAX_MS,
             None => record.state == InstanceState::Stopping,
         };
-        let why = crate::api_jobs::jobs::non_empty(&record.message)
+        let reason = crate::api_jobs::jobs::non_empty(&record.message)
             .unwrap_or_else(|| "a stop was requested".to_owned());
-        is_that_end.then(|| format!(": {why}"))
+        is_same_stop.then(|| format!(": {reason}"))
     };
-    let why = app.control.read(why).await.unwrap_or_default();
+    let reason = app.control.read(reason).await.unwrap_or_default();
     let is_sandbox = |state: &prism_state::State| {
         state
             .instance(instance)
@@ -220,37 +227,43 @@ async fn add_stop_reason(app: &App, instance: InstanceId, report: &mut RunReport
     } else {
         "instance"
     };
-    report.replace_detail(format!("its {noun} was stopped{why}"));
+    report.replace_detail(format!("its {noun} was stopped{reason}"));
 }
 
 pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
     let limit = list::limit(api_request)?;
     let after: Option<String> = list::cursor(api_request, "e")?;
-    let place = place(app, api_request, true).await?;
-    let mut all = place.node.call(rpc::Execs { sandbox: place.id }).await?;
+    let located = locate_instance(app, api_request, true).await?;
+    let mut execs = located
+        .node
+        .call(rpc::Execs {
+            sandbox: located.id,
+        })
+        .await?;
     let query = &api_request.query;
     let (pid, tag) = (query.number("pid"), query.text("tag"));
-    all.retain(|info| {
+    execs.retain(|info| {
         (info.report.is_none() || !query.flag("active"))
             && (pid.is_none() || pid == info.pid.map(u64::from))
             && (tag.is_none() || tag == info.tag.as_deref())
     });
-    let total = all.len();
-    // The node forgets the oldest, so a place in its list would move.
+    let total = execs.len();
+    // The node evicts the oldest execs, so a list index would not be a stable cursor.
     let from = after.map_or(0, |after| {
         let (started, id) = after.split_once('.').unwrap_or_default();
         let is_earlier = |info: &&prism_protocol::ExecInfo| {
             info.started
                 .is_some_and(|at| at.0 < started.parse().unwrap_or(0))
         };
-        all.iter()
+        execs
+            .iter()
             .position(|info| info.id == id)
-            .map_or_else(|| all.iter().take_while(is_earlier).count(), |at| at + 1)
+            .map_or_else(|| execs.iter().take_while(is_earlier).count(), |at| at + 1)
     });
     let mut items: Vec<ExecView> = Vec::new();
-    for mut info in all.into_iter().skip(from).take(limit) {
+    for mut info in execs.into_iter().skip(from).take(limit) {
         if let Some(report) = &mut info.report {
-            add_stop_reason(app, place.id, report).await;
+            add_stop_reason(app, located.id, report).await;
         }
         items.push(output::exec(info));
     }
@@ -263,37 +276,37 @@ pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<
 }
 
 pub(crate) async fn get(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
-    response::json(&look(app, api_request, api_request.query.duration("wait")).await?)
+    response::json(&fetch_view(app, api_request, api_request.query.duration("wait")).await?)
 }
 
-/// The exec of a request, after its end or so long.
-pub(crate) async fn look(
+/// Returns the requested exec, waiting up to `wait` for it to finish.
+pub(crate) async fn fetch_view(
     app: &Arc<App>,
     api_request: &ApiRequest,
     wait: Option<Duration>,
 ) -> ApiResult<ExecView> {
-    let place = place(app, api_request, true).await?;
+    let located = locate_instance(app, api_request, true).await?;
     let exec = api_request.param("exec")?.to_owned();
-    let mut info = place.exec_status(exec.clone()).await?;
+    let mut info = located.exec_status(exec.clone()).await?;
     if wait.is_some() && info.report.is_none() {
-        let later = app
+        let waited = app
             .stop
-            .run_until_cancelled(place.node.call(rpc::ExecInfo {
-                sandbox: place.id,
+            .run_until_cancelled(located.node.call(rpc::ExecInfo {
+                sandbox: located.id,
                 exec,
                 wait,
             }))
             .await;
-        info = match later {
+        info = match waited {
             Some(Err(why)) if why.reason == Reason::Lost && !app.stop.is_cancelled() => {
                 let why = "the connection to the node was lost while waiting; try again";
                 return Err(ApiError::new(Reason::Lost, why).retryable());
             }
-            later => later.and_then(Result::ok).unwrap_or(info),
+            waited => waited.and_then(Result::ok).unwrap_or(info),
         };
     }
     if let Some(report) = &mut info.report {
-        add_stop_reason(app, place.id, report).await;
+        add_stop_reason(app, located.id, report).await;
     }
     Ok(output::exec(info))
 }

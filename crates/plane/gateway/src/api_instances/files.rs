@@ -12,7 +12,7 @@ use prism_state::Subject;
 use prism_types::{Endpoint, Reason};
 
 use crate::api_instances::channels::Channel;
-use crate::api_instances::sandboxes::place;
+use crate::api_instances::sandboxes::locate;
 use crate::api_jobs::output;
 use crate::app::App;
 use crate::handler::accept::BYTES;
@@ -58,7 +58,7 @@ pub(crate) fn absolute(path: &str) -> String {
 
 pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let to = Endpoint::Pack(vec![path_of(request)?]);
-    Ok(Channel::open(&place(app, request, false).await?, to)
+    Ok(Channel::open(&locate(app, request, false).await?, to)
         .await?
         .respond(app, request, true)
         .await)
@@ -66,7 +66,7 @@ pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
 
 pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
-    let sandbox = place(app, request, false).await?;
+    let sandbox = locate(app, request, false).await?;
     let is_empty = request
         .body
         .get(..1024)
@@ -128,7 +128,7 @@ async fn download(
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
-    let sandbox = place(app, request, false).await?;
+    let sandbox = locate(app, request, false).await?;
     let listed = if request.query.flag("stat") {
         vec![
             sandbox
@@ -172,7 +172,7 @@ fn requested_page(request: &ApiRequest, mut items: Vec<FileEntry>) -> ApiResult<
 pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(&request)?;
     let mode = mode_of(&request)?;
-    let sandbox = place(app, &request, false).await?;
+    let sandbox = locate(app, &request, false).await?;
     let bytes = request.body.len() as u64;
     if request.query.flag("mkdir") {
         if bytes > 0 {
@@ -201,7 +201,7 @@ pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
 
 pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
-    let sandbox = place(app, request, false).await?;
+    let sandbox = locate(app, request, false).await?;
     let work = sandbox.node.call(rpc::FileRemove {
         sandbox: sandbox.id,
         path,
@@ -232,5 +232,5 @@ pub(crate) async fn locate_file(
 ) -> ApiResult<(LocatedInstance, String)> {
     let path = path_of(request)?;
     mode_of(request)?;
-    Ok((place(app, request, false).await?, path))
+    Ok((locate(app, request, false).await?, path))
 }

@@ -57,7 +57,7 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
         let message = format!("query parameter count: expected 1 to {FORK_MAX}");
         return Err(ApiError::invalid(message).detail("field", "count"));
     }
-    let source = sandboxes::place(app, request, false).await?;
+    let source = sandboxes::locate(app, request, false).await?;
     if !request.may_call(Op::SnapshotCreate) {
         let message =
             "a fork takes a snapshot, so the token must also be allowed to change sandboxes";

@@ -23,10 +23,10 @@ use crate::handler::response::{self, X_ATTEMPT, X_OFFSET};
 use crate::handler::sse;
 use crate::handler::stream::{self, Sink};
 
-/// So long the head waits for a refusal; a task may wait for days.
-const HEAD: Duration = Duration::from_secs(1);
-/// Ends the id of the last event of what is over.
-const END: &str = ".end";
+/// How long to delay the response headers so that an error can still be returned. A task may stay queued for days.
+const HEADER_DELAY: Duration = Duration::from_secs(1);
+/// Suffix of the last event ID of a finished output.
+const END_SUFFIX: &str = ".end";
 
 async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {
@@ -53,10 +53,10 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
                     .contains_key(crate::middleware::heartbeat::X_HEAD_EARLY) =>
         {
             request.headers.remove(X_STREAM);
-            head_first(app.clone(), request).await
+            raw_with_early_headers(app.clone(), request).await
         }
         (BYTES, None) => raw(app, &request).await,
-        (BYTES, _) => Err(sse::foreign_id()),
+        (BYTES, _) => Err(sse::invalid_event_id()),
         _ => serve_events(app, request, last).await,
     }
 }
@@ -71,57 +71,58 @@ async fn serve_events(
     let all_attempts = request.query.text("attempt").is_none();
     let before = last.as_ref().map(|last| resume(&mut request, last));
     let before = before.transpose()?;
-    let (whose, job) = pin(app, &mut request, before).await?;
-    let whose = format!("{whose}.{}", which_output(&request));
+    let (owner, job) = pin(app, &mut request, before).await?;
+    let owner = format!("{owner}.{}", output_key(&request));
     let mut follower = LogFollower {
         app: app.clone(),
         request,
-        whose,
+        owner,
         job,
         all_attempts,
     };
     let is_superseded = follower.has_later_attempt().await;
-    let (was_over, before) = follower.end().await?;
-    // This alone keeps an EventSource from asking again.
-    if was_over && !is_superseded && last.as_ref().is_some_and(|id| id.ends_with(END)) {
+    let (was_finished, before) = follower.end_status().await?;
+    // Only a 204 stops an `EventSource` from reconnecting.
+    if was_finished && !is_superseded && last.as_ref().is_some_and(|id| id.ends_with(END_SUFFIX)) {
         return Ok(response::no_content());
     }
-    let first = match tokio::time::timeout(HEAD, raw(app, &follower.request))
+    let first = match tokio::time::timeout(HEADER_DELAY, raw(app, &follower.request))
         .await
         .ok()
     {
-        Some(Err(why))
-            if is_superseded && is_gap(&why)
-                || (was_over && all_attempts || last.is_some())
-                    && why.rejection.reason == Reason::WrongState =>
+        Some(Err(error))
+            if is_superseded && is_gap(&error)
+                || (was_finished && all_attempts || last.is_some())
+                    && error.rejection.reason == Reason::WrongState =>
         {
             None
         }
-        Some(Err(why))
+        Some(Err(error))
             if last.is_some()
-                && why.rejection.reason == Reason::NotFound
-                && !why.rejection.retryable =>
+                && error.rejection.reason == Reason::NotFound
+                && !error.rejection.retryable =>
         {
-            return Err(sse::expired(&why.rejection.message));
+            return Err(sse::expired(&error.rejection.message));
         }
         first => first.transpose()?,
     };
     Ok(stream::response(app, EVENTS, |sink| async move {
         tokio::select! {
             () = sink.closed() => {}
-            sent = follower.run(first, (was_over, before), &sink) => if let Err(why) = sent {
-                sink.abort(&why.rejection.message).await;
+            sent = follower.run(first, (was_finished, before), &sink) => if let Err(error) = sent {
+                sink.abort(&error.rejection.message).await;
             },
         }
     }))
 }
 
-/// Whether a follower goes on without an earlier attempt. It waits for a node that is expected back, and not for one that is offline.
-fn is_gap(why: &ApiError) -> bool {
-    !why.rejection.retryable || why.rejection.reason == Reason::NotFound
+/// Whether a follower should skip an unreadable earlier attempt. It waits for a node that is
+/// expected back, but not for an offline one.
+fn is_gap(error: &ApiError) -> bool {
+    !error.rejection.retryable || error.rejection.reason == Reason::NotFound
 }
 
-fn which_output(request: &ApiRequest) -> String {
+fn output_key(request: &ApiRequest) -> String {
     format!(
         "{}-{}",
         request.query.number("task").unwrap_or(0),
@@ -129,18 +130,18 @@ fn which_output(request: &ApiRequest) -> String {
     )
 }
 
-/// Has the request mean one attempt, exec or instance from now on, whichever is the newest later.
+/// Pins the request to one attempt, exec or instance, even if a newer one appears later.
 async fn pin(
     app: &Arc<App>,
     request: &mut ApiRequest,
-    before: Option<&str>,
+    previous_owner: Option<&str>,
 ) -> ApiResult<(String, Option<JobId>)> {
     if request.route.op == Op::JobLogs {
-        let before = before
+        let previous_owner = previous_owner
             .map(str::parse)
             .transpose()
-            .map_err(|_| sse::foreign_id())?;
-        let job = jobs::streamed_job(app, request, before).await?;
+            .map_err(|_| sse::invalid_event_id())?;
+        let job = jobs::streamed_job(app, request, previous_owner).await?;
         request.params = vec![("id".to_owned(), job.to_string())];
         let task = app
             .control
@@ -154,37 +155,43 @@ async fn pin(
         return Ok((job.to_string(), Some(job)));
     }
     if request.route.op == Op::AgentLogs {
-        return Ok((agents::output::pin(app, request, before).await?, None));
+        return Ok((
+            agents::output::pin(app, request, previous_owner).await?,
+            None,
+        ));
     }
     if request.route.op == Op::WorkloadLogs {
-        let instance = workloads::logs::pin(app, request, before).await?;
+        let instance = workloads::logs::pin(app, request, previous_owner).await?;
         return Ok((instance.to_string(), None));
     }
-    if let Some((sandbox, exec)) = before.and_then(|whose| whose.split_once('_')) {
-        let now = sandboxes::with_files(app, request)
+    if let Some((sandbox, exec)) = previous_owner.and_then(|owner| owner.split_once('_')) {
+        let current = sandboxes::find_with_files(app, request)
             .await
-            .map_err(|why| sse::expired(&why.rejection.message))?;
-        if now.id.to_string() != sandbox {
+            .map_err(|error| sse::expired(&error.rejection.message))?;
+        if current.id.to_string() != sandbox {
             return Err(sse::expired("the event id belongs to another sandbox"));
         }
         let exec = request.query.text("exec").unwrap_or(exec).to_owned();
         request.query.set("exec", exec);
     }
-    let place = sandboxes::place(app, request, true).await?;
-    let exec = logs::resolve_exec(request, &place).await?;
-    let whose = format!("{}_{exec}", place.id);
+    let located = sandboxes::locate(app, request, true).await?;
+    let exec = logs::resolve_exec(request, &located).await?;
+    let owner = format!("{}_{exec}", located.id);
     request.params = vec![
-        ("id".to_owned(), place.id.to_string()),
+        ("id".to_owned(), located.id.to_string()),
         ("exec".to_owned(), exec),
     ];
-    before
-        .is_none_or(|before| before == whose)
-        .then_some((whose, None))
-        .ok_or_else(sse::foreign_id)
+    previous_owner
+        .is_none_or(|previous_owner| previous_owner == owner)
+        .then_some((owner, None))
+        .ok_or_else(sse::invalid_event_id)
 }
 
-/// Raw output whose head does not wait for its task, so that signs of life can follow it.
-async fn head_first(app: Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
+/// Serves raw output, sending the headers before the task starts so that keepalives can follow.
+async fn raw_with_early_headers(
+    app: Arc<App>,
+    mut request: ApiRequest,
+) -> ApiResult<Response<Body>> {
     pin(&app, &mut request, None).await?;
     if let Ok(output) = tokio::time::timeout(app.config.keep_alive, raw(&app, &request)).await {
         return output;
@@ -203,26 +210,26 @@ async fn head_first(app: Arc<App>, mut request: ApiRequest) -> ApiResult<Respons
                 axum::Error::new("the output is no longer available at the announced offset")
             })
     };
-    let mut answer = response::with_type(
+    let mut response = response::with_type(
         BYTES,
         Body::from_stream(futures::stream::once(body).try_flatten()),
     );
-    answer.headers_mut().extend(headers);
-    Ok(answer)
+    response.headers_mut().extend(headers);
+    Ok(response)
 }
 
 struct LogFollower {
     app: Arc<App>,
-    /// Its `attempt` and `offset` say where to go on.
+    /// The request's `attempt` and `offset` parameters track the current position.
     request: ApiRequest,
-    whose: String,
+    owner: String,
     job: Option<JobId>,
     all_attempts: bool,
 }
 
-/// A reader that is gone ends the follower from outside.
+/// Sends an event and ignores errors. The caller cancels the follower when the client disconnects.
 async fn send(sink: &Sink, event: bytes::Bytes) {
-    let _or_gone = sink.send(event).await;
+    let _ = sink.send(event).await;
 }
 
 impl LogFollower {
@@ -240,14 +247,14 @@ impl LogFollower {
     fn id(&self) -> String {
         format!(
             "{}.{}.{}",
-            self.whose,
+            self.owner,
             self.number("attempt"),
             self.number("offset")
         )
     }
 
-    /// Whether it is over, and how it stands.
-    async fn end(&self) -> ApiResult<(bool, serde_json::Value)> {
+    /// Returns whether the output's source has finished, and its status for the `end` event.
+    async fn end_status(&self) -> ApiResult<(bool, serde_json::Value)> {
         if self.job.is_some() {
             let task = self.task().await;
             return Ok((
@@ -268,7 +275,7 @@ impl LogFollower {
     }
 
     async fn exec(&self, wait: Option<Duration>) -> ApiResult<(bool, serde_json::Value)> {
-        let exec = execs::look(&self.app, &self.request, wait).await?;
+        let exec = execs::fetch_view(&self.app, &self.request, wait).await?;
         Ok((exec.exit.is_some(), json!(exec)))
     }
 
@@ -282,16 +289,16 @@ impl LogFollower {
             .await
             .zip(attempt)
             .is_some_and(|(task, attempt)| {
-                let is_to_come = task.state == prism_types::TaskState::Queued
+                let is_pending = task.state == prism_types::TaskState::Queued
                     && self.request.query.flag("follow");
-                u64::from(task.attempt) + u64::from(is_to_come) > attempt
+                u64::from(task.attempt) + u64::from(is_pending) > attempt
             })
     }
 
     async fn run(
         &mut self,
         mut first: Option<Response<Body>>,
-        (was_over, before): (bool, serde_json::Value),
+        (was_finished, initial_status): (bool, serde_json::Value),
         sink: &Sink,
     ) -> ApiResult<()> {
         let mut id = self.id();
@@ -305,21 +312,23 @@ impl LogFollower {
             let is_superseded = self.has_later_attempt().await;
             match output {
                 Ok(output) => self.copy(output, is_retry, sink).await?,
-                // The task is over, and has no such attempt.
-                Err(why) if self.job.is_some() && why.rejection.reason == Reason::WrongState => {
+                // The task has finished without such an attempt.
+                Err(error)
+                    if self.job.is_some() && error.rejection.reason == Reason::WrongState =>
+                {
                     break;
                 }
-                Err(why) if is_superseded && is_gap(&why) => {
+                Err(error) if is_superseded && is_gap(&error) => {
                     send(
                         sink,
-                        sse::event("", "gap", &json!({"message": why.rejection.message})),
+                        sse::event("", "gap", &json!({"message": error.rejection.message})),
                     )
                     .await
                 }
-                Err(why) => return Err(why),
+                Err(error) => return Err(error),
             }
             id = self.id();
-            // Without `follow` an attempt that still ran may have printed more since.
+            // Without `follow`, an attempt that was still running may have printed more since.
             if !self.all_attempts
                 || self.job.is_none()
                 || !is_superseded && !self.request.query.flag("follow")
@@ -334,7 +343,7 @@ impl LogFollower {
         }
         let follows = self.request.query.flag("follow");
         let is_exec = matches!(self.request.route.op, Op::SandboxLogs | Op::ExecOutput);
-        while follows && is_exec && !self.exec(Some(20 * HEAD)).await?.0 {
+        while follows && is_exec && !self.exec(Some(20 * HEADER_DELAY)).await?.0 {
             if self.app.stop.is_cancelled() {
                 return Err(ApiError::new(
                     Reason::NotLeader,
@@ -342,10 +351,18 @@ impl LogFollower {
                 ));
             }
         }
-        id += if was_over || follows { END } else { "" };
-        // What has ended meanwhile may have printed more than was sent.
-        let end = if follows { self.end().await?.1 } else { before };
-        send(sink, sse::event(&id, "end", &end)).await;
+        id += if was_finished || follows {
+            END_SUFFIX
+        } else {
+            ""
+        };
+        // Without `follow`, report the earlier status. A run that has finished since may have unsent output.
+        let status = if follows {
+            self.end_status().await?.1
+        } else {
+            initial_status
+        };
+        send(sink, sse::event(&id, "end", &status)).await;
         Ok(())
     }
 
@@ -354,7 +371,7 @@ impl LogFollower {
         let header = |name| head.headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
         let [attempt, mut offset] = [X_ATTEMPT, X_OFFSET].map(|name| header(name).unwrap_or(0));
         self.request.query.set("attempt", attempt);
-        let id = |offset: u64| format!("{}.{attempt}.{offset}", self.whose);
+        let id = |offset: u64| format!("{}.{attempt}.{offset}", self.owner);
         if is_retry {
             send(
                 sink,
@@ -375,21 +392,21 @@ impl LogFollower {
         } else {
             Stream::Stdout
         };
-        let (mut pieces, mut held) = (body.into_data_stream(), Vec::new());
+        let (mut chunks, mut buffer) = (body.into_data_stream(), Vec::new());
         loop {
-            let piece = pieces
+            let chunk = chunks
                 .next()
                 .await
                 .transpose()
-                .map_err(|why| ApiError::new(Reason::Lost, why.to_string()))?;
-            held.extend_from_slice(piece.as_deref().unwrap_or_default());
-            while let whole @ 1.. = first_event(&held, piece.is_none()) {
+                .map_err(|error| ApiError::new(Reason::Lost, error.to_string()))?;
+            buffer.extend_from_slice(chunk.as_deref().unwrap_or_default());
+            while let len @ 1.. = next_event_len(&buffer, chunk.is_none()) {
                 let line =
-                    output_event::line(stream, offset, held.drain(..whole).as_slice(), false);
-                offset += whole as u64;
-                send(sink, sse::of_line(&id(offset), "", &line)).await;
+                    output_event::line(stream, offset, buffer.drain(..len).as_slice(), false);
+                offset += len as u64;
+                send(sink, sse::raw_event(&id(offset), "", &line)).await;
             }
-            if piece.is_none() {
+            if chunk.is_none() {
                 self.request.query.set("offset", offset);
                 return Ok(());
             }
@@ -397,29 +414,31 @@ impl LogFollower {
     }
 }
 
-/// How many of these bytes go into one event.
-fn first_event(bytes: &[u8], are_last: bool) -> usize {
+/// Returns how many bytes go into the next event, without splitting a UTF-8 character.
+fn next_event_len(bytes: &[u8], at_eof: bool) -> usize {
     let part = &bytes[..bytes.len().min(output_event::CHUNK_BYTES)];
     match str::from_utf8(part) {
-        Err(cut) if cut.error_len().is_none() && (!are_last || part.len() < bytes.len()) => {
-            cut.valid_up_to()
+        Err(error) if error.error_len().is_none() && (!at_eof || part.len() < bytes.len()) => {
+            error.valid_up_to()
         }
         _ => part.len(),
     }
 }
 
-/// Has a request go on after an event; answers whose output that was.
+/// Positions the request after event ID `last`. Returns the owner part of that ID.
 fn resume<'a>(request: &mut ApiRequest, last: &'a str) -> ApiResult<&'a str> {
-    let [whose, output, attempt, offset] = Vec::from_iter(last.trim_end_matches(END).split('.'))
-        .try_into()
-        .map_err(|_| sse::foreign_id())?;
+    let [owner, output, attempt, offset] =
+        Vec::from_iter(last.trim_end_matches(END_SUFFIX).split('.'))
+            .try_into()
+            .map_err(|_| sse::invalid_event_id())?;
     for (name, number) in [("attempt", attempt), ("offset", offset)] {
-        request
-            .query
-            .set(name, number.parse::<u64>().map_err(|_| sse::foreign_id())?);
+        request.query.set(
+            name,
+            number.parse::<u64>().map_err(|_| sse::invalid_event_id())?,
+        );
     }
-    if output != which_output(request) {
-        return Err(sse::foreign_id());
+    if output != output_key(request) {
+        return Err(sse::invalid_event_id());
     }
-    Ok(whose)
+    Ok(owner)
 }

@@ -4,22 +4,22 @@ use std::sync::Arc;
 
 use prism_protocol::{Chunk, LogOf, NodeError, NodeRpc, Stream, rpc};
 
-/// Where output comes from.
+/// One output stream of a run, and the node that stores it.
 pub(crate) struct LogSource {
     pub(crate) node: Arc<dyn NodeRpc>,
-    pub(crate) of: LogOf,
+    pub(crate) owner: LogOf,
     pub(crate) stream: Stream,
 }
 
 impl LogSource {
-    /// The next piece.
-    pub(crate) async fn read(&self, offset: u64, most: usize) -> Result<Chunk, NodeError> {
+    /// Reads up to `max` bytes at `offset`.
+    pub(crate) async fn read(&self, offset: u64, max: usize) -> Result<Chunk, NodeError> {
         self.node
             .call(rpc::Output {
-                of: self.of.clone(),
+                of: self.owner.clone(),
                 stream: self.stream,
                 offset,
-                max: most,
+                max,
                 wait: None,
             })
             .await

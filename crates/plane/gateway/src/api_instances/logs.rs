@@ -12,7 +12,7 @@ use prism_types::{Backoff, NodeId, Reason, TaskRef, TaskState};
 
 use crate::api_instances::log_source::LogSource;
 use crate::api_instances::sandboxes;
-use crate::api_jobs::log_location::{self, LogHolder, ran};
+use crate::api_jobs::log_location::{self, LogHolder, last_attempt_node};
 use crate::api_jobs::tasks;
 use crate::app::App;
 use crate::handler::accept::{BYTES, EVENTS};
@@ -65,7 +65,7 @@ impl Source {
         }
         let started_at = first.offset;
         let stream_app = app.clone();
-        let job = match self.log_source.of {
+        let job = match self.log_source.owner {
             LogOf::Task(task) => Some(task.job),
             LogOf::Exec(..) | LogOf::Instance(_) | LogOf::Agent(_) => None,
         };
@@ -89,7 +89,7 @@ impl Source {
 
     /// Whether the finished task wrote anything to this stream.
     async fn had_output(&self, app: &App) -> bool {
-        let LogOf::Task(task) = self.log_source.of else {
+        let LogOf::Task(task) = self.log_source.owner else {
             return false;
         };
         let row = tasks::rows(app, task.job, task.index, 1).await.pop();
@@ -124,14 +124,14 @@ impl Source {
         if has_output {
             return Ok(!is_pending);
         }
-        if let Some((id, name)) = ran(app, task).await {
+        if let Some((id, name)) = last_attempt_node(app, task).await {
             let not_connected = || format!("node {name} is not connected");
             self.log_source.node = app.control.node(id).ok_or_else(not_connected)?;
         } else if !is_pending {
             let all = app
                 .control
                 .read(|s| s.nodes().map(|n| n.record().id).collect());
-            let (nodes, _) = log_location::earlier(app, all.await, task)
+            let (nodes, _) = log_location::earlier_attempt_nodes(app, all.await, task)
                 .await
                 .map_err(|why| why.rejection.message.clone())?;
             self.log_source.node = nodes
@@ -162,7 +162,7 @@ impl Source {
             }
         }
         let request = StreamRequest::Log {
-            of: log.of.clone(),
+            of: log.owner.clone(),
             stream: log.stream,
             offset,
             follow: self.follow,
@@ -190,7 +190,7 @@ impl Source {
             if !empty && sink.send(chunk.data).await.is_err() {
                 return;
             }
-            match self.log_source.of {
+            match self.log_source.owner {
                 LogOf::Task(task) if end && self.follow && !is_recorded => {
                     match self.relocate(app, task, next > 0).await {
                         Ok(true) => is_recorded = true,
@@ -240,7 +240,7 @@ impl Source {
 
 /// `GET /sandboxes/{id}/logs` and `GET …/execs/{exec}/output`
 pub(crate) async fn sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let located = sandboxes::place(app, request, true).await?;
+    let located = sandboxes::locate(app, request, true).await?;
     let exec = resolve_exec(request, &located).await?;
     from_node(app, request, located.node, LogOf::Exec(located.id, exec)).await
 }
@@ -282,7 +282,7 @@ pub(crate) async fn from_node(
     let source = Source {
         log_source: LogSource {
             node,
-            of,
+            owner: of,
             stream: stream_of(request),
         },
         follow: request.query.flag("follow"),
@@ -298,8 +298,8 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let follow = request.query.flag("follow");
     let (task, nodes) = attempt(app, request, follow).await?;
     let offset = request.query.number("offset").unwrap_or(0);
-    let description = log_location::output_of(task);
-    let ran = ran(app, task).await;
+    let description = log_location::output_label(task);
+    let ran = last_attempt_node(app, task).await;
     if let Some((id, name)) = &ran {
         app.await_node(*id).await;
         if app.control.node(*id).is_none() {
@@ -332,7 +332,7 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         let source = Source {
             log_source: LogSource {
                 node,
-                of: LogOf::Task(task),
+                owner: LogOf::Task(task),
                 stream: stream_of(request),
             },
             follow,
@@ -364,11 +364,11 @@ async fn candidate_nodes(
     task: TaskRef,
     is_last: bool,
 ) -> ApiResult<Vec<NodeId>> {
-    let (nodes, holder) = log_location::earlier(app, nodes, task).await?;
+    let (nodes, holder) = log_location::earlier_attempt_nodes(app, nodes, task).await?;
     let missing = |which| {
         ApiError::not_found(format!(
             "no connected node has {}: the attempt ran on a node that {which}, or printed nothing; see prismctl node ls",
-            log_location::output_of(task)
+            log_location::output_label(task)
         ))
     };
     match holder {
@@ -378,7 +378,9 @@ async fn candidate_nodes(
             Ok(nodes)
         }
         LogHolder::MaybeOffline => Err(missing("is offline").retryable()),
-        LogHolder::NoMember if !is_last && log_location::was_node_removed(app, task).await? => {
+        LogHolder::NotInCluster
+            if !is_last && log_location::was_node_removed(app, task).await? =>
+        {
             Err(missing("was removed"))
         }
         _ => Ok(nodes),

@@ -85,7 +85,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
     };
     let result = app.propose(request, command).await;
     if let Err(rejection) = &result {
-        crate::api_data::admission::undo(app, &attached, rejection).await;
+        crate::api_data::admission::roll_back_volumes(app, &attached, rejection).await;
     }
     Ok(result?)
 }

@@ -83,7 +83,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let items = app
         .control
         .read(|s| {
-            let rest: Box<dyn Iterator<Item = _>> = match request.query.text("order") {
+            let sandboxes: Box<dyn Iterator<Item = _>> = match request.query.text("order") {
                 Some("asc") => Box::new(s.sandboxes().filter(|b| Some(b.id) > last)),
                 _ => Box::new(
                     s.sandboxes()
@@ -91,17 +91,18 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
                         .filter(|b| last.is_none_or(|id| b.id < id)),
                 ),
             };
-            rest.filter(|b| {
-                request.query.matches_state(b.state.as_str())
-                    && filter.created.contains(Some(b.created))
-            })
-            .filter(|b| name.is_none() || name == b.spec.name.as_ref().map(|own| own.as_str()))
-            .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
-            .filter(|b| filter.matches(&b.spec.labels, &b.spec.namespace))
-            .filter(|b| filter.matches_owner(s, b.id.0))
-            .take(limit + 1)
-            .map(|b| view(s, b))
-            .collect()
+            sandboxes
+                .filter(|b| {
+                    request.query.matches_state(b.state.as_str())
+                        && filter.created.contains(Some(b.created))
+                })
+                .filter(|b| name.is_none() || name == b.spec.name.as_ref().map(|own| own.as_str()))
+                .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
+                .filter(|b| filter.matches(&b.spec.labels, &b.spec.namespace))
+                .filter(|b| filter.matches_owner(s, b.id.0))
+                .take(limit + 1)
+                .map(|b| view(s, b))
+                .collect()
         })
         .await;
     response::json(&page(items, limit, &tag, |b: &SandboxView| {
@@ -121,8 +122,8 @@ async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<InstanceId> {
     Ok(id)
 }
 
-/// The sandbox of the request; a name that no living one has means the last one whose files are kept.
-pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> ApiResult<InstanceRecord> {
+/// Finds the request's sandbox. If no active sandbox has the name, uses the latest one whose files are retained.
+pub(crate) async fn find_with_files(app: &App, request: &ApiRequest) -> ApiResult<InstanceRecord> {
     let (text, visibility) = (request.param("id")?, request.visibility());
     let sandbox = app
         .control
@@ -133,9 +134,9 @@ pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> ApiResult<Ins
 }
 
 pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let id = with_files(app, request).await?.id;
+    let id = find_with_files(app, request).await?.id;
     if !is_repeat(app, request).await? {
-        // A node that would not keep the files refuses this.
+        // This fails on a node that would not retain the files.
         is_stopped_on_node(app, id).await?;
     }
     app.propose(
@@ -148,7 +149,7 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
 }
 
 pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let InstanceRecord { id, node, .. } = with_files(app, request).await?;
+    let InstanceRecord { id, node, .. } = find_with_files(app, request).await?;
     if !is_repeat(app, request).await? {
         await_stopped(app, id, node).await?;
     }
@@ -161,19 +162,19 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     by_id(app, id).await
 }
 
-/// Refuses while its node is away, or has not ended it yet.
+/// Waits for a stopping sandbox. Fails if its node is offline or has not stopped it yet.
 async fn await_stopped(
     app: &Arc<App>,
     id: InstanceId,
     node: Option<prism_types::NodeId>,
 ) -> ApiResult<()> {
-    let is_away = |s: &State| {
+    let is_offline = |s: &State| {
         node.is_some_and(|id| {
             s.node(id)
                 .is_none_or(|n| n.record().state == prism_types::NodeState::Offline)
         })
     };
-    if app.control.read(is_away).await {
+    if app.control.read(is_offline).await {
         return Err(ApiError::new(
             Reason::WrongState,
             format!(
@@ -183,7 +184,7 @@ async fn await_stopped(
         .retryable());
     }
     let mut state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
-    // Right after a reboot its node has not told of its end yet.
+    // Right after a reboot, the node may not have reported the stop yet.
     if state == Some(InstanceState::Running) && is_stopped_on_node(app, id).await? {
         state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Running]).await;
     }
@@ -235,9 +236,10 @@ async fn respond(app: &Arc<App>, id: InstanceId, with_env: bool) -> ApiResult<Re
     match app.control.read(describe).await {
         Some(mut view) => {
             if view.status == InstanceState::Pending
-                && let Ok(why) = app.control.explain(&id.to_string()).await
+                && let Ok(explanation) = app.control.explain(&id.to_string()).await
             {
-                (view.reason, view.message) = (Some(Reason::NoPlacement), Some(why.sentence));
+                (view.reason, view.message) =
+                    (Some(Reason::NoPlacement), Some(explanation.sentence));
             }
             response::json(&view)
         }
@@ -248,7 +250,7 @@ async fn respond(app: &Arc<App>, id: InstanceId, with_env: bool) -> ApiResult<Re
 }
 
 pub(crate) async fn delete(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let id = with_files(app, &request).await?.id;
+    let id = find_with_files(app, &request).await?.id;
     let command = Command::Instance(InstanceCommand::DeleteSandbox { id });
     app.propose(&request, command).await?;
     by_id(app, id).await
@@ -256,15 +258,15 @@ pub(crate) async fn delete(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
 
 pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: TimeoutBody = request.json()?;
-    let length = body.timeout.as_deref().map(parse_duration).transpose();
-    let length = length.map_err(|why| ApiError::invalid(why).detail("field", "timeout"))?;
+    let duration = body.timeout.as_deref().map(parse_duration).transpose();
+    let duration = duration.map_err(|why| ApiError::invalid(why).detail("field", "timeout"))?;
     let id = id_of(app, &request).await?;
-    match length.filter(|length| length.0 > 0) {
-        Some(length) if request.query.flag("at_least") => {
-            pause::extend(app, &request, id, length).await?
+    match duration.filter(|duration| duration.0 > 0) {
+        Some(duration) if request.query.flag("at_least") => {
+            pause::extend(app, &request, id, duration).await?
         }
-        length => {
-            let until = length.map(|length| app.control.now().after(length));
+        duration => {
+            let until = duration.map(|duration| app.control.now().after(duration));
             app.propose(
                 &request,
                 Command::Instance(InstanceCommand::SetSandboxTimeout { id, until }),
@@ -275,27 +277,32 @@ pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> ApiResult<Re
     by_id(app, id).await
 }
 
-/// Finds the request's sandbox and its node, waiting if the sandbox is starting.
-/// With `over`, also finds a finished or paused sandbox. Otherwise a paused one is resumed or refused.
-pub(crate) async fn place(
+/// Finds the request's sandbox and its node, waiting if the sandbox is starting. With
+/// `allow_stopped`, also finds a finished or paused sandbox. Otherwise a paused one is resumed or
+/// rejected.
+pub(crate) async fn locate(
     app: &App,
     request: &ApiRequest,
-    over: bool,
+    allow_stopped: bool,
 ) -> ApiResult<LocatedInstance> {
-    let id = if over {
-        with_files(app, request).await?.id
+    let id = if allow_stopped {
+        find_with_files(app, request).await?.id
     } else {
         id_of(app, request).await?
     };
-    let located = place_of(app, id, over).await?;
-    if !over {
+    let located = locate_by_id(app, id, allow_stopped).await?;
+    if !allow_stopped {
         pause::wake(app, request, &located).await?;
     }
     Ok(located)
 }
 
-/// The same by its id.
-pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult<LocatedInstance> {
+/// Finds a sandbox and its node by ID, waiting if the sandbox is starting.
+pub(crate) async fn locate_by_id(
+    app: &App,
+    id: InstanceId,
+    allow_stopped: bool,
+) -> ApiResult<LocatedInstance> {
     let mut state = app.control.read(|s| s.sandbox(id).map(|b| b.state)).await;
     if matches!(
         state,
@@ -310,7 +317,7 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
         )));
     };
     if state == Some(InstanceState::Pending) && record.node.is_none()
-        || state == Some(InstanceState::Starting) && !over
+        || state == Some(InstanceState::Starting) && !allow_stopped
     {
         let why = app.control.explain(&id.to_string()).await?.sentence;
         let why = format!(
@@ -321,9 +328,9 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
             .retryable()
             .detail("status", record.state.as_str()));
     }
-    if state != Some(InstanceState::Running) && !(over && record.node.is_some()) {
+    if state != Some(InstanceState::Running) && !(allow_stopped && record.node.is_some()) {
         let why = jobs::non_empty(&record.message).map_or_else(String::new, |m| format!(" ({m})"));
-        let then = if record.is_kept() {
+        let hint = if record.is_kept() {
             format!("; its files are kept, so you can restart it: prismctl sandbox start {id}")
         } else {
             String::new()
@@ -331,19 +338,22 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
         return Err(ApiError::new(
             Reason::WrongState,
             format!(
-                "sandbox {id} is {}{why}, but must be running{then}",
+                "sandbox {id} is {}{why}, but must be running{hint}",
                 record.state
             ),
         )
         .detail("status", record.state.as_str()));
     }
-    if let Some(on) = record.node {
-        app.await_node(on).await;
+    if let Some(node_id) = record.node {
+        app.await_node(node_id).await;
     }
-    match record.node.and_then(|on| Some((on, app.control.node(on)?))) {
-        Some((on, node)) => Ok(LocatedInstance {
+    match record
+        .node
+        .and_then(|node_id| Some((node_id, app.control.node(node_id)?)))
+    {
+        Some((node_id, node)) => Ok(LocatedInstance {
             id,
-            on,
+            on: node_id,
             node,
             subject: Subject::Sandbox(id),
         }),
@@ -357,6 +367,6 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
 
 /// Fails if the node no longer has the sandbox's files.
 async fn is_stopped_on_node(app: &App, sandbox: InstanceId) -> ApiResult<bool> {
-    let node = place_of(app, sandbox, true).await?.node;
+    let node = locate_by_id(app, sandbox, true).await?.node;
     Ok(node.call(rpc::IsStopped { sandbox }).await?)
 }

@@ -12,19 +12,19 @@ use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{InstanceRecord, KnownSnapshot, RemovedRecord, State, Subject, Visibility};
 use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
 
-use crate::api_instances::sandboxes::{self, place};
+use crate::api_instances::sandboxes::{self, locate};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response, workload_lookup};
 
-/// What an archive may have for a file beside its content.
-const ENTRY: u64 = 2048;
+/// Allowance for archive overhead per file, in bytes.
+const ENTRY_OVERHEAD: u64 = 2048;
 
 /// A node that has stopped responding must not hold up its own removal.
-const PREVIEW_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
+const PREVIEW_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
-/// A snapshot, and where it is.
+/// A snapshot and the node that serves it.
 struct FoundSnapshot {
     view: SnapshotView,
     origin: Option<SnapshotOrigin>,
@@ -53,28 +53,33 @@ fn view(state: &State, node: Option<NodeId>, snapshot: Snapshot) -> SnapshotView
     }
 }
 
-/// All that are there for whoever asks, oldest first, and how many nodes did not say.
-async fn seen(app: &App, request: &ApiRequest) -> (Vec<FoundSnapshot>, usize) {
-    let ((all, silent), visibility) = (app.control.snapshots(None).await, request.visibility());
-    let seen = |state: &State| -> Vec<FoundSnapshot> {
-        let sees = |at: &LocatedSnapshot| {
-            let namespace = snapshot_namespace(state, &at.snapshot);
+/// Returns the snapshots visible to the caller, oldest first, and the number of nodes that did not respond.
+async fn visible_snapshots(app: &App, request: &ApiRequest) -> (Vec<FoundSnapshot>, usize) {
+    let ((all, unresponsive), visibility) =
+        (app.control.snapshots(None).await, request.visibility());
+    let visible_snapshots = |state: &State| -> Vec<FoundSnapshot> {
+        let is_visible = |located: &LocatedSnapshot| {
+            let namespace = snapshot_namespace(state, &located.snapshot);
             visibility.allowed.is_none()
                 || namespace.is_some_and(|n| visibility.can_access(&n.name))
         };
-        let found = |at: LocatedSnapshot| FoundSnapshot {
-            origin: at.snapshot.origin.clone(),
-            view: view(state, (!at.from_bucket).then_some(at.node_id), at.snapshot),
-            node: (at.node_id, at.node),
+        let found = |located: LocatedSnapshot| FoundSnapshot {
+            origin: located.snapshot.origin.clone(),
+            view: view(
+                state,
+                (!located.from_bucket).then_some(located.node_id),
+                located.snapshot,
+            ),
+            node: (located.node_id, located.node),
         };
-        all.into_iter().filter(sees).map(found).collect()
+        all.into_iter().filter(is_visible).map(found).collect()
     };
-    let mut found = app.control.read(seen).await;
+    let mut found = app.control.read(visible_snapshots).await;
     found.sort_by(|a, b| a.view.id.cmp(&b.view.id));
-    (found, silent)
+    (found, unresponsive)
 }
 
-async fn offline(app: &App) -> usize {
+async fn offline_node_count(app: &App) -> usize {
     let count = |s: &State| {
         s.nodes()
             .filter(|n| n.record().state == NodeState::Offline)
@@ -83,7 +88,7 @@ async fn offline(app: &App) -> usize {
     app.control.read(count).await
 }
 
-fn is_called(view: &SnapshotView, name: &str, within: Option<&str>) -> bool {
+fn has_name(view: &SnapshotView, name: &str, within: Option<&str>) -> bool {
     view.name.as_deref() == Some(name) && (within.is_none() || view.namespace.as_deref() == within)
 }
 
@@ -93,12 +98,12 @@ async fn find(
     text: &str,
     within: Option<&str>,
 ) -> ApiResult<FoundSnapshot> {
-    let (mut all, silent) = seen(app, request).await;
-    let elsewhere = all.iter().rfind(|s| is_called(&s.view, text, None));
+    let (mut all, unresponsive) = visible_snapshots(app, request).await;
+    let elsewhere = all.iter().rfind(|s| has_name(&s.view, text, None));
     let elsewhere = elsewhere.and_then(|s| Some((s.view.id.clone(), s.view.namespace.clone()?)));
-    all.retain(|s| s.view.id == text || is_called(&s.view, text, within));
+    all.retain(|s| s.view.id == text || has_name(&s.view, text, within));
     let shown: String = text.chars().take(80).collect();
-    let offline = offline(app).await;
+    let offline = offline_node_count(app).await;
     let visibility = Visibility {
         within: within.and_then(|name| name.parse().ok()),
         ..request.visibility()
@@ -107,30 +112,31 @@ async fn find(
         s.find_removed("snapshot", text, &visibility)
             .map(RemovedRecord::rejection)
     };
-    // A silent node may have a newer one of the name.
+    // An unresponsive node may have a newer snapshot with this name.
     if all.is_empty()
-        && (silent == 0 || text.parse::<prism_types::Id>().is_ok())
+        && (unresponsive == 0 || text.parse::<prism_types::Id>().is_ok())
         && let Some(why) = app.control.read(removed).await
     {
         return Err(ApiError::from(why).detail("field", "snapshot"));
     }
-    let refusal = match (all.pop(), all.pop()) {
+    let error = match (all.pop(), all.pop()) {
         (Some(one), None) => return Ok(one),
         (Some(one), Some(other)) => ApiError::new(Reason::Conflict, format!("snapshots {} and {} are both named {shown:?}: use an id instead", one.view.id, other.view.id)),
-        (None, _) if silent > 0 && silent <= offline => ApiError::not_found(format!("no online node has a snapshot {shown:?}; it may be on a node that is offline, see prismctl node ls")).retryable(),
-        (None, _) if silent > 0 => ApiError::new(
+        (None, _) if unresponsive > 0 && unresponsive <= offline => ApiError::not_found(format!("no online node has a snapshot {shown:?}; it may be on a node that is offline, see prismctl node ls")).retryable(),
+        (None, _) if unresponsive > 0 => ApiError::new(
             Reason::Lost,
-            format!("snapshot {shown:?} was not found, and {silent} nodes or buckets that may have it did not respond; nothing was changed, try again when they reconnect: prismctl node ls"),
+            format!("snapshot {shown:?} was not found, and {unresponsive} nodes or buckets that may have it did not respond; nothing was changed, try again when they reconnect: prismctl node ls"),
         ).retryable(),
         (None, _) => ApiError::not_found(match within.zip(elsewhere) {
             Some((here, (id, there))) => format!("there is no snapshot {shown:?} in the namespace {here}; {there} has one: {id}"),
             None => format!("there is no snapshot {shown:?} visible to this token"),
         }),
     };
-    Err(refusal.detail("field", "snapshot"))
+    Err(error.detail("field", "snapshot"))
 }
 
-/// Puts the id and the image of its snapshot into a spec, and answers the node that it must start on if there is a choice, and its bytes.
+/// Fills in the ID and image of the spec's snapshot. Returns the node that the sandbox is pinned
+/// to, if any, and the snapshot size in bytes.
 pub(crate) async fn resolve(
     app: &App,
     request: &ApiRequest,
@@ -141,10 +147,13 @@ pub(crate) async fn resolve(
     };
     let found = find(app, request, text, Some(spec.namespace.as_str())).await?;
     crate::api_instances::snapshot_settings::inherit(spec, &request.body, found.origin.as_ref())?;
-    let (room, size) = (spec.resources.disk, found.view.bytes);
-    if !found.view.memory && room.0 > 0 && size > room.0.saturating_add(found.view.files * ENTRY) {
+    let (disk, size) = (spec.resources.disk, found.view.bytes);
+    if !found.view.memory
+        && disk.0 > 0
+        && size > disk.0.saturating_add(found.view.files * ENTRY_OVERHEAD)
+    {
         let size = Bytes(size.next_multiple_of(1 << 20));
-        let why = format!("resources.disk: {room} is less than the snapshot size of {size}");
+        let why = format!("resources.disk: {disk} is less than the snapshot size of {size}");
         return Err(ApiError::invalid(why).detail("field", "resources.disk"));
     }
     spec.snapshot = Some(found.view.id);
@@ -164,14 +173,14 @@ pub(crate) async fn resolve(
             && records.all(|node| node.offers.bucket.is_some() || node.state == NodeState::Offline);
         s.nodes().nth(1).is_some()
             && !runs_anywhere
-            && (only_in_bucket || !may_leave(s, found.node.0, &spec.image))
+            && (only_in_bucket || !is_transferable(s, found.node.0, &spec.image))
     };
     let is_pinned = app.control.read(needs_node).await;
     Ok((is_pinned.then_some(found.node.0), size))
 }
 
 /// Whether the scheduler may choose any node, which then fetches the snapshot from `holder`.
-fn may_leave(state: &State, holder: NodeId, image: &ImageRef) -> bool {
+fn is_transferable(state: &State, holder: NodeId, image: &ImageRef) -> bool {
     let Some(holder) = state.node(holder).map(|node| node.record()) else {
         return false;
     };
@@ -188,14 +197,18 @@ fn may_leave(state: &State, holder: NodeId, image: &ImageRef) -> bool {
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let place = place(app, request, true).await?;
-    let its = snapshots_of(&*place.node)
+    let located = locate(app, request, true).await?;
+    let snapshots = snapshots_of(&*located.node)
         .await?
         .into_iter()
-        .filter(|s| s.info.sandbox == place.id);
+        .filter(|s| s.info.sandbox == located.id);
     let mut views: Vec<SnapshotView> = app
         .control
-        .read(|state| its.map(|s| view(state, Some(place.on), s)).collect())
+        .read(|state| {
+            snapshots
+                .map(|s| view(state, Some(located.on), s))
+                .collect()
+        })
         .await;
     views.sort_by(|a, b| a.id.cmp(&b.id));
     response::json(&list::paginate(request, views, "p", |s| s.id.clone())?)
@@ -203,8 +216,8 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
 
 pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let within = request.query.text("namespace");
-    let (all, silent) = seen(app, request).await;
-    if silent > offline(app).await {
+    let (all, unresponsive) = visible_snapshots(app, request).await;
+    if unresponsive > offline_node_count(app).await {
         let why = "the bucket or an online node did not report its snapshots; try again, or see prismctl node ls";
         return Err(ApiError::new(Reason::Lost, why).retryable());
     }
@@ -218,40 +231,47 @@ pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> ApiResult<
     )?)
 }
 
-/// The sandboxes that are yet to start from a snapshot, with its id.
-fn waiting(state: &State) -> impl Iterator<Item = (&InstanceRecord, &str)> {
-    let is_coming = |s: &&InstanceRecord| {
+/// Lists the sandboxes waiting to start from a snapshot, each with the snapshot ID.
+fn pending_restores(state: &State) -> impl Iterator<Item = (&InstanceRecord, &str)> {
+    let is_pending = |s: &&InstanceRecord| {
         matches!(s.state, InstanceState::Pending | InstanceState::Starting) && s.started.is_none()
     };
-    let coming = state.sandboxes().filter(is_coming);
-    coming.filter_map(|s| Some((s, s.spec.snapshot()?)))
+    let pending = state.sandboxes().filter(is_pending);
+    pending.filter_map(|s| Some((s, s.spec.snapshot()?)))
 }
 
-fn none_waits(state: &State, is_to_go: impl Fn(&str) -> bool) -> ApiResult<()> {
-    let Some((twin, snapshot)) = waiting(state).find(|(_, id)| is_to_go(id)) else {
+fn check_no_pending_restore(
+    state: &State,
+    is_being_removed: impl Fn(&str) -> bool,
+) -> ApiResult<()> {
+    let Some((sandbox, snapshot)) = pending_restores(state).find(|(_, id)| is_being_removed(id))
+    else {
         return Ok(());
     };
     let why = format!(
         "sandbox {} is waiting to start from snapshot {snapshot}; wait until it is running, or remove the sandbox",
-        twin.id
+        sandbox.id
     );
     Err(ApiError::new(Reason::Conflict, why))
 }
 
-/// Refuses the removal of a namespace from one of whose snapshots a sandbox of another is yet to start.
-pub(crate) async fn may_go_with(
+/// Rejects removing a namespace while a sandbox in another is waiting to start from one of its snapshots.
+pub(crate) async fn check_namespace_removal(
     app: &App,
     request: &ApiRequest,
     namespace: &Name,
 ) -> ApiResult<()> {
-    let elsewhere = |s: &State| waiting(s).any(|(twin, _)| twin.spec.namespace != *namespace);
+    let elsewhere =
+        |s: &State| pending_restores(s).any(|(sandbox, _)| sandbox.spec.namespace != *namespace);
     if !app.control.read(elsewhere).await {
         return Ok(());
     }
-    let (mut its, _) = seen(app, request).await;
-    its.retain(|found| found.view.namespace.as_deref() == Some(namespace.as_str()));
-    let is_its = |id: &str| its.iter().any(|found| found.view.id == id);
-    app.control.read(|state| none_waits(state, is_its)).await
+    let (mut snapshots, _) = visible_snapshots(app, request).await;
+    snapshots.retain(|found| found.view.namespace.as_deref() == Some(namespace.as_str()));
+    let in_namespace = |id: &str| snapshots.iter().any(|found| found.view.id == id);
+    app.control
+        .read(|state| check_no_pending_restore(state, in_namespace))
+        .await
 }
 
 pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
@@ -267,13 +287,15 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
         &found.view.id,
         found.view.namespace.as_deref().unwrap_or("default"),
     )?;
-    let is_it = |id: &str| id == found.view.id;
-    app.control.read(|state| none_waits(state, is_it)).await?;
+    let is_target = |id: &str| id == found.view.id;
+    app.control
+        .read(|state| check_no_pending_restore(state, is_target))
+        .await?;
     let work = found
         .node
         .1
         .call(SnapshotCall::Remove(found.view.id.clone()));
-    let whose = found
+    let namespace = found
         .view
         .namespace
         .as_ref()
@@ -282,16 +304,16 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
         .control
         .read(|s| s.sandbox(found.view.sandbox).is_some())
         .await;
-    // The audit event is the namespace's also when the sandbox is forgotten.
-    let subject = whose.filter(|_| !has_sandbox).map(Subject::Namespace);
+    // Attribute the audit event to the namespace if the sandbox record is gone.
+    let subject = namespace.filter(|_| !has_sandbox).map(Subject::Namespace);
     let subject = subject.unwrap_or(Subject::Sandbox(found.view.sandbox));
     for snapshot in app.on_node(request, subject, work).await? {
-        let who = request
+        let actor = request
             .caller
             .as_ref()
             .map_or("request", |caller| &caller.name);
         app.control
-            .record_snapshot_removal(&snapshot, format!("by {who}"))
+            .record_snapshot_removal(&snapshot, format!("by {actor}"))
             .await?;
     }
     // A listing removes the copies on other nodes.
@@ -303,21 +325,26 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
 
 async fn take(
     app: &App,
-    place: &workload_lookup::LocatedInstance,
+    located: &workload_lookup::LocatedInstance,
     name: Option<Name>,
     with_memory: bool,
 ) -> Result<Vec<Snapshot>, prism_protocol::NodeError> {
-    app.control.enable_snapshot_bucket(&*place.node).await;
+    app.control.enable_snapshot_bucket(&*located.node).await;
     let call = match name {
-        _ if with_memory => SnapshotCall::TakeMemory(place.id, name),
-        Some(_) => SnapshotCall::Take(place.id, name),
+        _ if with_memory => SnapshotCall::TakeMemory(located.id, name),
+        Some(_) => SnapshotCall::Take(located.id, name),
         // Older nodes have only this call.
         None => {
-            let info = place.node.call(rpc::Snapshot { sandbox: place.id }).await?;
+            let info = located
+                .node
+                .call(rpc::Snapshot {
+                    sandbox: located.id,
+                })
+                .await?;
             return Ok(vec![Snapshot { info, origin: None }]);
         }
     };
-    place.node.call(call).await
+    located.node.call(call).await
 }
 
 pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
@@ -330,30 +357,30 @@ pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let name = name.map_err(|why| {
         ApiError::invalid(format!("query parameter name: {why}")).detail("field", "name")
     })?;
-    let sandbox = sandboxes::with_files(app, &request).await?;
-    let place = sandboxes::place_of(app, sandbox.id, sandbox.is_kept()).await?;
-    let work = take(app, &place, name.clone(), request.query.flag("memory"));
-    // Under a disk quota, several at once would count each other, and all be refused.
+    let sandbox = sandboxes::find_with_files(app, &request).await?;
+    let located = sandboxes::locate_by_id(app, sandbox.id, sandbox.is_kept()).await?;
+    let work = take(app, &located, name.clone(), request.query.flag("memory"));
+    // Under a disk quota, concurrent snapshots would count against each other and all be rejected.
     let namespace = &sandbox.spec.namespace;
     let has_quota = |s: &State| {
         s.namespace(namespace)
             .is_some_and(|n| n.quota.disk.is_some())
     };
-    let _alone = match app.control.read(has_quota).await {
+    let _quota_guard = match app.control.read(has_quota).await {
         true => Some(app.locks.turn(format!("snapshots {namespace}")).await),
         false => None,
     };
-    // The name is taken only once the snapshot is there.
-    let _turn = match &name {
+    // Lock the name, because it is not reserved until the snapshot exists.
+    let _name_guard = match &name {
         Some(name) => Some(app.locks.turn(format!("snapshot {namespace} {name}")).await),
         None => None,
     };
     if let Some(name) = &name
-        && seen(app, &request)
+        && visible_snapshots(app, &request)
             .await
             .0
             .iter()
-            .any(|s| is_called(&s.view, name.as_str(), Some(namespace.as_str())))
+            .any(|s| has_name(&s.view, name.as_str(), Some(namespace.as_str())))
     {
         return Err(ApiError::new(
             Reason::Conflict,
@@ -362,55 +389,61 @@ pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
             ),
         ));
     }
-    let taken = app
-        .on_node(&request, Subject::Sandbox(place.id), work)
+    let snapshot = app
+        .on_node(&request, Subject::Sandbox(located.id), work)
         .await?
         .pop();
-    let taken = taken
+    let snapshot = snapshot
         .ok_or_else(|| ApiError::new(Reason::Internal, "the node did not return the snapshot"))?;
-    within_quota(app, namespace, &*place.node, &taken).await?;
-    if taken.info.upload_failed {
+    enforce_quota(app, namespace, &*located.node, &snapshot).await?;
+    if snapshot.info.upload_failed {
         request.effect.warn("the upload to the bucket failed, so the snapshot is only on its node; the node logs the cause and retries every minute");
     }
     response::json(
         &app.control
-            .read(|state| view(state, Some(place.on), taken))
+            .read(|state| view(state, Some(located.on), snapshot))
             .await,
     )
 }
 
-/// Counts a new snapshot, whose size is known only now, and removes it again if its namespace has no room for it.
-async fn within_quota(
+/// Charges a new snapshot to the quota now that its size is known. Removes it if the quota is exceeded.
+async fn enforce_quota(
     app: &App,
     name: &Name,
     node: &dyn NodeRpc,
-    taken: &Snapshot,
+    snapshot: &Snapshot,
 ) -> ApiResult<()> {
     app.control.update_snapshot_usage().await?;
-    let beyond = |s: &State| {
+    let over_quota = |s: &State| {
         let used = s.usage(name).resources.disk;
         Some((
             used,
-            s.namespace(name)?.quota.disk.filter(|all| used > *all)?,
+            s.namespace(name)?
+                .quota
+                .disk
+                .filter(|quota| used > *quota)?,
         ))
     };
-    let Some((used, all)) = app.control.read(beyond).await else {
+    let Some((used, quota)) = app.control.read(over_quota).await else {
         return Ok(());
     };
-    node.call(SnapshotCall::Remove(taken.info.id.clone()))
+    node.call(SnapshotCall::Remove(snapshot.info.id.clone()))
         .await?;
     app.control.update_snapshot_usage().await?;
-    let [size, used] =
-        [taken.info.bytes, used.0.saturating_sub(taken.info.bytes)].map(|n| n.div_ceil(1 << 20));
+    let [size, used] = [
+        snapshot.info.bytes,
+        used.0.saturating_sub(snapshot.info.bytes),
+    ]
+    .map(|n| n.div_ceil(1 << 20));
     Err(ApiError::new(
         Reason::Conflict,
         format!(
-            "quota of namespace {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots"
+            "quota of namespace {name}: disk {used}Mi of {quota} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots"
         ),
     ).with_cause(FailureCause::QuotaExceeded))
 }
 
-fn known(view: SnapshotView, node: NodeId) -> KnownSnapshot {
+fn to_known_snapshot(view: SnapshotView, node: NodeId) -> KnownSnapshot {
     KnownSnapshot {
         name: view.name.unwrap_or(view.id),
         namespace: view.namespace.and_then(|name| name.parse().ok()),
@@ -420,11 +453,11 @@ fn known(view: SnapshotView, node: NodeId) -> KnownSnapshot {
 
 /// The caller's snapshots on the nodes that respond.
 pub(crate) async fn all_known(app: &App, request: &ApiRequest) -> Vec<KnownSnapshot> {
-    seen(app, request)
+    visible_snapshots(app, request)
         .await
         .0
         .into_iter()
-        .map(|it| known(it.view, it.node.0))
+        .map(|it| to_known_snapshot(it.view, it.node.0))
         .collect()
 }
 
@@ -433,14 +466,15 @@ pub(crate) async fn find_known(app: &App, request: &ApiRequest) -> ApiResult<Kno
     let (text, within) = (request.param("id")?, request.query.text("namespace"));
     find(app, request, text, within)
         .await
-        .map(|it| known(it.view, it.node.0))
+        .map(|it| to_known_snapshot(it.view, it.node.0))
 }
 
 /// The snapshots on one node. `None` if it does not respond.
 pub(crate) async fn known_on(app: &App, id: NodeId) -> Option<Vec<KnownSnapshot>> {
     let node = app.control.node(id)?;
-    let listed = tokio::time::timeout(PREVIEW_WAIT, snapshots_of(&*node)).await;
+    let listed = tokio::time::timeout(PREVIEW_TIMEOUT, snapshots_of(&*node)).await;
     let all = listed.ok()?.ok()?.into_iter();
-    let read = |s: &State| Vec::from_iter(all.map(|it| known(view(s, Some(id), it), id)));
+    let read =
+        |s: &State| Vec::from_iter(all.map(|it| to_known_snapshot(view(s, Some(id), it), id)));
     Some(app.control.read(read).await)
 }

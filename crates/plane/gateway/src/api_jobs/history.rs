@@ -134,7 +134,7 @@ pub(crate) async fn last_failure(
         .reason
         .map_or(String::new(), |reason| format!(" ({reason})"));
     Ok(Some(
-        match log_location::error_of(
+        match log_location::attempt_error(
             app,
             TaskRef {
                 job,

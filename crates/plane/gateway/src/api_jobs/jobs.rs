@@ -175,7 +175,7 @@ pub(crate) async fn streamed_job(
         let matches = job.spec().name.as_str() == text || s.find_job(text, &visibility)?.id() == id;
         matches
             .then_some(id)
-            .ok_or_else(crate::handler::sse::foreign_id)
+            .ok_or_else(crate::handler::sse::invalid_event_id)
     };
     app.control.read(find).await
 }

@@ -9,85 +9,89 @@ use prism_types::{NodeId, NodeState, Reason, TaskRef, TaskState};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// Who has output of an earlier attempt.
+/// The outcome of searching the nodes for an earlier attempt's output.
 pub(crate) enum LogHolder {
-    First,
+    FirstNode,
     MaybeOffline,
-    NoMember,
+    NotInCluster,
 }
 
-/// The nodes to ask for an earlier attempt, the one that has its output first.
-/// Refuses for now while a node that may have it is expected back.
-pub(crate) async fn earlier(
+/// Returns the nodes to query for an earlier attempt, with the one that has its output first. Fails
+/// with a retryable error while a possible holder is expected to reconnect.
+pub(crate) async fn earlier_attempt_nodes(
     app: &App,
     nodes: Vec<NodeId>,
     task: TaskRef,
 ) -> ApiResult<(Vec<NodeId>, LogHolder)> {
-    let (nodes, silent) = with_output_first(app, nodes, task).await;
-    let Some(mut silent) = silent else {
-        return Ok((nodes, LogHolder::First));
+    let (nodes, unreachable) = with_output_first(app, nodes, task).await;
+    let Some(mut unreachable) = unreachable else {
+        return Ok((nodes, LogHolder::FirstNode));
     };
     // A borrowed node saves its logs on the servers, so nobody needs to wait for it.
     app.control
-        .read(|s| silent.retain(|id| s.pool_of(*id).is_none()))
+        .read(|s| unreachable.retain(|id| s.pool_of(*id).is_none()))
         .await;
-    let expected = |s: &State| {
-        let mut silent = silent.iter().filter_map(|id| Some(s.node(*id)?.record()));
+    let expected_back = |s: &State| {
+        let mut unreachable = unreachable
+            .iter()
+            .filter_map(|id| Some(s.node(*id)?.record()));
         Some(
-            silent
+            unreachable
                 .find(|node| node.state != NodeState::Offline)?
                 .name
                 .to_string(),
         )
     };
-    match app.control.read(expected).await {
+    match app.control.read(expected_back).await {
         Some(name) => Err(not_connected(task, "may be", &name)),
-        None if silent.is_empty() => Ok((nodes, LogHolder::NoMember)),
+        None if unreachable.is_empty() => Ok((nodes, LogHolder::NotInCluster)),
         None => Ok((nodes, LogHolder::MaybeOffline)),
     }
 }
 
-/// Whether a node was removed since a job was made, as far as events are kept.
+/// Whether the retained events show a node removal since the job was created.
 pub(crate) async fn was_node_removed(app: &App, task: TaskRef) -> ApiResult<bool> {
-    // Numbers of nodes are not used again, which spares most clusters the search.
-    let ever = app
+    // Node numbers are never reused, so most clusters can skip the search.
+    let any_removed = app
         .control
         .read(|s| s.nodes().count() < s.meta().next_node as usize)
         .await;
-    Ok(ever
+    Ok(any_removed
         && crate::api_data::events::last_of_kind(app, "node.removed")
             .await?
             .is_some_and(|event| event.at.0 >= task.job.0.unix_ms()))
 }
 
-pub(crate) fn output_of(task: TaskRef) -> String {
+pub(crate) fn output_label(task: TaskRef) -> String {
     format!(
         "the output of attempt {} of task {}",
         task.attempt, task.index
     )
 }
 
-pub(crate) fn not_connected(task: TaskRef, is: &str, name: &str) -> ApiError {
+pub(crate) fn not_connected(task: TaskRef, verb: &str, name: &str) -> ApiError {
     let why = format!(
-        "{} {is} on node {name}, which is not connected; try again when it reconnects: prismctl node info {name}",
-        output_of(task)
+        "{} {verb} on node {name}, which is not connected; try again when it reconnects: prismctl node info {name}",
+        output_label(task)
     );
     ApiError::new(Reason::Lost, why)
         .retryable()
         .detail("node", name)
 }
 
-/// Where an earlier attempt ran is not kept, and a node that never had it answers as for one that printed nothing.
-/// If none has some, also answers those that could not be asked.
+/// Moves the node that has an attempt's output to the front. If none has any, also returns the unreachable nodes.
+///
+/// Nodes must be probed because the state does not record where earlier attempts ran. A node that
+/// never ran the attempt returns empty output.
 async fn with_output_first(
     app: &App,
     mut nodes: Vec<NodeId>,
     task: TaskRef,
 ) -> (Vec<NodeId>, Option<Vec<NodeId>>) {
-    let mut silent = Vec::new();
-    for at in 0..nodes.len() {
-        let Some(node) = app.control.node(nodes[at]) else {
-            silent.push(nodes[at]);
+    let mut unreachable = Vec::new();
+    for index in 0..nodes.len() {
+        let Some(node) = app.control.node(nodes[index]) else {
+            unreachable.push(nodes[index]);
             continue;
         };
         for stream in [Stream::Stdout, Stream::Stderr] {
@@ -102,20 +106,20 @@ async fn with_output_first(
                 .await
             {
                 Ok(chunk) if !chunk.data.is_empty() => {
-                    nodes.swap(0, at);
+                    nodes.swap(0, index);
                     return (nodes, None);
                 }
-                Err(why) if why.reason == Reason::Lost => silent.push(nodes[at]),
+                Err(why) if why.reason == Reason::Lost => unreachable.push(nodes[index]),
                 _ => {}
             }
         }
     }
-    (nodes, Some(silent))
+    (nodes, Some(unreachable))
 }
 
-/// The error in an attempt's standard error, if that is short and its node is quickly found.
-pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
-    const MOST: usize = 256 << 10;
+/// Summarizes the error in an attempt's stderr, if the output is short and can be fetched quickly.
+pub(crate) async fn attempt_error(app: &App, task: TaskRef) -> Option<String> {
+    const STDERR_BYTES_MAX: usize = 256 << 10;
     let read = async {
         let all = app
             .control
@@ -126,7 +130,7 @@ pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
             of: LogOf::Task(task),
             stream: Stream::Stderr,
             offset: 0,
-            max: MOST,
+            max: STDERR_BYTES_MAX,
             wait: None,
         });
         read.await
@@ -136,23 +140,23 @@ pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
     let chunk = tokio::time::timeout(Duration::from_secs(1), read)
         .await
         .ok()??;
-    let told =
+    let summary =
         prism_diagnostics::error_summary::summarize_error(&String::from_utf8_lossy(&chunk.data));
-    Some(told.chars().take(300).collect())
+    Some(summary.chars().take(300).collect())
 }
 
 /// The node that has the output of a task's last attempt. For a borrowed node's finished attempt,
 /// that is a server.
-pub(crate) async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
-    let ran = app.control.read(|s| {
-        let at = s.task(task.job, task.index)?;
+pub(crate) async fn last_attempt_node(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
+    let last_attempt_node = app.control.read(|s| {
+        let view = s.task(task.job, task.index)?;
         let node = s
-            .node(at.node.filter(|_| at.attempt == task.attempt)?)?
+            .node(view.node.filter(|_| view.attempt == task.attempt)?)?
             .record();
-        let is_active = matches!(at.state, TaskState::Assigned | TaskState::Running);
+        let is_active = matches!(view.state, TaskState::Assigned | TaskState::Running);
         Some((node.id, node.pool.is_some() && !is_active))
     });
-    let id = match ran.await? {
+    let id = match last_attempt_node.await? {
         (id, false) => id,
         (_, true) => first_server(app, task).await?.0,
     };
@@ -163,7 +167,7 @@ pub(crate) async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
 
 /// The node that has the output of a task's last attempt, also after its borrowed node was removed.
 pub(crate) async fn holder(app: &App, task: TaskRef) -> Option<NodeId> {
-    match ran(app, task).await {
+    match last_attempt_node(app, task).await {
         Some((id, _)) => Some(id),
         None => first_server(app, task)
             .await
@@ -172,7 +176,7 @@ pub(crate) async fn holder(app: &App, task: TaskRef) -> Option<NodeId> {
     }
 }
 
-/// A connected server, preferring one that has the attempt's output, and whether it has.
+/// Returns a connected server, preferring one with the attempt's output, and whether it has that output.
 async fn first_server(app: &App, task: TaskRef) -> Option<(NodeId, bool)> {
     let servers = app
         .control
@@ -180,7 +184,7 @@ async fn first_server(app: &App, task: TaskRef) -> Option<(NodeId, bool)> {
         .await
         .into_iter()
         .filter(|node| node.is_server);
-    let (servers, silent) =
+    let (servers, unreachable) =
         with_output_first(app, servers.map(|node| node.id).collect(), task).await;
-    Some((*servers.first()?, silent.is_none()))
+    Some((*servers.first()?, unreachable.is_none()))
 }

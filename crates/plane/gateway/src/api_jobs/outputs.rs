@@ -19,10 +19,10 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::direct::StreamDelivery;
 use crate::handler::{list, response};
 
-/// Nodes that are asked for one task's files.
-const ASKED_MAX: usize = 4;
-/// A page ends with the task that brings it to so many files.
-const FILES_MAX: usize = 5_000;
+/// Maximum number of nodes queried for one task's files.
+const QUERIED_NODES_MAX: usize = 4;
+/// A page ends after the task that reaches this many files.
+const PAGE_FILES_MAX: usize = 5_000;
 
 /// The job, and its number of tasks.
 async fn job(app: &App, request: &ApiRequest) -> ApiResult<(JobId, u32)> {
@@ -47,10 +47,10 @@ async fn job(app: &App, request: &ApiRequest) -> ApiResult<(JobId, u32)> {
     }
 }
 
-/// A task's files and who has them; `None` if none were to be kept.
+/// Returns a task's output manifest and the node that serves it, or `None` if no files were meant to be saved.
 async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifest, DataNode)>> {
     // A borrowed node's files are on the servers.
-    let own = app
+    let task_node = app
         .control
         .read(|s| row.task.node.filter(|node| s.pool_of(*node).is_none()))
         .await;
@@ -68,8 +68,8 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
     {
         return Ok(None);
     }
-    if let Some(own) = own {
-        app.await_node(own).await;
+    if let Some(task_node) = task_node {
+        app.await_node(task_node).await;
     }
     let task = TaskRef {
         job,
@@ -77,8 +77,8 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
         attempt: row.task.attempt,
     };
     let mut why = "the files are not in a bucket".to_owned();
-    let mut none_were_kept = false;
-    for node in app.control.data_nodes_preferring(own, ASKED_MAX).await {
+    let mut none_saved = false;
+    for node in app.control.data_nodes_preferring(task_node, QUERIED_NODES_MAX).await {
         match node.service.call(rpc::OutputManifest(task)).await {
             Ok(manifest) => {
                 return Ok(Some((
@@ -88,16 +88,18 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
             }
             Err(e) if e.reason != Reason::NotFound => why = e.message,
             Err(_) if row.task.state == TaskState::Completed => {}
-            Err(_) if own == Some(node.id) => return Ok(None),
-            Err(_) => none_were_kept |= own.is_none(),
+            Err(_) if task_node == Some(node.id) => return Ok(None),
+            Err(_) => none_saved |= task_node.is_none(),
         }
     }
-    if none_were_kept {
+    if none_saved {
         return Ok(None);
     }
     let node = row.node.as_deref().unwrap_or("(unknown)");
     Err(
-        match row.node.is_some() && own.is_some_and(|own| app.control.node(own).is_none()) {
+        match row.node.is_some()
+            && task_node.is_some_and(|task_node| app.control.node(task_node).is_none())
+        {
             true => ApiError::new(
                 Reason::Lost,
                 format!("its node {node} is not connected, and {why}"),
@@ -111,30 +113,31 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
     )
 }
 
-/// The file of a request, and who has it.
+/// Returns the requested file's SHA-256, its size and the node that serves it.
 async fn find_file(
     app: &App,
     request: &ApiRequest,
     job: JobId,
 ) -> ApiResult<(String, u64, DataNode)> {
-    let (task, said) = (
+    let (task, requested) = (
         request.query.number("task").unwrap_or(0) as u32,
         request.query.text("path").unwrap_or_default(),
     );
-    let path = std::path::Path::new(prism_spec::TASK_DIR).join(said);
-    let absent =
-        |why: &str| ApiError::not_found(format!("task {task} has no output file {said:?}{why}"));
+    let path = std::path::Path::new(prism_spec::TASK_DIR).join(requested);
+    let not_found = |why: &str| {
+        ApiError::not_found(format!("task {task} has no output file {requested:?}{why}"))
+    };
     let row = tasks::rows(app, job, task, 1)
         .await
         .pop()
-        .ok_or_else(|| absent(""))?;
+        .ok_or_else(|| not_found(""))?;
     let state = row.task.state;
     let (manifest, node) = find(app, job, &row).await?.ok_or_else(|| {
         match state.is_final() {
-            true => absent(&format!(
+            true => not_found(&format!(
                 ": it is {state}, and files from failed attempts are saved only with outputs.on_failure"
             )),
-            false => absent(&format!(
+            false => not_found(&format!(
                 " yet: it is {state}, and outputs are saved when it finishes"
             ))
             .retryable(),
@@ -145,16 +148,16 @@ async fn find_file(
         .files()
         .find(|(_, file)| path.strip_prefix(prism_spec::TASK_DIR) == Ok(file.path.as_ref()));
     let (sha256, file) = found.ok_or_else(|| {
-        let refused: String = manifest
+        let problems: String = manifest
             .refused
             .iter()
             .map(|why| format!("; {why}"))
             .collect();
-        absent(&refused).nearest(prism_types::nearest(
-            said,
+        not_found(&problems).nearest(prism_types::nearest(
+            requested,
             manifest
                 .files()
-                .take(FILES_MAX)
+                .take(PAGE_FILES_MAX)
                 .map(|(_, file)| &*file.path),
         ))
     })?;
@@ -195,7 +198,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             problem: jobs::non_empty(&manifest.refused.join("; ")),
         });
         listed += manifest.entries.len();
-        if listed >= FILES_MAX {
+        if listed >= PAGE_FILES_MAX {
             break;
         }
     }
@@ -205,8 +208,9 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
     })
 }
 
-/// The bytes that a `Range` of one part names; empty if the file has none of them. Any other is ignored, as HTTP allows.
-fn part(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
+/// Parses a single-part `Range` header. The range is empty if it lies outside the file. Other forms
+/// are ignored, as HTTP allows.
+fn parse_range(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
     Some(
         match range.strip_prefix("bytes=")?.trim().split_once('-')? {
             ("", last) => size.saturating_sub(last.parse().ok()?)..size,
@@ -221,19 +225,23 @@ fn part(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (id, _) = job(app, request).await?;
     let (sha256, size, node) = find_file(app, request, id).await?;
-    let tag = format!("\"{sha256}\"");
-    if let Some(unchanged) = crate::middleware::conditions::check(request, Some(&tag))? {
+    let etag = format!("\"{sha256}\"");
+    if let Some(unchanged) = crate::middleware::conditions::check(request, Some(&etag))? {
         return Ok(unchanged);
     }
-    let asked = request
+    let requested = request
         .header("range")
-        .filter(|_| request.header("if-range").is_none_or(|of| of == tag))
-        .and_then(|range| part(&range, size));
-    if asked.as_ref().is_some_and(std::ops::Range::is_empty) {
+        .filter(|_| {
+            request
+                .header("if-range")
+                .is_none_or(|validator| validator == etag)
+        })
+        .and_then(|range| parse_range(&range, size));
+    if requested.as_ref().is_some_and(std::ops::Range::is_empty) {
         let why = format!("the range is outside the file's {size} bytes");
         return Err(ApiError::invalid(why).with_status(416).detail("size", size));
     }
-    let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
+    let std::ops::Range { start, end } = requested.clone().unwrap_or(0..size);
     let range = ContentRange {
         length: end - start,
         ..ContentRange::rest(&sha256, size, start)
@@ -243,10 +251,10 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     delivery.splice.length = Some(end - start);
     let mut response = delivery.download(app, node.service, file);
     let mut headers = vec![
-        (header::ETAG, tag),
+        (header::ETAG, etag),
         (header::ACCEPT_RANGES, "bytes".to_owned()),
     ];
-    if asked.is_some() {
+    if requested.is_some() {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
         headers.push((
             header::CONTENT_RANGE,

@@ -15,58 +15,58 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
-/// A larger body is read as a submission only.
+/// Maximum size of a body that may also be parsed as a stored spec, in bytes.
 const SPEC_MAX: usize = 1 << 20;
-const WHOLE: &str =
+const SUBMISSION_HINT: &str =
     "GET /api/v1/jobs/ID/submission returns the complete job in a form that can be submitted";
 
-/// `GET /jobs/{id}/submission`, and that of a sweep.
+/// Handles `GET /jobs/{id}/submission` and the sweep equivalent.
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (text, of_sweep) = (
+    let (text, is_sweep) = (
         request.param("id")?,
         request.route.op == prism_api::Op::SweepSubmissionGet,
     );
     let spec = app
         .control
         .read(|s| {
-            crate::api_jobs::jobs::find(s, text, &request.visibility(), of_sweep)
+            crate::api_jobs::jobs::find(s, text, &request.visibility(), is_sweep)
                 .map(|job| job.spec().clone())
         })
         .await?;
-    if spec.sweep().is_some() && !of_sweep {
+    if spec.sweep().is_some() && !is_sweep {
         return Err(ApiError::invalid(format!(
             "{text} is a sweep; see GET /api/v1/sweeps/{text}/submission"
         )));
     }
-    let _turn = app.submission_lock.lock().await;
-    let mut body = with_files(app, (*spec).clone()).await?.to_wire();
-    inner(body.get_mut("tasks"))
+    let _guard = app.submission_lock.lock().await;
+    let mut body = load_submission(app, (*spec).clone()).await?.to_wire();
+    children(body.get_mut("tasks"))
         .filter_map(Value::as_object_mut)
         .for_each(|task| task.retain(|_, value| !value.is_null()));
     if let Some(sweep) = spec.sweep() {
         body["parameters"] = sweep.space.iter().map(|(name, _)| name.as_str()).collect();
-        for dimension in inner(body.get_mut("space")) {
-            inner(dimension.get_mut("choice")).for_each(keep_spelling);
-            inner(dimension.get_mut("when"))
-                .flat_map(|among| inner(Some(among)))
-                .for_each(keep_spelling);
+        for dimension in children(body.get_mut("space")) {
+            children(dimension.get_mut("choice")).for_each(preserve_number_text);
+            children(dimension.get_mut("when"))
+                .flat_map(|values| children(Some(values)))
+                .for_each(preserve_number_text);
             dimension
                 .get_mut("else")
                 .into_iter()
-                .for_each(keep_spelling);
+                .for_each(preserve_number_text);
         }
         body.pointer_mut("/search/seed")
             .into_iter()
-            .for_each(keep_spelling);
-        inner(body.pointer_mut("/search/list"))
-            .flat_map(|point| inner(Some(point)))
-            .for_each(keep_spelling);
+            .for_each(preserve_number_text);
+        children(body.pointer_mut("/search/list"))
+            .flat_map(|point| children(Some(point)))
+            .for_each(preserve_number_text);
     }
     response::json(&body)
 }
 
 /// The values of a list or an object.
-fn inner(value: Option<&mut Value>) -> std::vec::IntoIter<&mut Value> {
+fn children(value: Option<&mut Value>) -> std::vec::IntoIter<&mut Value> {
     match value {
         Some(Value::Array(items)) => items.iter_mut().collect(),
         Some(Value::Object(fields)) => fields.values_mut().collect(),
@@ -75,8 +75,9 @@ fn inner(value: Option<&mut Value>) -> std::vec::IntoIter<&mut Value> {
     .into_iter()
 }
 
-/// JavaScript, Go and jq would send `1.0` back as `1`, and round what has more than 53 bits. Each language has its own exponents for small numbers.
-fn keep_spelling(value: &mut Value) {
+/// Wraps numbers that a client's JSON round trip would change. JavaScript, Go and jq turn `1.0`
+/// into `1` and round beyond 53 bits, and languages format small exponents differently.
+fn preserve_number_text(value: &mut Value) {
     fn is_fragile(value: &Value) -> bool {
         let is_changed = |n: f64| {
             n.abs() >= 2_f64.powi(53) || value.is_f64() && (n.fract() == 0.0 || n.abs() < 1e-4)
@@ -91,7 +92,7 @@ fn keep_spelling(value: &mut Value) {
     }
 }
 
-async fn with_files(app: &App, spec: JobSpec) -> ApiResult<Submission> {
+async fn load_submission(app: &App, spec: JobSpec) -> ApiResult<Submission> {
     if spec
         .sweep()
         .and_then(|sweep| sweep.plan())
@@ -114,7 +115,7 @@ async fn with_files(app: &App, spec: JobSpec) -> ApiResult<Submission> {
     }
     let (mut blobs, mut size) = (std::collections::BTreeMap::new(), 0);
     for file in files {
-        let is_own = app
+        let in_namespace = app
             .control
             .read(|s| s.has_blob(&spec.namespace, &file.sha256))
             .await;
@@ -123,9 +124,9 @@ async fn with_files(app: &App, spec: JobSpec) -> ApiResult<Submission> {
             .store()
             .get(blob_key(&file.sha256).as_bytes(), None)
             .await?;
-        let stored = stored.filter(|_| is_own).ok_or_else(|| {
+        let stored = stored.filter(|_| in_namespace).ok_or_else(|| {
             ApiError::invalid(format!(
-                "no job in namespace {} has the content of {:?}; {WHOLE}",
+                "no job in namespace {} has the content of {:?}; {SUBMISSION_HINT}",
                 spec.namespace, file.path
             ))
         })?;
@@ -152,19 +153,19 @@ pub(crate) async fn read(
     kind: WireKind,
     body: Bytes,
 ) -> ApiResult<Submission> {
-    let kept = if body.len() <= SPEC_MAX {
+    let body_copy = if body.len() <= SPEC_MAX {
         body.clone()
     } else {
         Bytes::new()
     };
-    let json = || serde_json::from_slice::<Value>(&kept).unwrap_or_default();
-    let (refusal, sent) = match submit::read(kind, body).await {
+    let json = || serde_json::from_slice::<Value>(&body_copy).unwrap_or_default();
+    let (error, sent) = match submit::read(kind, body).await {
         Ok(read) => {
-            return refuse_milliseconds(app, visibility, &read.spec, json)
+            return reject_milliseconds(app, visibility, &read.spec, json)
                 .await
                 .map(|()| read);
         }
-        Err(refusal) => (refusal, json()),
+        Err(error) => (error, json()),
     };
     if kind == WireKind::Job && sent["sweep"].is_string() && sent["job"].is_null() {
         return Err(ApiError::invalid(
@@ -173,15 +174,17 @@ pub(crate) async fn read(
         .detail("field", "sweep"));
     }
     if sent["work"].is_null() || kind == WireKind::Sweep && sent["work"]["Sweep"].is_null() {
-        return Err(refusal);
+        return Err(error);
     }
-    let wrong = |why: String| ApiError::invalid(format!("invalid job spec: {why}; {WHOLE}"));
+    let invalid =
+        |why: String| ApiError::invalid(format!("invalid job spec: {why}; {SUBMISSION_HINT}"));
     if sent["shortened"] == true {
-        return Err(wrong("it is shortened to its first tasks".to_owned()));
+        return Err(invalid("it is shortened to its first tasks".to_owned()));
     }
-    let spec: JobSpec = serde_json::from_slice(&kept).map_err(|why| wrong(why.to_string()))?;
+    let spec: JobSpec =
+        serde_json::from_slice(&body_copy).map_err(|why| invalid(why.to_string()))?;
     if let Some(why) = unknown_field(&sent, &serde_json::json!(spec)) {
-        return Err(wrong(why));
+        return Err(invalid(why));
     }
     app.control
         .read(|s| {
@@ -189,11 +192,15 @@ pub(crate) async fn read(
                 .map(drop)
         })
         .await?;
-    let again = with_files(app, spec).await?;
-    submit::read(again.wire_kind(), response::line(&again.to_wire())).await
+    let submission = load_submission(app, spec).await?;
+    submit::read(
+        submission.wire_kind(),
+        response::line(&submission.to_wire()),
+    )
+    .await
 }
 
-/// The stored form passes over what it does not know.
+/// Finds a field that was dropped, because deserializing the stored form ignores unknown fields.
 fn unknown_field(sent: &Value, read: &Value) -> Option<String> {
     match (sent, read) {
         (Value::Array(sent), Value::Array(read)) => {
@@ -204,10 +211,12 @@ fn unknown_field(sent: &Value, read: &Value) -> Option<String> {
                 Some(known) => unknown_field(value, known),
                 None if ["null", "false", "0", "[]"].contains(&&*value.to_string()) => None,
                 None => {
-                    let near = nearest(name, read.keys().map(String::as_str));
+                    let suggestion = nearest(name, read.keys().map(String::as_str));
                     Some(format!(
                         "unknown field {name:?}{}",
-                        near.map_or(String::new(), |near| format!(", did you mean {near}"))
+                        suggestion.map_or(String::new(), |suggestion| format!(
+                            ", did you mean {suggestion}"
+                        ))
                     ))
                 }
             })
@@ -216,17 +225,18 @@ fn unknown_field(sent: &Value, read: &Value) -> Option<String> {
     }
 }
 
-/// In a submission a number is seconds. One that was copied from a `spec` is known by being just a thousand times the default, or what the
-/// last job of that name had.
-async fn refuse_milliseconds(
+/// Rejects durations that look like milliseconds copied from a `spec`, since a submission reads
+/// numbers as seconds. Such a number equals the default, or the value in the last job of that name,
+/// in milliseconds.
+async fn reject_milliseconds(
     app: &App,
     visibility: &Visibility,
     spec: &JobSpec,
     sent: impl Fn() -> Value,
 ) -> ApiResult<()> {
-    /// No shorter time is doubted.
-    const LONG: Millis = Millis(10_000_000);
-    if spec.timeout < Some(LONG) && spec.backoff.max < LONG {
+    /// Shorter durations are not checked.
+    const SUSPICIOUS_MIN: Millis = Millis(10_000_000);
+    if spec.timeout < Some(SUSPICIOUS_MIN) && spec.backoff.max < SUSPICIOUS_MIN {
         return Ok(());
     }
     let visibility = Visibility {
@@ -254,9 +264,9 @@ async fn refuse_milliseconds(
             Some(last.map_or(Backoff::default().max, |last| last.backoff.max)),
         ),
     ];
-    for (field, said, before) in known {
-        if let Some(Millis(ms)) =
-            before.filter(|before| before.0 >= LONG.0 / 1000 && *said == before.0)
+    for (field, value, previous) in known {
+        if let Some(Millis(ms)) = previous
+            .filter(|previous| previous.0 >= SUSPICIOUS_MIN.0 / 1000 && *value == previous.0)
         {
             let why = format!(
                 "{field}: {ms} means seconds here, but looks like milliseconds copied from a job's spec: write \"{ms}ms\" or \"{ms}s\", or send that spec unchanged"

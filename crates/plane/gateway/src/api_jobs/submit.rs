@@ -89,7 +89,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
     }));
     let result = app.control.propose_for(command, key, origin).await;
     if let Err(rejection) = &result {
-        crate::api_data::admission::undo(app, &spec.attached, rejection).await;
+        crate::api_data::admission::roll_back_volumes(app, &spec.attached, rejection).await;
     }
     match effect.record(result)? {
         Reply::JobCreated { id } => {

@@ -7,24 +7,24 @@ pub(crate) const LINES: &str = "application/x-ndjson";
 pub const EVENTS: &str = "text/event-stream";
 pub(crate) const BYTES: &str = "application/octet-stream";
 
-/// The weight that a header gives to something, by the entry that names it most closely.
+/// Returns the quality value of the most specific header entry that matches `offer`.
 pub(crate) fn weight(header: &str, offer: &str) -> f32 {
     let entries = header.split(',').filter_map(|entry| {
         let entry = entry.to_ascii_lowercase();
         let mut parts = entry.split(';').map(str::trim);
         let name = parts.next()?;
-        let is_meant = name == offer
+        let is_match = name == offer
             || name == "*/*"
             || name.ends_with("/*") && offer.starts_with(name.trim_end_matches('*'));
         let weight = parts.find_map(|part| part.strip_prefix("q=")?.parse().ok());
-        is_meant.then(|| (name.matches('*').count(), weight.unwrap_or(1.0)))
+        is_match.then(|| (name.matches('*').count(), weight.unwrap_or(1.0)))
     });
     entries
         .min_by_key(|(stars, _)| *stars)
         .map_or(0.0, |(_, weight)| weight)
 }
 
-/// The offer with the highest weight; of equals the first, which is what a client gets that says nothing.
+/// Returns the offer with the highest quality. Ties go to the first offer, which is therefore the default.
 pub fn best(header: &str, offers: &[&'static str]) -> &'static str {
     let best = offers
         .iter()

@@ -13,8 +13,8 @@ use prism_types::{Outcome, Reason, Rejection};
 
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// Largest refusal of a leader that is read, bytes.
-const REFUSAL_MAX: usize = 1 << 20;
+/// Maximum size of a leader's error response, in bytes.
+const ERROR_BYTES_MAX: usize = 1 << 20;
 
 /// Shared by all steps of one request.
 #[derive(Clone, Debug, Default)]
@@ -22,8 +22,8 @@ pub(crate) struct EffectTracker(Arc<EffectFlags>);
 
 #[derive(Debug, Default)]
 struct EffectFlags {
-    has_begun: AtomicBool,
-    is_possible: AtomicBool,
+    started: AtomicBool,
+    may_have_applied: AtomicBool,
     warnings: Mutex<Vec<HeaderValue>>,
 }
 
@@ -35,24 +35,24 @@ impl EffectTracker {
             .clone()
     }
 
-    /// From now on it may have changed something.
+    /// Records that the request may have had an effect.
     pub(crate) fn mark(&self) {
-        self.0.is_possible.store(true, Ordering::Relaxed);
+        self.0.may_have_applied.store(true, Ordering::Relaxed);
     }
 
-    /// The handler of a change, or the leader, has it now.
-    pub(crate) fn begin(&self) {
-        self.0.has_begun.store(true, Ordering::Relaxed);
+    /// Records that the request has reached a mutating handler or the leader.
+    pub(crate) fn mark_started(&self) {
+        self.0.started.store(true, Ordering::Relaxed);
     }
 
-    /// It is given up midway; a step that is under way may still be carried out.
+    /// Records that the request was abandoned. A step in flight may still take effect.
     pub(crate) fn abandon(&self) {
-        if self.0.has_begun.load(Ordering::Relaxed) {
+        if self.0.started.load(Ordering::Relaxed) {
             self.mark();
         }
     }
 
-    /// Marks it unless a step has certainly changed nothing.
+    /// Records a possible effect, unless the step was definitely not applied.
     pub(crate) fn record<T>(&self, step: Result<T, Rejection>) -> Result<T, Rejection> {
         if !matches!(&step, Err(why) if why.outcome == Outcome::NotApplied) {
             self.mark();
@@ -74,35 +74,37 @@ impl EffectTracker {
         }
     }
 
-    fn is_possible(&self) -> bool {
-        self.0.is_possible.load(Ordering::Relaxed)
+    fn may_have_applied(&self) -> bool {
+        self.0.may_have_applied.load(Ordering::Relaxed)
     }
 
-    /// The refusal of a later step as that of the request. Its status stays, by which clients know whether to repeat it.
-    pub(crate) fn amend(&self, mut refusal: ApiError) -> ApiError {
-        if self.is_possible() {
-            doubt(
-                &mut refusal.rejection.outcome,
-                &mut refusal.rejection.message,
-            );
+    /// Changes an error's outcome to unknown if an earlier step may have had an effect. Keeps the
+    /// status, which tells clients whether to retry.
+    pub(crate) fn amend(&self, mut error: ApiError) -> ApiError {
+        if self.may_have_applied() {
+            set_outcome_unknown(&mut error.rejection.outcome, &mut error.rejection.message);
         }
-        refusal
+        error
     }
 
-    /// The same for the answer of a leader, which does not know that another had the request before it.
-    pub(crate) async fn amend_answer(&self, answer: Response<Body>) -> ApiResult<Response<Body>> {
-        if !self.is_possible() || answer.status().is_success() {
-            return Ok(answer);
+    /// Like [`Self::amend`], for a response from a leader that does not know that a previous leader
+    /// received the request.
+    pub(crate) async fn amend_response(
+        &self,
+        response: Response<Body>,
+    ) -> ApiResult<Response<Body>> {
+        if !self.may_have_applied() || response.status().is_success() {
+            return Ok(response);
         }
-        let (mut head, body) = answer.into_parts();
-        let body = axum::body::to_bytes(body, REFUSAL_MAX)
+        let (mut head, body) = response.into_parts();
+        let body = axum::body::to_bytes(body, ERROR_BYTES_MAX)
             .await
             .unwrap_or_default();
         let mut error: ErrorBody = serde_json::from_slice(&body).map_err(|why| {
             let why = format!("cannot parse the leader's error response: {why}");
             ApiError::new(Reason::NotLeader, why).retryable()
         })?;
-        doubt(&mut error.outcome, &mut error.message);
+        set_outcome_unknown(&mut error.outcome, &mut error.message);
         head.headers.remove(CONTENT_LENGTH);
         Ok(Response::from_parts(
             head,
@@ -111,7 +113,7 @@ impl EffectTracker {
     }
 }
 
-fn doubt(outcome: &mut Outcome, message: &mut String) {
+fn set_outcome_unknown(outcome: &mut Outcome, message: &mut String) {
     if *outcome == Outcome::NotApplied {
         *outcome = Outcome::Unknown;
         let step = message.replace("nothing was changed", "nothing more was changed");

@@ -261,7 +261,7 @@ impl Filter {
     /// Whether the owner of the object `id` matches the owner filter.
     pub(crate) fn matches_owner(&self, state: &State, id: Id) -> bool {
         let wanted = self.owner.as_deref();
-        wanted.is_none_or(|text| state.owner(id).is_some_and(|owner| owner.is(text)))
+        wanted.is_none_or(|text| state.owner(id).is_some_and(|owner| owner.matches(text)))
     }
 
     /// Whether a node's labels match, including its offer labels.

@@ -11,41 +11,42 @@ use crate::handler::accept::EVENTS;
 use crate::handler::api_error::ApiError;
 use crate::handler::response;
 
-/// An event whose data is a line of JSON, with its end. Without a name it goes to a page's `onmessage`.
-pub(crate) fn of_line(id: &str, name: &str, line: &[u8]) -> Bytes {
+/// Encodes a complete event whose data is one line of JSON. Browsers deliver unnamed events to `onmessage`.
+pub(crate) fn raw_event(id: &str, name: &str, line: &[u8]) -> Bytes {
     let field = |field: &str, value: &str| match value {
         "" => String::new(),
         _ => format!("{field}: {value}\n"),
     };
     let mut event = format!("{}{}data: ", field("id", id), field("event", name)).into_bytes();
-    // In JSON these are white space; here they would end the field.
+    // Line breaks are only whitespace in JSON, but would end the SSE field.
     event.extend(line.iter().filter(|byte| !b"\r\n".contains(byte)));
     event.extend(b"\n\n");
     event.into()
 }
 
 pub(crate) fn event(id: &str, name: &str, data: &impl Serialize) -> Bytes {
-    of_line(id, name, &response::line(data))
+    raw_event(id, name, &response::line(data))
 }
 
-/// Says from where a client is to go on that has had no event yet, or none for long.
+/// Encodes a resume position, for a client that has had no event yet or none recently.
 pub(crate) fn position(id: &str) -> Bytes {
-    of_line(id, "position", b"{}")
+    raw_event(id, "position", b"{}")
 }
 
-/// Clients differ in what they make of the same stream.
+/// The kind of SSE client, since clients interpret the same stream differently.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) enum Client {
-    /// Gives a named event to the listeners of that name only, and an unnamed one to `onmessage` only; gives up at any status but 200.
+    /// Delivers named events only to their listeners, and unnamed ones only to `onmessage`. Stops
+    /// reconnecting on any status but 200.
     EventSource,
-    /// Hands a block without data over as an event.
+    /// Delivers a block without data as an event.
     Httpx,
     #[default]
     Other,
 }
 
 impl Client {
-    pub(crate) fn of(headers: &axum::http::HeaderMap) -> Self {
+    pub(crate) fn detect(headers: &axum::http::HeaderMap) -> Self {
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let is_javascript = header("sec-fetch-mode").is_some()
             || header("user-agent").is_none_or(|name| name.starts_with("Mozilla/"));
@@ -61,15 +62,15 @@ impl Client {
     }
 }
 
-/// A refusal that will pass, as a stream that breaks at once.
-pub(crate) async fn try_again(refusal: Response<Body>) -> Response<Body> {
-    let why = axum::body::to_bytes(refusal.into_body(), 1 << 20)
+/// Converts a temporary error into a stream with a single `broken` event, so that the client reconnects.
+pub(crate) async fn retryable_error_stream(rejection: Response<Body>) -> Response<Body> {
+    let why = axum::body::to_bytes(rejection.into_body(), 1 << 20)
         .await
         .unwrap_or_default();
-    response::with_type(EVENTS, of_line("", "broken", &why))
+    response::with_type(EVENTS, raw_event("", "broken", &why))
 }
 
-pub(crate) fn foreign_id() -> ApiError {
+pub(crate) fn invalid_event_id() -> ApiError {
     ApiError::invalid("Last-Event-ID is not valid for this stream; start again without it")
         .detail("field", "last_event_id")
 }
@@ -81,19 +82,19 @@ pub(crate) fn expired(why: &str) -> ApiError {
     )
 }
 
-/// Has an answer say why it breaks off, in an event `broken`.
-pub(crate) fn with_last_words(answer: Response<Body>) -> Response<Body> {
-    answer.map(|body| {
-        let pieces = body.into_data_stream().flat_map(|piece| {
-            let why = piece.as_ref().err().map(|why| {
+/// Sends a `broken` event with the error message before a response is aborted.
+pub(crate) fn with_error_event(response: Response<Body>) -> Response<Body> {
+    response.map(|body| {
+        let chunks = body.into_data_stream().flat_map(|chunk| {
+            let error = chunk.as_ref().err().map(|error| {
                 Ok(event(
                     "",
                     "broken",
-                    &serde_json::json!({"message": why.to_string()}),
+                    &serde_json::json!({"message": error.to_string()}),
                 ))
             });
-            futures::stream::iter(why.into_iter().chain([piece]))
+            futures::stream::iter(error.into_iter().chain([chunk]))
         });
-        Body::from_stream(pieces)
+        Body::from_stream(chunks)
     })
 }

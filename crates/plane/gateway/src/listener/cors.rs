@@ -7,8 +7,8 @@ use axum::Router;
 use axum::http::HeaderName;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
-/// Headers of answers that a page may read.
-const EXPOSED: [&str; 13] = [
+/// Response headers that cross-origin scripts may read.
+const EXPOSED_HEADERS: [&str; 13] = [
     "accept-ranges",
     "content-range",
     "etag",
@@ -24,7 +24,7 @@ const EXPOSED: [&str; 13] = [
     "x-trace-id",
 ];
 
-/// An origin as browsers write it.
+/// An origin, normalized to the form of a browser's `Origin` header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorsOrigin(String);
 
@@ -55,7 +55,7 @@ pub(crate) fn allow(router: Router, origins: &[CorsOrigin]) -> Router {
         .allow_headers(AllowHeaders::mirror_request())
         .allow_credentials(true)
         .allow_private_network(true)
-        .expose_headers(EXPOSED.map(HeaderName::from_static))
+        .expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static))
         .max_age(Duration::from_secs(600));
     router.layer(layer)
 }

@@ -56,7 +56,7 @@ pub(crate) async fn forward_to_leader(
     }
     let (mut request, mut replay) = ReplayableRequest::buffer(route, request).await?;
     if route.is_mutating() {
-        effect.begin();
+        effect.mark_started();
     }
     let mut leader = leader;
     let started = Instant::now();
@@ -65,7 +65,7 @@ pub(crate) async fn forward_to_leader(
         let error = match send(router, &leader, request, replay).await {
             Ok(response) => {
                 return effect
-                    .amend_answer(response)
+                    .amend_response(response)
                     .await
                     .map(ForwardOutcome::Response);
             }

@@ -1,6 +1,6 @@
 //! Proxies requests to the leader unchanged. The leader does all authentication and validation.
 
-mod silence;
+mod stale_leader;
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use prism_api::Route;
 use prism_control::LeaderWatch;
 use prism_types::{Id, Reason, Rejection};
-use silence::{REPLACED, given_up, watched};
+use stale_leader::{REPLACED, abort_on_leader_change, wait_abandoned};
 
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::direct::{self, StreamAcceptor};
@@ -189,7 +189,7 @@ impl Forwarder {
         let is_head = request.method() == axum::http::Method::HEAD;
         let sent = tokio::select! {
             sent = connection.try_send_request(for_next_hop(request, leader)) => sent,
-            () = given_up(leader_watch, leader) => {
+            () = wait_abandoned(leader_watch, leader) => {
                 return Err(ForwardError::Unknown(REPLACED.to_owned(), replay.filter(|a| a.is_idempotent)));
             }
         };
@@ -205,8 +205,9 @@ impl Forwarder {
             }
         };
         self.return_to_pool(leader, connection);
-        let mut response =
-            response.map(|body| watched(Body::new(body), leader_watch.clone(), leader.into()));
+        let mut response = response.map(|body| {
+            abort_on_leader_change(Body::new(body), leader_watch.clone(), leader.into())
+        });
         if is_head && !response.headers().contains_key(CONTENT_LENGTH) {
             // An empty body of known size would produce `Content-Length: 0`.
             *response.body_mut() = Body::from_stream(Body::empty().into_data_stream());

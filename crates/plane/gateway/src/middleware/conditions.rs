@@ -19,12 +19,12 @@ use crate::handler::registry::dispatch;
 use crate::handler::response;
 use crate::handler::workload_lookup::LocatedInstance;
 
-/// So much of a file goes into its tag: two writes may have the same time and size.
-const HASHED: usize = 64 << 10;
-/// As the kernel.
+/// Leading bytes of a file hashed into its ETag, since two writes can have the same mtime and size.
+const HASHED_BYTES: usize = 64 << 10;
+/// Maximum number of symlinks followed, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// What has a tag.
+/// A resource that has an ETag.
 enum Resource {
     File(LocatedInstance, String),
     Record(Noun, Option<Name>, String),
@@ -59,16 +59,16 @@ impl Resource {
 
     fn key(&self) -> String {
         match self {
-            Self::File(place, path) => format!(
+            Self::File(instance, path) => format!(
                 "file {} {:?}",
-                place.id,
+                instance.id,
                 std::path::Path::new(path).components()
             ),
             Self::Record(noun, namespace, name) => format!("{noun} {namespace:?} {name}"),
         }
     }
 
-    /// `None` if it is not there.
+    /// Computes the ETag, or returns `None` if the resource does not exist.
     async fn tag(&self, app: &App) -> ApiResult<Option<String>> {
         let digest = match self {
             Self::Record(noun, namespace, name) => {
@@ -78,11 +78,11 @@ impl Resource {
                     .await;
                 found.map(|found| Sha256::digest(found.to_string()))
             }
-            Self::File(place, path) => {
-                let mut entry = match place
+            Self::File(instance, path) => {
+                let mut entry = match instance
                     .node
                     .call(rpc::FileStat {
-                        sandbox: place.id,
+                        sandbox: instance.id,
                         path: path.clone(),
                     })
                     .await
@@ -90,36 +90,36 @@ impl Resource {
                     Err(why) if why.reason == Reason::NotFound => return Ok(None),
                     entry => entry?,
                 };
-                // Size and time are those of what is read.
-                let mut at = std::path::PathBuf::from(path);
+                // Follow symlinks, so that the size and mtime describe the file that is read.
+                let mut resolved = std::path::PathBuf::from(path);
                 for _ in 0..LINKS_MAX {
                     let Some(target) = entry.target.take() else {
                         break;
                     };
-                    at = at.with_file_name(target);
-                    entry = place
+                    resolved = resolved.with_file_name(target);
+                    entry = instance
                         .node
                         .call(rpc::FileStat {
-                            sandbox: place.id,
-                            path: at.to_string_lossy().into_owned(),
+                            sandbox: instance.id,
+                            path: resolved.to_string_lossy().into_owned(),
                         })
                         .await
                         .unwrap_or(entry);
                 }
-                let begin = place
+                let head = instance
                     .node
                     .call(rpc::FileRead {
-                        sandbox: place.id,
+                        sandbox: instance.id,
                         path: path.clone(),
                         offset: 0,
-                        max: HASHED,
+                        max: HASHED_BYTES,
                     })
                     .await;
                 let digest =
                     Sha256::new_with_prefix(format!("{} {} ", entry.size, entry.modified.0));
                 Some(
                     digest
-                        .chain_update(begin.map(|chunk| chunk.data).unwrap_or_default())
+                        .chain_update(head.map(|chunk| chunk.data).unwrap_or_default())
                         .finalize(),
                 )
             }
@@ -128,7 +128,7 @@ impl Resource {
     }
 }
 
-/// What people set of a record; what is in use changes by itself.
+/// Returns the user-settable fields of a record. Usage figures are excluded because they change by themselves.
 fn settings(
     state: &State,
     noun: Noun,
@@ -155,55 +155,57 @@ fn settings(
     }
 }
 
-pub(crate) fn failed(why: &str) -> ApiError {
+pub(crate) fn precondition_failed(why: &str) -> ApiError {
     ApiError::new(Reason::Conflict, format!("{why}; nothing was changed")).with_status(412)
 }
 
-/// Holds the conditions of a request against a tag; `Some` is a 304.
+/// Evaluates the request's preconditions against an ETag. `Some` is a 304 response.
 pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> ApiResult<Option<Response<Body>>> {
-    // A proxy that compresses makes a tag weak, or adds to it.
-    let holds = |header| {
-        request
-            .header(header)
-            .map(|said| tag.is_some_and(|tag| said == "*" || said.contains(tag.trim_matches('"'))))
+    // Match by substring, because a compressing proxy may weaken the ETag or add a suffix.
+    let matches_tag = |header| {
+        request.header(header).map(|value| {
+            tag.is_some_and(|tag| value == "*" || value.contains(tag.trim_matches('"')))
+        })
     };
-    if holds("if-match") == Some(false) {
-        return Err(failed(
+    if matches_tag("if-match") == Some(false) {
+        return Err(precondition_failed(
             "If-Match failed: the resource was changed or removed since that ETag, so fetch it again",
         ));
     }
-    match holds("if-none-match") {
-        Some(true) if request.route.is_mutating() => {
-            Err(failed("If-None-Match failed: the resource already exists"))
-        }
-        // Other answers have more in them than their tag stands for.
+    match matches_tag("if-none-match") {
+        Some(true) if request.route.is_mutating() => Err(precondition_failed(
+            "If-None-Match failed: the resource already exists",
+        )),
+        // Other routes return data that their ETag does not cover.
         Some(true) if request.route.policy.cacheable && !request.query.flag("list") => {
             let mut unchanged = response::no_content();
             *unchanged.status_mut() = StatusCode::NOT_MODIFIED;
-            Ok(Some(tagged(unchanged, tag)))
+            Ok(Some(with_etag(unchanged, tag)))
         }
         _ => Ok(None),
     }
 }
 
-pub(crate) fn tagged(mut answer: Response<Body>, tag: Option<&str>) -> Response<Body> {
-    answer
+pub(crate) fn with_etag(mut response: Response<Body>, tag: Option<&str>) -> Response<Body> {
+    response
         .headers_mut()
         .extend(tag.and_then(|tag| Some((ETAG, HeaderValue::from_str(tag).ok()?))));
-    answer
+    response
 }
 
 /// Runs the handler of a request if its conditions hold.
 pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let (route, has) = (request.route, |name: &str| {
+    let (route, has_header) = (request.route, |name: &str| {
         request.headers.contains_key(name)
     });
-    let is_conditional = has("if-match") || has("if-none-match");
-    if route.is_mutating() && has("if-unmodified-since") && !has("if-match") {
-        return Err(failed("If-Unmodified-Since is not supported: use If-Match"));
+    let is_conditional = has_header("if-match") || has_header("if-none-match");
+    if route.is_mutating() && has_header("if-unmodified-since") && !has_header("if-match") {
+        return Err(precondition_failed(
+            "If-Unmodified-Since is not supported: use If-Match",
+        ));
     }
     if route.is_mutating() && is_conditional && !route.policy.etag {
-        return Err(failed(
+        return Err(precondition_failed(
             "this resource has no ETag, so conditional requests are not supported: use an Idempotency-Key to apply a request only once",
         ));
     }
@@ -217,7 +219,7 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
     }
     let (resource, app) = (Resource::of(app, &request).await?, app.clone());
     run_to_completion(async move {
-        let _turn = app.locks.turn(resource.key()).await;
+        let _guard = app.locks.turn(resource.key()).await;
         let mut tag = None;
         if !route.is_mutating()
             || is_conditional && !crate::middleware::idempotency::is_repeat(&app, &request).await?
@@ -227,14 +229,14 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
                 return Ok(unchanged);
             }
         }
-        // A repeat answers as the first time did, and the tag may be of somebody else's change by now.
+        // A repeat replays the first response. It gets no ETag, which may reflect another client's change by now.
         let is_new = route.is_mutating()
             && !crate::middleware::idempotency::is_repeat(&app, &request).await?;
-        let answer = dispatch(&app, request).await?;
+        let response = dispatch(&app, request).await?;
         if is_new {
             tag = resource.tag(&app).await.unwrap_or_default();
         }
-        Ok(tagged(answer, tag.as_deref()))
+        Ok(with_etag(response, tag.as_deref()))
     })
     .await
 }

@@ -18,24 +18,28 @@ use crate::handler::accept::{self, EVENTS, JSON, LINES};
 use crate::handler::query::Query;
 use crate::handler::{response, sse};
 
-/// Asks the leader not to hold back the head of an output that has not begun.
+/// Asks the leader to send the response headers even if the output has not started.
 pub(crate) const X_HEAD_EARLY: &str = "x-prism-head-early";
 
-/// What may be done to the answer of one request.
+/// The keepalive options for one request.
 #[derive(Default)]
 pub(crate) struct Heartbeat {
-    every: Duration,
-    /// Whether the head goes out ahead of an answer that takes long.
-    early: bool,
+    interval: Duration,
+    /// Whether to send the headers before a slow response is ready.
+    early_headers: bool,
     client: sse::Client,
     gzip: bool,
-    /// Not where they could be the last of the answer, and be taken for a line.
+    /// Whether spaces may be sent. Off where they could end the response and be parsed as a line.
     spaces: bool,
     follows: bool,
 }
 
 impl Heartbeat {
-    pub(crate) fn of(route: Option<&Route>, request: &mut Request<Body>, every: Duration) -> Self {
+    pub(crate) fn for_request(
+        route: Option<&Route>,
+        request: &mut Request<Body>,
+        interval: Duration,
+    ) -> Self {
         let Some((route, Ok(query))) =
             route.map(|route| (route, Query::parse(route, request.uri().query())))
         else {
@@ -47,8 +51,8 @@ impl Heartbeat {
                 .get(name)
                 .and_then(|value| value.to_str().ok())
         };
-        // Who asks directly gets every status, and bytes that need no decoding. Node's `fetch` has a limit of its own.
-        let marks = [
+        // Direct clients get exact statuses and unencoded bytes. Proxies and Node's `fetch` have idle timeouts.
+        let proxy_headers = [
             "via",
             "forwarded",
             "x-forwarded-for",
@@ -56,48 +60,49 @@ impl Heartbeat {
             "x-real-ip",
             "sec-fetch-mode",
         ];
-        let is_limited = request.version() == Version::HTTP_10
-            || marks.iter().any(|name| header(name).is_some());
+        let may_time_out = request.version() == Version::HTTP_10
+            || proxy_headers.iter().any(|name| header(name).is_some());
         let (follows, is_output) = (query.flag("follow"), route.policy.output);
         let is_filtered =
             route.op == Op::JobResults && query.text("state").or(query.text("from")).is_some();
-        let takes_gzip =
+        let accepts_gzip =
             accept::weight(header("accept-encoding").unwrap_or_default(), "gzip") > 0.0;
-        let gzip = is_limited && follows && takes_gzip && (is_output || is_filtered);
-        let waits = is_limited && request.method() == Method::GET && query.text("wait").is_some();
-        let client = sse::Client::of(request.headers());
+        let gzip = may_time_out && follows && accepts_gzip && (is_output || is_filtered);
+        let waits = may_time_out && request.method() == Method::GET && query.text("wait").is_some();
+        let client = sse::Client::detect(request.headers());
         if gzip {
             request
                 .headers_mut()
                 .insert(X_HEAD_EARLY, HeaderValue::from(1));
         }
         Self {
-            early: waits,
+            early_headers: waits,
             client,
-            spaces: is_limited || !is_filtered,
-            every,
+            spaces: may_time_out || !is_filtered,
+            interval,
             gzip,
             follows,
         }
     }
 
-    pub(crate) async fn around(
+    pub(crate) async fn wrap(
         self,
-        mut answer: BoxFuture<'static, Response<Body>>,
+        mut response: BoxFuture<'static, Response<Body>>,
     ) -> Response<Body> {
-        let mut answer = match self.early {
-            true => timeout(self.every, &mut answer)
+        let mut response = match self.early_headers {
+            true => timeout(self.interval, &mut response)
                 .await
-                .unwrap_or_else(|_| ahead(answer)),
-            false => answer.await,
+                .unwrap_or_else(|_| respond_early(response)),
+            false => response.await,
         };
-        if self.client == sse::Client::EventSource && answer.headers().contains_key("retry-after") {
-            return sse::try_again(answer).await;
+        if self.client == sse::Client::EventSource && response.headers().contains_key("retry-after")
+        {
+            return sse::retryable_error_stream(response).await;
         }
-        if answer.body().size_hint().exact().is_some() || self.every.is_zero() {
-            return answer;
+        if response.body().size_hint().exact().is_some() || self.interval.is_zero() {
+            return response;
         }
-        let sign: &[u8] = match answer
+        let keepalive: &[u8] = match response
             .headers()
             .get(CONTENT_TYPE)
             .and_then(|kind| kind.to_str().ok())
@@ -108,41 +113,41 @@ impl Heartbeat {
             Some(JSON) => b" ",
             _ => b"",
         };
-        let gzip =
-            (self.gzip && sign.is_empty()).then(|| GzEncoder::new(Vec::new(), Compression::none()));
+        let gzip = (self.gzip && keepalive.is_empty())
+            .then(|| GzEncoder::new(Vec::new(), Compression::none()));
         if gzip.is_some() {
-            answer
+            response
                 .headers_mut()
                 .insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        if self.follows || !sign.is_empty() {
-            answer
+        if self.follows || !keepalive.is_empty() {
+            response
                 .headers_mut()
                 .insert("x-accel-buffering", HeaderValue::from_static("no"));
         }
-        answer.map(|body| {
-            let beating = HeartbeatBody {
-                pieces: body.into_data_stream(),
-                every: self.every,
-                sign,
+        response.map(|body| {
+            let state = HeartbeatBody {
+                chunks: body.into_data_stream(),
+                interval: self.interval,
+                keepalive,
                 gzip,
-                is_between: true,
+                at_boundary: true,
             };
             Body::from_stream(futures::stream::try_unfold(
-                Some(beating),
+                Some(state),
                 HeartbeatBody::next,
             ))
         })
     }
 }
 
-/// Says 200 now. A refusal after that breaks the answer off, and is what the next request gets.
-fn ahead(answer: BoxFuture<'static, Response<Body>>) -> Response<Body> {
-    let body = answer.map(|answer| match answer.status().is_success() {
-        true => Ok(answer.into_body().into_data_stream()),
-        false => Err(axum::Error::new(answer.status().to_string())),
+/// Sends 200 immediately. A later error aborts the body, and the client's next request gets that error.
+fn respond_early(response: BoxFuture<'static, Response<Body>>) -> Response<Body> {
+    let body = response.map(|response| match response.status().is_success() {
+        true => Ok(response.into_body().into_data_stream()),
+        false => Err(axum::Error::new(response.status().to_string())),
     });
-    // A proxy that compresses holds the head back until there is a byte.
+    // A compressing proxy buffers the headers until the first body byte.
     let space = futures::stream::iter([Ok(Bytes::from_static(b" "))]);
     response::with_type(
         JSON,
@@ -151,12 +156,12 @@ fn ahead(answer: BoxFuture<'static, Response<Body>>) -> Response<Body> {
 }
 
 struct HeartbeatBody {
-    pieces: BodyDataStream,
-    every: Duration,
-    sign: &'static [u8],
+    chunks: BodyDataStream,
+    interval: Duration,
+    keepalive: &'static [u8],
     gzip: Option<GzEncoder<Vec<u8>>>,
     /// Whether a line or event has just ended.
-    is_between: bool,
+    at_boundary: bool,
 }
 
 impl HeartbeatBody {
@@ -164,7 +169,7 @@ impl HeartbeatBody {
         let Some(mut this) = this else {
             return Ok(None);
         };
-        let mut piece = match timeout(this.every, this.pieces.next()).await {
+        let mut chunk = match timeout(this.interval, this.chunks.next()).await {
             Ok(None) => {
                 return Ok(this
                     .gzip
@@ -172,25 +177,25 @@ impl HeartbeatBody {
                     .transpose()?
                     .map(|end| (end.into(), None)));
             }
-            Ok(Some(Err(why))) => {
-                // The connection is dropped with all that it holds, so what came before gets a moment to leave.
+            Ok(Some(Err(error))) => {
+                // An error drops the connection and its buffers, so allow a moment for earlier data to be flushed.
                 tokio::time::sleep(Duration::from_millis(20)).await;
-                return Err(why.into());
+                return Err(error.into());
             }
-            Ok(Some(Ok(piece))) => {
-                this.is_between = piece
+            Ok(Some(Ok(chunk))) => {
+                this.at_boundary = chunk
                     .last()
-                    .map_or(this.is_between, |last| *last == b'\n' || piece == " ");
-                piece
+                    .map_or(this.at_boundary, |last| *last == b'\n' || chunk == " ");
+                chunk
             }
-            Err(_) if this.is_between => Bytes::from_static(this.sign),
+            Err(_) if this.at_boundary => Bytes::from_static(this.keepalive),
             Err(_) => Bytes::new(),
         };
         if let Some(gzip) = &mut this.gzip {
-            gzip.write_all(&piece)?;
+            gzip.write_all(&chunk)?;
             gzip.flush()?;
-            piece = std::mem::take(gzip.get_mut()).into();
+            chunk = std::mem::take(gzip.get_mut()).into();
         }
-        Ok(Some((piece, Some(this))))
+        Ok(Some((chunk, Some(this))))
     }
 }

@@ -182,7 +182,7 @@ async fn pin_subject(app: &App, request: &mut ApiRequest) {
         return;
     };
     let first = |s: &prism_state::State| {
-        let then = s.key_used(&key.key, app.control.now())?;
+        let then = s.key_used_at(&key.key, app.control.now())?;
         match request.route.noun {
             Noun::Jobs | Noun::Sweeps => s.job_as_of(name, &request.visibility(), then),
             Noun::Sandboxes => s.sandbox_as_of(name, &request.visibility(), then),

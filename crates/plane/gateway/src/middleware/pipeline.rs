@@ -67,7 +67,7 @@ pub(crate) async fn run(
             .remove(crate::handler::direct::X_STREAM);
     }
     // Only the server that the client connected to sends heartbeats.
-    let heartbeat = Heartbeat::of(
+    let heartbeat = Heartbeat::for_request(
         route.filter(|_| !is_forwarded),
         &mut request,
         entry.router.common.config.keep_alive,
@@ -77,11 +77,11 @@ pub(crate) async fn run(
         entry,
         route,
         params,
-        body::drained(request).await,
+        body::drain_on_drop(request).await,
         request_id,
     );
     let response = request_span::around(span, response.boxed());
-    let mut response = heartbeat.around(response).await;
+    let mut response = heartbeat.wrap(response).await;
     let headers = response.headers_mut();
     // Python's `requests` assumes Latin-1 for text without a charset.
     if !is_forwarded
@@ -346,7 +346,7 @@ async fn serve(
         Some(caller) if route.is_mutating() => {
             let key =
                 idempotency::key_of(app, (route, &parts, &query), caller.token, &body).await?;
-            effect.begin();
+            effect.mark_started();
             log_change(route, caller, &parts, request_id);
             key.unzip()
         }
@@ -385,7 +385,7 @@ async fn serve(
             .get("content-type")
             .is_some_and(|kind| kind == crate::handler::accept::EVENTS)
     {
-        return Ok(crate::handler::sse::with_last_words(response));
+        return Ok(crate::handler::sse::with_error_event(response));
     }
     reserve_response_memory(app, response).await
 }

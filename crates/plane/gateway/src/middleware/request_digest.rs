@@ -4,7 +4,7 @@
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use sha2::{Digest, Sha256};
 
-/// `None` if it is no JSON.
+/// Returns the digest, or `None` if `text` is not valid JSON.
 pub fn of_json(text: &[u8]) -> Option<[u8; 32]> {
     let (mut digest, mut json) = (Sha256::new(), serde_json::Deserializer::from_slice(text));
     RequestHasher(&mut digest).deserialize(&mut json).ok()?;
@@ -25,8 +25,8 @@ impl RequestHasher<'_> {
 impl<'de> DeserializeSeed<'de> for RequestHasher<'_> {
     type Value = ();
 
-    fn deserialize<D: serde::Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
-        from.deserialize_any(self)
+    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
     }
 }
 

@@ -71,7 +71,7 @@ impl ToWorker {
             } => Self::Unwanted { tasks, sandboxes },
             Current::InstancesKept(ids) => Self::SandboxesKept(ids),
             Current::LogOwners(owners) => Self::LogOwners(owners),
-            Current::Given(number, answer) => Self::Given(number, answer),
+            Current::Given(number, response) => Self::Given(number, response),
             Current::Services(_)
             | Current::ServicesKept(_)
             | Current::ServiceScope(_)
@@ -109,7 +109,7 @@ impl ToWorker {
             Self::SandboxHalt(ids) => stop_orders(ids, DesiredState::Stopped),
             Self::SandboxesKept(ids) => Current::InstancesKept(ids),
             Self::LogOwners(owners) => Current::LogOwners(owners),
-            Self::Given(number, answer) => Current::Given(number, answer),
+            Self::Given(number, response) => Current::Given(number, response),
         })
     }
 
@@ -203,10 +203,10 @@ fn spec_format(version: u16) -> u8 {
 /// Returns `None` if the job needs a field that the version lacks.
 fn encode_job(bundle: &JobBundle, version: u16) -> Option<Vec<u8>> {
     let format = spec_format(version);
-    let spec = bundle.spec.told_in(format)?;
+    let spec = bundle.spec.downgrade_to(format)?;
     let bytes = ToWorker::Job(bundle.job).to_bytes(version)?;
     let mut bytes = postcard::to_extend(&*spec, bytes).ok()?;
-    JobSpec::cut(format, &mut bytes);
+    JobSpec::truncate_to_layout(format, &mut bytes);
     postcard::to_extend(&bundle.blobs, bytes).ok()
 }
 

@@ -12,7 +12,7 @@ use prism_protocol::{AttemptFiles, RelayedUpload};
 use prism_spec::{Manifest, limits};
 use prism_types::Bytes;
 
-use crate::staging::kept;
+use crate::staging::owner_dir;
 use crate::{Config, Disk, launch, logs, outputs};
 
 /// The cluster's state is usually on the same disk, so uploads leave this much free, or 5% if that
@@ -23,7 +23,7 @@ const RESERVE: u64 = 1 << 30;
 pub fn store_results(config: &Config, upload: &RelayedUpload) -> io::Result<()> {
     let part = &upload.part;
     check_space(&config.data_dir)?;
-    let incoming = Store(kept(config, part.job.0).join("incoming"));
+    let incoming = Store(owner_dir(config, part.job.0).join("incoming"));
     let name = format!("{}-{}", upload.from, part.slot);
     let (contents, dir) = (incoming.scope(&name)?, incoming.0.join(&name));
     contents.write(&part.ranges, &part.data.0)?;
@@ -86,14 +86,14 @@ fn publish_outputs(config: &Config, contents: &Scope, attempt: &AttemptFiles) ->
     }
     let manifest = Manifest::parse(&fs::read(&source)?).map_err(io::Error::other)?;
     let (job, name) = (attempt.task.job, outputs::manifest_name(attempt.task));
-    let job_dir = kept(config, job.0);
+    let job_dir = owner_dir(config, job.0);
     let files = job_dir.join("files");
     private_dir(&files)?;
     for (sha256, _) in manifest.files() {
         link_if_absent(&contents.object(sha256)?, &files.join(sha256))?;
     }
     if config.offers.bucket.is_some() {
-        replace(&outputs::unsent(config, job, &name), b"")?;
+        replace(&outputs::pending_marker(config, job, &name), b"")?;
     }
     link_if_absent(&source, &job_dir.join(name))
 }

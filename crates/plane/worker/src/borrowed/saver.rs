@@ -18,13 +18,13 @@ use crate::session::WorkerShared;
 
 /// Concurrent uploads, so that one large file does not hold up every other result.
 const THREADS: u8 = 4;
-/// Attempts in one upload.
+/// Maximum number of task attempts in one upload.
 const BATCH_MAX: usize = 256;
 /// Slurm and systemd signal all processes of a job, so a task can exit before the daemon sees its
 /// own signal. An exit counts only if no notice follows within this time.
-const FAILURE_SETTLES: Duration = Duration::from_secs(1);
-/// The same for status 0, which a task that handles SIGTERM can return. It delays every result.
-const SUCCESS_SETTLES: Duration = Duration::from_millis(250);
+const FAILURE_SETTLE_TIME: Duration = Duration::from_secs(1);
+/// The settling time for exit status 0, which a task that handles SIGTERM can return. It delays every result.
+const SUCCESS_SETTLE_TIME: Duration = Duration::from_millis(250);
 /// The pauses between tries. After the last try, the upload's tasks fail.
 const RETRY_SECONDS: [u64; 8] = [1, 1, 2, 4, 8, 15, 15, 15];
 
@@ -48,8 +48,8 @@ impl UnsavedOutcome {
     #[doc(hidden)]
     pub fn new(outcome: TaskOutcome, ended: Instant) -> Self {
         let wait = match outcome.report.failure() {
-            Some(_) => FAILURE_SETTLES,
-            None => SUCCESS_SETTLES,
+            Some(_) => FAILURE_SETTLE_TIME,
+            None => SUCCESS_SETTLE_TIME,
         };
         Self {
             outcome,
@@ -100,7 +100,8 @@ impl ResultSaver {
 
     /// Queues the outcome of a task that exited at `ended`.
     pub(crate) fn submit(&self, outcome: TaskOutcome, ended: Instant) {
-        let _fails_only_after_a_panic = self.0.send(UnsavedOutcome::new(outcome, ended));
+        // Fails only if the upload threads have panicked.
+        let _ = self.0.send(UnsavedOutcome::new(outcome, ended));
     }
 }
 
@@ -132,17 +133,17 @@ fn save(
     let try_once = || {
         // Logs go first and alone, so that they survive a departure that cuts large outputs short.
         let mut logs = Upload::new(job, slot);
-        for each in &unsaved {
-            logs.add_logs(&shared.config, each.outcome.task)?;
+        for item in &unsaved {
+            logs.add_logs(&shared.config, item.outcome.task)?;
         }
         logs.send(&shared.wants)?;
         // Only a task's last attempt has readable outputs, and an interrupted one runs again.
         let mut outputs = Upload::new(job, slot);
-        for each in unsaved
+        for item in unsaved
             .iter()
-            .filter(|each| !each.is_interrupted(departure))
+            .filter(|item| !item.is_interrupted(departure))
         {
-            outputs.add_outputs(&shared.config, each.outcome.task)?;
+            outputs.add_outputs(&shared.config, item.outcome.task)?;
         }
         outputs.send(&shared.wants)
     };
@@ -154,16 +155,16 @@ fn save(
         result = try_once();
     }
     let mut batch = SavedBatch::default();
-    for mut each in unsaved {
-        each.await_settled();
-        if each.is_interrupted(departure) {
-            batch.interrupted.push(each.outcome.task);
+    for mut item in unsaved {
+        item.await_settled();
+        if item.is_interrupted(departure) {
+            batch.interrupted.push(item.outcome.task);
             continue;
         }
         if let Err(error) = &result {
-            mark_unsaved(&mut each.outcome, error);
+            mark_unsaved(&mut item.outcome, error);
         }
-        batch.outcomes.push(each.outcome);
+        batch.outcomes.push(item.outcome);
     }
     batch
 }

@@ -11,8 +11,8 @@ use prism_protocol::{AttemptFiles, DataRequest, RedactedBytes, Stream, UploadPar
 use prism_spec::{ContentRange, Manifest};
 use prism_types::{JobId, TaskRef};
 
-use crate::staging::kept;
-use crate::staging::wants::DataRequester;
+use crate::staging::data_requester::DataRequester;
+use crate::staging::owner_dir;
 use crate::{Config, launch, logs, outputs};
 
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Upload {
 
     /// Adds an attempt's outputs, if it has any.
     pub(super) fn add_outputs(&mut self, config: &Config, task: TaskRef) -> io::Result<()> {
-        let job_dir = kept(config, task.job.0);
+        let job_dir = owner_dir(config, task.job.0);
         let manifest_path = job_dir.join(outputs::manifest_name(task));
         if !manifest_path.try_exists()? {
             return Ok(());
@@ -86,7 +86,7 @@ impl Upload {
     pub(super) fn send(&self, leader: &DataRequester) -> io::Result<()> {
         self.for_each_part(|part| {
             leader
-                .ask(DataRequest::SaveResults(Box::new(part)))
+                .call(DataRequest::SaveResults(Box::new(part)))
                 .map(drop)
         })
     }

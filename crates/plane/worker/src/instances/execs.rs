@@ -46,7 +46,7 @@ pub(super) fn on_exit(
 ) {
     let probe = probes::token_of(&exec);
     if probe.is_none() {
-        secrets::note_instance_refusals(&shared.config, id, &mut report);
+        secrets::note_instance_blocked(&shared.config, id, &mut report);
         // A shell exits with 127 for a missing program.
         let is_missing = report.notes.has(prism_types::RunNote::ProgramNotFound)
             || report.exit == prism_types::ExitStatus::Code(127);
@@ -80,6 +80,7 @@ pub(super) fn on_exit(
             let _may_have_no_output =
                 std::fs::remove_dir_all(log_target(&shared.config, id, &old).dir);
         }
-        let _replayed_by_recovery = driver.exec().map(|facet| facet.release_exec(id, &exec));
+        // Recovery replays an exit that is not released.
+        let _ = driver.exec().map(|facet| facet.release_exec(id, &exec));
     });
 }

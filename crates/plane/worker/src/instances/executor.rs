@@ -195,7 +195,7 @@ impl InstanceExecutor {
         let driver = Arc::clone(&self.shared.drivers.all()[index].driver);
         match event {
             DriverEvent::Instance { id, run } if self.manager.record(id).is_none() => {
-                prism_spawn::task(operations::end_orphan(driver, id, run));
+                prism_spawn::task(operations::stop_orphan(driver, id, run));
             }
             DriverEvent::Instance { id, mut run } => {
                 if let ObservedRun::Exited(report) = &mut run

@@ -75,7 +75,7 @@ pub(super) async fn run(
         let mut staged = StagedInputs::default();
         staging::stage_trees(shared, owner, &spec.namespace, &spec.project, &mut staged)?;
         for digest in spec.tree_digests() {
-            staging::hold(shared, spec.namespace.as_str(), digest, Some(owner))
+            staging::retain_tree(shared, spec.namespace.as_str(), digest, Some(owner))
                 .map_err(|e| format!("cannot fetch the mounted files: {e}"))?;
         }
         Ok(staged)

@@ -30,11 +30,11 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&WorkerShared) -> T + Send + 'static,
 ) -> Result<T, String> {
     let shared = Arc::clone(shared);
-    let done = prism_spawn::blocking(move || work(&shared)).await;
-    done.map_err(|_| PANICKED.to_owned())
+    let result = prism_spawn::blocking(move || work(&shared)).await;
+    result.map_err(|_| PANICKED.to_owned())
 }
 
-fn logged(instance: InstanceId, verb: &str, result: DriverResult<()>) -> Result<(), String> {
+fn log_failure(instance: InstanceId, verb: &str, result: DriverResult<()>) -> Result<(), String> {
     result.map_err(|e| {
         tracing::warn!(%instance, error = %e, "could not {verb} an instance; trying again later");
         e.to_string()
@@ -66,7 +66,7 @@ async fn signal(
         .drivers
         .ready(record.spec.kind.name())
         .map_err(|e| e.to_string())?;
-    logged(record.id, "stop", driver.stop(record.id, grace).await)
+    log_failure(record.id, "stop", driver.stop(record.id, grace).await)
 }
 
 pub(super) async fn release(
@@ -82,9 +82,9 @@ pub(super) async fn release(
         let _may_have_no_output = tokio::fs::remove_dir_all(command_logs).await;
     }
     if !record.spec.attached.secrets.is_empty() {
-        let redactor = Redactor::of_owner(&shared.config, id.0);
+        let redactor = Redactor::for_owner(&shared.config, id.0);
         let logs = log_target(&shared.config, super::log_owner(id, &record.spec), MAIN_LOG).dir;
-        if let Err(e) = blocking(&shared, move |_| redactor.files(&logs)).await? {
+        if let Err(e) = blocking(&shared, move |_| redactor.redact_files(&logs)).await? {
             tracing::warn!(instance = %id, error = %e, "could not redact secrets from the output");
         }
     }
@@ -95,7 +95,7 @@ pub(super) async fn release(
     match shared.drivers.find(&record.spec) {
         Ok(registered) => {
             let driver = registered.ready().map_err(|e| e.to_string())?;
-            logged(id, "release", driver.release(id).await)
+            log_failure(id, "release", driver.release(id).await)
         }
         Err(_no_driver_has_a_run) => Ok(()),
     }
@@ -121,12 +121,12 @@ pub(super) async fn destroy(
         let _permit = registered.removals.acquire().await;
         removed = driver.destroy(id).await;
     }
-    let kept = staging::kept(&shared.config, id.0);
-    if kept.exists() {
+    let staged_dir = staging::owner_dir(&shared.config, id.0);
+    if staged_dir.exists() {
         let is_sandbox = record.spec.is_sandbox();
         let forget = move |shared: &WorkerShared| {
             // A workload's instance owns no volumes or outputs to search for.
-            if is_sandbox || std::fs::remove_dir_all(kept).is_err() {
+            if is_sandbox || std::fs::remove_dir_all(staged_dir).is_err() {
                 staging::forget(shared, id.0);
             }
         };
@@ -134,11 +134,11 @@ pub(super) async fn destroy(
         let _permit = shared.cleanups.acquire().await;
         blocking(&shared, forget).await?;
     }
-    logged(id, "remove", removed)
+    log_failure(id, "remove", removed)
 }
 
-/// Ends a run that has no record. Its files stay until the daemon's next start.
-pub(super) async fn end_orphan(driver: Arc<dyn Driver>, id: InstanceId, run: ObservedRun) {
+/// Stops or releases a run that has no record. Its files stay until the daemon's next start.
+pub(super) async fn stop_orphan(driver: Arc<dyn Driver>, id: InstanceId, run: ObservedRun) {
     let result = match run {
         ObservedRun::Running { .. } => {
             tracing::warn!(instance = %id, "stopping an instance that is missing from the journal; the next start of prismd removes its files");
@@ -146,5 +146,6 @@ pub(super) async fn end_orphan(driver: Arc<dyn Driver>, id: InstanceId, run: Obs
         }
         ObservedRun::Exited(_) => driver.release(id).await,
     };
-    let _found_again_by_recovery = logged(id, "stop", result);
+    // On failure, the next recovery finds the run again.
+    let _ = log_failure(id, "stop", result);
 }

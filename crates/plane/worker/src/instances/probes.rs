@@ -168,7 +168,7 @@ pub(super) fn command_result(
         log_target(config, id, exec).dir,
         length.saturating_sub(DETAIL_BYTES),
     );
-    let tail = Redactor::of_owner(config, id.0).read(&dir, stream, offset, DETAIL_BYTES as usize);
+    let tail = Redactor::for_owner(config, id.0).read(&dir, stream, offset, DETAIL_BYTES as usize);
     let tail =
         String::from_utf8_lossy(&tail.unwrap_or_default().data).replace(char::is_control, " ");
     Err(match tail.trim() {

@@ -4,45 +4,45 @@
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use prism_types::InstanceId;
 
-/// The sandboxes that are read, once for each reader.
+/// The sandboxes being read, with one entry per reader.
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
-    read: Mutex<Vec<InstanceId>>,
-    one_ended: Condvar,
+    active: Mutex<Vec<InstanceId>>,
+    reader_finished: Condvar,
 }
 
-/// Held while the files are read.
+/// A guard that is held while a sandbox's files are read.
 #[derive(Debug)]
-pub(crate) struct Reading<'a>(&'a Readers, InstanceId);
+pub(crate) struct ReaderGuard<'a>(&'a Readers, InstanceId);
 
 impl Readers {
     fn lock(&self) -> MutexGuard<'_, Vec<InstanceId>> {
-        self.read.lock()
+        self.active.lock()
     }
 
-    /// To be followed by a look whether its removal has begun already.
-    pub(crate) fn begin(&self, id: InstanceId) -> Reading<'_> {
+    /// Registers a reader. The caller must then check that removal has not already started.
+    pub(crate) fn register(&self, id: InstanceId) -> ReaderGuard<'_> {
         self.lock().push(id);
-        Reading(self, id)
+        ReaderGuard(self, id)
     }
 
     pub(crate) fn has_reader(&self, id: InstanceId) -> bool {
         self.lock().contains(&id)
     }
 
-    /// Until nobody reads them. Blocking.
+    /// Blocks until the sandbox has no readers.
     pub(crate) fn wait_for(&self, id: InstanceId) {
-        self.one_ended
-            .wait_while(&mut self.lock(), |read| read.contains(&id));
+        self.reader_finished
+            .wait_while(&mut self.lock(), |active| active.contains(&id));
     }
 }
 
-impl Drop for Reading<'_> {
+impl Drop for ReaderGuard<'_> {
     fn drop(&mut self) {
-        let mut read = self.0.lock();
-        if let Some(at) = read.iter().position(|id| *id == self.1) {
-            read.swap_remove(at);
+        let mut active = self.0.lock();
+        if let Some(index) = active.iter().position(|id| *id == self.1) {
+            active.swap_remove(index);
         }
-        self.0.one_ended.notify_all();
+        self.0.reader_finished.notify_all();
     }
 }

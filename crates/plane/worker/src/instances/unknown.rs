@@ -11,9 +11,9 @@ use prism_types::InstanceId;
 
 use crate::session::WorkerShared;
 
-const KEPT: Duration = Duration::from_secs(7 * 24 * 3_600);
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-/// From now on these are the unknown ones. One that was so before keeps its age.
+/// Replaces the set of unknown sandboxes. Those already marked keep their age.
 pub(crate) fn mark(shared: &WorkerShared, ids: &BTreeSet<InstanceId>) -> io::Result<()> {
     let data_dir = &shared.config.data_dir;
     for (id, _) in marked(data_dir).filter(|(id, _)| !ids.contains(id)) {
@@ -46,9 +46,9 @@ fn create_marker(shared: &WorkerShared, id: InstanceId, path: &Path) -> io::Resu
     }
 }
 
-/// Those whose week is over; they are not marked any more.
+/// Unmarks and returns the sandboxes whose retention has expired.
 pub(crate) fn take_expired(data_dir: &Path) -> Vec<InstanceId> {
-    let expired = marked(data_dir).filter(|(_, age)| *age > KEPT);
+    let expired = marked(data_dir).filter(|(_, age)| *age > RETENTION);
     let ids = expired.map(|(id, _)| id);
     ids.filter(|id| unmark(data_dir, *id).is_ok()).collect()
 }

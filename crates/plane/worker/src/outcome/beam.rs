@@ -7,11 +7,11 @@ use prism_protocol::Stream;
 use prism_spec::{MetricScanner, TrailingObject};
 use prism_types::{MessageMarker, RunNote, RunReport, StopCause};
 
-use super::{RESULT_MAX, in_ends};
+use super::{RESULT_MAX, search_tails};
 use crate::logs;
 use crate::metrics::ExpectedMetrics;
 
-/// Adds a metric to a result without it, from the last object of the output that has it.
+/// If `result` lacks the metric, adds it from the last object in the output that has it.
 pub(super) fn add_metric(
     result: &mut String,
     metric: &str,
@@ -23,22 +23,22 @@ pub(super) fn add_metric(
         object.get_mut(metric).map(serde_json::Value::take)
     };
     if value(result).is_none()
-        && let Some(whole) = in_ends(bytes, &read, |output| {
+        && let Some(merged) = search_tails(bytes, &read, |output| {
             prism_spec::with_metric(result, output, metric)
         })
     {
-        *result = whole;
+        *result = merged;
     }
     if value(result).is_some_and(|v| v.is_null())
-        && let Some(whole) = in_ends(bytes, &read, |output| {
+        && let Some(merged) = search_tails(bytes, &read, |output| {
             prism_spec::with_last_measured(result, output, metric)
         })
     {
-        *result = whole;
+        *result = merged;
     }
 }
 
-/// A result without its curves and tables, if that can be kept.
+/// Drops a result's large fields, such as curves and tables. Returns `None` if it is still too large.
 pub(super) fn small_fields(result: &str) -> Option<String> {
     let mut fields: serde_json::Map<_, _> = serde_json::from_str(result).ok()?;
     fields.retain(|_, value| value.to_string().len() <= 256);
@@ -47,55 +47,57 @@ pub(super) fn small_fields(result: &str) -> Option<String> {
         .filter(|text| text.len() <= RESULT_MAX)
 }
 
-/// Why the rule of its early stop had nothing to decide on before a beam was over.
-pub(super) fn never_compared(
-    wanted: &ExpectedMetrics,
+/// Explains why early stopping had no metric to evaluate before the beam finished.
+pub(super) fn early_stop_problem(
+    expected: &ExpectedMetrics,
     report: &RunReport,
     last: &TrailingObject,
     read: impl Fn(usize) -> Vec<u8>,
 ) -> Option<String> {
-    let first = wanted.first_rung?;
-    let metric = wanted.rule.as_ref().or(wanted.objective.as_ref())?;
-    let (lines, seen) = (Cell::new(0), Cell::new(0));
+    let first = expected.first_rung?;
+    let metric = expected.rule.as_ref().or(expected.objective.as_ref())?;
+    let (lines, scanned) = (Cell::new(0), Cell::new(0));
     let has_more = |output: &[u8]| {
         let mut scanner = MetricScanner::new(metric);
         let found = output
             .chunks(1 << 16)
             .fold(None, |last, chunk| scanner.feed(chunk).pop().or(last));
         lines.set(scanner.finish().or(found).map_or(0, |point| point.step));
-        seen.set(output.len() as u64);
+        scanned.set(output.len() as u64);
         (lines.get() > first).then_some(())
     };
-    if in_ends(report.stdout_bytes, read, has_more).is_some() {
+    if search_tails(report.stdout_bytes, read, has_more).is_some() {
         return None;
     }
-    let is_all = report.cause == StopCause::None && seen.get() >= report.stdout_bytes;
+    let scanned_all = report.cause == StopCause::None && scanned.get() >= report.stdout_bytes;
     match lines.get() {
-        // The sweep itself misses its objective.
-        0 => wanted.rule.as_ref().map(|rule| lacks(rule, last)),
-        lines => is_all.then(|| format!("it finished after {lines} lines with {metric}, but the first rung is at line {first} (`first` counts these lines, not epochs)")),
+        // A missing objective is reported by the sweep itself.
+        0 => expected.rule.as_ref().map(|rule| missing_metric_message(rule, last)),
+        lines => scanned_all.then(|| format!("it finished after {lines} lines with {metric}, but the first rung is at line {first} (`first` counts these lines, not epochs)")),
     }
 }
 
-fn lacks(metric: &str, last: &TrailingObject) -> String {
+fn missing_metric_message(metric: &str, last: &TrailingObject) -> String {
     let result = match last {
         TrailingObject::Object(found) => serde_json::from_str(&found.text).unwrap_or_default(),
-        TrailingObject::Broken(_) | TrailingObject::None => serde_json::Value::Null,
+        TrailingObject::Invalid(_) | TrailingObject::None => serde_json::Value::Null,
     };
-    let near = prism_spec::nearest_metric(metric, &result);
-    let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
-    format!("it printed no JSON line with {metric}{near}")
+    let suggestion = prism_spec::nearest_metric(metric, &result);
+    let suggestion = suggestion.map_or(String::new(), |suggestion| {
+        format!("; did you mean {suggestion}?")
+    });
+    format!("it printed no JSON line with {metric}{suggestion}")
 }
 
-/// Says so where a result lacks its metric and the beginning of the output in `dir` is not kept.
-pub(super) fn value_lost(
+/// Returns a note if the result lacks its metric and the start of the output in `dir` was dropped.
+pub(super) fn dropped_metric_note(
     metric: &str,
     report: &RunReport,
     last: &TrailingObject,
     dir: &Path,
 ) -> Option<String> {
-    let has_it = matches!(last, TrailingObject::Object(found) if prism_spec::last_with(found.text.as_bytes(), metric).is_some());
-    if has_it || report.failure().is_some() {
+    let has_metric = matches!(last, TrailingObject::Object(found) if prism_spec::last_with(found.text.as_bytes(), metric).is_some());
+    if has_metric || report.failure().is_some() {
         return None;
     }
     logs::oldest_offset(dir, Stream::Stdout).filter(|from| *from > 0)?;
@@ -105,37 +107,39 @@ pub(super) fn value_lost(
     ))
 }
 
-/// Says so where an object that does not count has another value than the result: it may be the final score, or a baseline's.
-pub(super) fn passed_over(
+/// Returns a note if ignored output has a different metric value than the result. That value may be
+/// the final score or a baseline.
+pub(super) fn ignored_metric_note(
     result: &str,
     metric: &str,
     output: &[u8],
-    errors: &[u8],
+    stderr: &[u8],
 ) -> Option<(RunNote, String)> {
     let counted = prism_spec::last_with(result.as_bytes(), metric);
     let differs = |value: &String| counted.as_ref() != Some(value);
     if let Some((line, _)) =
-        prism_spec::last_beside_text(output, metric).filter(|(_, value)| differs(value))
+        prism_spec::last_embedded_metric(output, metric).filter(|(_, value)| differs(value))
     {
-        let why = format!(
+        let message = format!(
             "its last {metric} {may_be_missing}: a JSON object must be on a line of its own, but found: {line}",
             may_be_missing = MessageMarker::MaybeMissing
         );
-        return Some((RunNote::MaybeMissing, why));
+        return Some((RunNote::MaybeMissing, message));
     }
     let number = serde_json::from_str(result)
         .ok()
         .and_then(|result| prism_spec::number(&result, metric));
-    if let Some(line) = number.and_then(|number| prism_spec::last_in_words(output, metric, number))
+    if let Some(line) =
+        number.and_then(|number| prism_spec::last_plain_text_metric(output, metric, number))
     {
-        let why = format!(
+        let message = format!(
             "a later line has a different {metric}, which {is_ignored} because the line is not a JSON object: {line}",
             is_ignored = MessageMarker::MetricIgnored
         );
-        return Some((RunNote::MetricIgnored, why));
+        return Some((RunNote::MetricIgnored, message));
     }
-    // Many on standard error are a log of the epochs, and one there beside many on standard output is the summary.
-    let times = |stream: &[u8]| {
+    // Many values on stderr are an epoch log. A single one there, with many on stdout, is the summary.
+    let occurrences = |stream: &[u8]| {
         let name = metric.rsplit(['.', '/']).next().unwrap_or(metric);
         let text = String::from_utf8_lossy(stream);
         ['"', '\'']
@@ -143,16 +147,16 @@ pub(super) fn passed_over(
             .iter()
             .sum::<usize>()
     };
-    if times(errors) != 1 || times(output) < 2 {
+    if occurrences(stderr) != 1 || occurrences(output) < 2 {
         return None;
     }
-    let beside = prism_spec::last_beside_text(errors, metric).map(|(_, value)| value);
-    let value = beside
-        .or_else(|| prism_spec::last_with(errors, metric))
+    let inline = prism_spec::last_embedded_metric(stderr, metric).map(|(_, value)| value);
+    let value = inline
+        .or_else(|| prism_spec::last_with(stderr, metric))
         .filter(differs)?;
-    let why = format!(
+    let message = format!(
         "the {metric} of {value} on its standard error {is_ignored}; if that is its final score, print it on standard output",
         is_ignored = MessageMarker::MetricIgnored
     );
-    Some((RunNote::MetricIgnored, why))
+    Some((RunNote::MetricIgnored, message))
 }

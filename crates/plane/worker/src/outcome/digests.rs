@@ -22,7 +22,7 @@ pub(crate) fn add_digests(
     if outcome.report.failure().is_some() {
         return;
     }
-    let digests = super::patiently(|| {
+    let digests = super::retry_on_exhaustion(|| {
         let manifest = outputs::saved_manifest(config, outcome.task)?;
         digests(outcome, &manifest, dir)
     });

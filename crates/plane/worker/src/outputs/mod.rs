@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::Config;
 use crate::session::WorkerShared;
-use crate::staging::{kept, store};
+use crate::staging::{owner_dir, store};
 
-/// In place of a manifest's name, of a job that ran while there was no bucket.
-const ALL: &str = "all";
-/// An upload that takes longer is told to the cluster.
-const BEHIND: std::time::Duration = std::time::Duration::from_secs(2);
+/// Marker name that stands for all manifests of a job that ran without a bucket.
+const ALL_MANIFESTS: &str = "all";
+/// An upload pending for longer than this is reported to the cluster.
+const UPLOAD_LAG_THRESHOLD: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// For tasks that end before their job is known again.
+/// A job's output settings, saved for tasks that finish before a restarted worker receives the job again.
 #[derive(Serialize, Deserialize)]
 struct OutputRule {
     namespace: Name,
@@ -32,12 +32,12 @@ struct OutputRule {
     bytes_max: u64,
 }
 
-pub(crate) fn note_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Result<()> {
+pub(crate) fn save_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Result<()> {
     if spec.project.outputs.paths.is_empty() {
         return Ok(());
     }
     if config.offers.bucket.is_none() {
-        replace(&unsent(config, job, ALL), b"")?;
+        replace(&pending_marker(config, job, ALL_MANIFESTS), b"")?;
     }
     let rule = OutputRule {
         namespace: spec.namespace.clone(),
@@ -50,26 +50,26 @@ pub(crate) fn note_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Resu
             .0,
     };
     replace(
-        &kept(config, job.0).join("rule.json"),
+        &owner_dir(config, job.0).join("rule.json"),
         &serde_json::to_vec(&rule)?,
     )
 }
 
 fn rule(config: &Config, job: JobId) -> Option<OutputRule> {
-    serde_json::from_slice(&fs::read(kept(config, job.0).join("rule.json")).ok()?).ok()
+    serde_json::from_slice(&fs::read(owner_dir(config, job.0).join("rule.json")).ok()?).ok()
 }
 
 pub(crate) fn manifest_name(task: TaskRef) -> String {
     format!("{}.{}.json", task.index, task.attempt)
 }
 
-/// Keeps what a task has left, before its scratch directory goes. One whose files cannot be kept has not ended well.
-pub(crate) fn keep(shared: &WorkerShared, task: TaskRef, scratch: &Path, report: &mut RunReport) {
+/// Saves a task's output files before its scratch directory is removed. The task fails if they cannot be saved.
+pub(crate) fn save(shared: &WorkerShared, task: TaskRef, scratch: &Path, report: &mut RunReport) {
     let Some(rule) = rule(&shared.config, task.job) else {
         return;
     };
     match report.failure() {
-        // A beam that is stopped, or whose time is over, may be the best.
+        // A beam that was stopped or timed out may still be the best.
         None | Some(Reason::Cancelled | Reason::Timeout) => {}
         Some(Reason::StartFailed) => return,
         Some(_) if rule.outputs.on_failure => {}
@@ -109,7 +109,7 @@ pub(crate) fn keep(shared: &WorkerShared, task: TaskRef, scratch: &Path, report:
             report.exit = ExitStatus::Code(1);
         }
     }
-    if let Err(e) = send(&shared.config, task.job, &manifest_name(task)) {
+    if let Err(e) = upload(&shared.config, task.job, &manifest_name(task)) {
         report.add_note(
             RunNote::OutputFiles,
             &format!(
@@ -126,23 +126,23 @@ fn collect(
     scratch: &Path,
     rule: &OutputRule,
 ) -> io::Result<Manifest> {
-    let (config, dir) = (&shared.config, kept(&shared.config, task.job.0));
+    let (config, dir) = (&shared.config, owner_dir(&shared.config, task.job.0));
     let (path, files, scope) = (
         dir.join(manifest_name(task)),
         dir.join("files"),
         store(config).scope(rule.namespace.as_str())?,
     );
-    // Its end is told again after a restart.
+    // The exit may be replayed after a restart.
     if let Ok(bytes) = fs::read(&path) {
         return Manifest::parse(&bytes).map_err(io::Error::other);
     }
     private_dir(&files)?;
-    let top = Some(scratch.join("upper"))
+    let root = Some(scratch.join("upper"))
         .filter(|upper| upper.exists())
         .unwrap_or_else(|| scratch.to_owned());
     let walk = || {
         walk::collect(
-            &top.join("work"),
+            &root.join("work"),
             &rule.outputs.paths,
             rule.bytes_max,
             &|file| scope.objects().adopt(file, &files),
@@ -151,7 +151,7 @@ fn collect(
     let mut manifest = match walk() {
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => shared
             .files
-            .reclaim(&top)
+            .reclaim(&root)
             .map_err(io::Error::other)
             .and_then(|()| walk())?,
         walked => walked?,
@@ -161,22 +161,22 @@ fn collect(
         .retain(|_| rule.aggregate != Some(task.index));
     prism_fs::sync(files)?;
     if config.offers.bucket.is_some() {
-        replace(&unsent(config, task.job, &manifest_name(task)), b"")?;
+        replace(&pending_marker(config, task.job, &manifest_name(task)), b"")?;
     }
     replace(&path, &manifest.to_bytes()).map(|()| manifest)
 }
 
-pub(crate) fn unsent(config: &Config, job: JobId, name: &str) -> PathBuf {
+pub(crate) fn pending_marker(config: &Config, job: JobId, name: &str) -> PathBuf {
     config.data_dir.join("unsent").join(format!("{job}.{name}"))
 }
 
-fn send(config: &Config, job: JobId, name: &str) -> io::Result<()> {
-    let (dir, mark) = (kept(config, job.0), unsent(config, job, name));
-    let Some(bucket) = config.offers.bucket.as_ref().filter(|_| mark.exists()) else {
+fn upload(config: &Config, job: JobId, name: &str) -> io::Result<()> {
+    let (dir, marker) = (owner_dir(config, job.0), pending_marker(config, job, name));
+    let Some(bucket) = config.offers.bucket.as_ref().filter(|_| marker.exists()) else {
         return Ok(());
     };
     let names = match name {
-        ALL => entries(&dir)
+        ALL_MANIFESTS => entries(&dir)
             .map(|(name, _)| name)
             .filter(|name| name.starts_with(char::is_numeric) && name.ends_with(".json"))
             .collect(),
@@ -194,38 +194,40 @@ fn send(config: &Config, job: JobId, name: &str) -> io::Result<()> {
         }
         bucket.put(&format!("{job}/{name}"), &dir.join(name))?;
     }
-    let _sent_twice_at_once = fs::remove_file(mark);
+    // A concurrent upload may have removed the marker.
+    let _ = fs::remove_file(marker);
     Ok(())
 }
 
-pub(crate) fn is_behind(config: &Config) -> bool {
+pub(crate) fn has_upload_backlog(config: &Config) -> bool {
     entries(&config.data_dir.join("unsent"))
-        .any(|(_, mark)| crate::staging::is_older(&mark, BEHIND))
+        .any(|(_, marker)| crate::staging::is_older(&marker, UPLOAD_LAG_THRESHOLD))
 }
 
-/// Tries again what the bucket has not taken.
-pub(crate) fn send_unsent(config: &Config) {
-    for (mark, _) in entries(&config.data_dir.join("unsent")) {
-        if let Some((Ok(job), name)) = mark.split_once('.').map(|(job, name)| (job.parse(), name))
-            && let Err(e) = send(config, job, name)
+/// Retries pending uploads to the bucket.
+pub(crate) fn upload_pending(config: &Config) {
+    for (marker, _) in entries(&config.data_dir.join("unsent")) {
+        if let Some((Ok(job), name)) = marker
+            .split_once('.')
+            .map(|(job, name)| (job.parse(), name))
+            && let Err(e) = upload(config, job, name)
         {
             return tracing::warn!(error = %e, "could not upload outputs to the bucket; trying again in a minute");
         }
     }
 }
 
-/// From here, or else from the bucket.
-fn read(config: &Config, job: JobId, name: &str, offset: u64, most: u64) -> io::Result<Vec<u8>> {
+/// Reads part of a stored file from this node, falling back to the bucket.
+fn read(config: &Config, job: JobId, name: &str, offset: u64, max: u64) -> io::Result<Vec<u8>> {
     match (
-        File::open(kept(config, job.0).join(name)),
+        File::open(owner_dir(config, job.0).join(name)),
         &config.offers.bucket,
     ) {
         (Ok(file), _) => {
-            let mut data =
-                vec![0; file.metadata()?.len().saturating_sub(offset).min(most) as usize];
+            let mut data = vec![0; file.metadata()?.len().saturating_sub(offset).min(max) as usize];
             file.read_exact_at(&mut data, offset).map(|()| data)
         }
-        (Err(_), Some(bucket)) => bucket.get(&format!("{job}/{name}"), offset, most),
+        (Err(_), Some(bucket)) => bucket.get(&format!("{job}/{name}"), offset, max),
         (Err(e), None) => Err(e),
     }
 }
@@ -240,9 +242,9 @@ pub(crate) fn manifest(config: &Config, task: TaskRef) -> io::Result<Vec<u8>> {
     )
 }
 
-/// The manifest that [`keep`] wrote on this node; empty if the job has no `outputs`.
+/// The manifest that [`save`] wrote on this node; empty if the job has no `outputs`.
 pub(crate) fn saved_manifest(config: &Config, task: TaskRef) -> io::Result<Manifest> {
-    let dir = kept(config, task.job.0);
+    let dir = owner_dir(config, task.job.0);
     if !dir.join("rule.json").try_exists()? {
         return Ok(Manifest::default());
     }
@@ -262,12 +264,13 @@ pub(crate) fn piece(config: &Config, job: JobId, piece: &ContentRange) -> io::Re
 }
 
 pub(crate) fn remove(config: &Config, job: JobId) -> io::Result<()> {
-    let _mostly_none = fs::remove_file(unsent(config, job, ALL));
+    // The marker usually does not exist.
+    let _ = fs::remove_file(pending_marker(config, job, ALL_MANIFESTS));
     if let Some(rule) = rule(config, job) {
         store(config)
             .scope(rule.namespace.as_str())?
             .objects()
-            .release(&kept(config, job.0).join("files"));
+            .release(&owner_dir(config, job.0).join("files"));
     }
     config
         .offers

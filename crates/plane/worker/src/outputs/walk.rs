@@ -10,76 +10,81 @@ use glob::{MatchOptions, Pattern};
 use prism_spec::{Manifest, ManifestEntry, TASK_DIR, limits};
 use prism_types::TimeMs;
 
-/// What the list of them may take: it goes to a server in one message.
-const LIST_MAX: usize = 8 << 20;
-const ENTRY: usize = 150;
+/// Maximum size of the file list, in bytes. It is sent to a server in one message.
+const LIST_BYTES_MAX: usize = 8 << 20;
+const ENTRY_OVERHEAD: usize = 150;
 const LINKS_MAX: u32 = 40;
-const REFUSALS_TOLD: usize = 3;
+const PROBLEMS_MAX: usize = 3;
 
-/// Keeps a file; answers its digest and size.
+/// Stores a file and returns its digest and size.
 type StoreFileFn<'a> = &'a dyn Fn(&Path) -> io::Result<(String, u64)>;
 
-/// Where a path leads, as the task saw it; `None` if that is out of its directory, or nowhere.
-fn resolve(top: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
-    let mut at = top.to_owned();
+/// Resolves symlinks as the task would. Returns `None` if the path is missing or leaves the task's directory.
+fn resolve(root: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
+    let mut resolved = root.to_owned();
     for part in path
-        .strip_prefix(top)
+        .strip_prefix(root)
         .or_else(|_| path.strip_prefix(TASK_DIR))
         .ok()?
         .components()
     {
         match part {
-            Component::Normal(name) => at.push(name),
-            Component::ParentDir if at != top => drop(at.pop()),
+            Component::Normal(name) => resolved.push(name),
+            Component::ParentDir if resolved != root => drop(resolved.pop()),
             _ => return None,
         }
-        if at.symlink_metadata().ok()?.is_symlink() {
+        if resolved.symlink_metadata().ok()?.is_symlink() {
             *links = links.checked_sub(1)?;
-            at = resolve(top, &at.parent()?.join(fs::read_link(&at).ok()?), links)?;
+            resolved = resolve(
+                root,
+                &resolved.parent()?.join(fs::read_link(&resolved).ok()?),
+                links,
+            )?;
         }
     }
-    Some(at)
+    Some(resolved)
 }
 
-/// Of a link to what the task has not written. Trackers link to the project's files, and a checkpoint may have been pruned: that fails no task.
-fn note_link(manifest: &mut Manifest, path: &Path, to: &Path) {
-    let whole = Path::new(TASK_DIR).join(path).with_file_name(to);
+/// Records a symlink to a file that the task did not write. Within the task's directory this is no
+/// failure: trackers link to project files, and checkpoints get pruned.
+fn record_dangling_link(manifest: &mut Manifest, path: &Path, target: &Path) {
+    let absolute = Path::new(TASK_DIR).join(path).with_file_name(target);
     let step = |depth: usize, part| match part {
         Component::ParentDir => depth.checked_sub(1),
         _ => Some(depth + 1),
     };
-    let depth = whole
+    let depth = absolute
         .strip_prefix(TASK_DIR)
         .ok()
         .and_then(|rest| rest.components().try_fold(0, step));
     if depth.is_none() {
         manifest.refused.push(format!(
-            "{path:?} is a link to {to:?}, outside the task's directory: copy the file instead"
+            "{path:?} is a link to {target:?}, outside the task's directory: copy the file instead"
         ));
     } else if manifest
         .missing
         .iter()
         .filter(|text| text.ends_with(')'))
         .count()
-        < REFUSALS_TOLD
+        < PROBLEMS_MAX
     {
         manifest
             .missing
-            .push(format!("{path:?} (a link to {to:?})"));
+            .push(format!("{path:?} (a link to {target:?})"));
     }
 }
 
-/// Of a folder of the project that was renamed: the overlay has only noted that.
-fn moved(folder: &Path, path: &Path) -> Option<String> {
-    rustix::fs::lgetxattr(folder, "trusted.overlay.redirect", &mut [0_u8; 0][..]).ok()?;
+/// Returns a note for a renamed project directory, for which overlayfs stores only a redirect.
+fn renamed_dir_note(dir: &Path, path: &Path) -> Option<String> {
+    rustix::fs::lgetxattr(dir, "trusted.overlay.redirect", &mut [0_u8; 0][..]).ok()?;
     Some(format!(
         "{path:?} (the original contents of a moved directory are not saved: copy it instead)"
     ))
 }
 
-/// Whether a pattern names a path or a folder above it.
-fn names(text: &str, pattern: Option<&Pattern>, path: &Path) -> bool {
-    let as_in_shells = MatchOptions {
+/// Whether a pattern matches `path` or one of its parent directories.
+fn matches_path(text: &str, pattern: Option<&Pattern>, path: &Path) -> bool {
+    let shell_options = MatchOptions {
         require_literal_separator: true,
         require_literal_leading_dot: true,
         case_sensitive: true,
@@ -88,15 +93,15 @@ fn names(text: &str, pattern: Option<&Pattern>, path: &Path) -> bool {
         .filter(|path| *path != Path::new(""))
         .any(|path| {
             path == Path::new(text)
-                || pattern.is_some_and(|pattern| pattern.matches_path_with(path, as_in_shells))
+                || pattern.is_some_and(|pattern| pattern.matches_path_with(path, shell_options))
         })
 }
 
 pub(super) fn collect(
-    top: &Path,
+    root: &Path,
     wanted: &[String],
     bytes_max: u64,
-    keep: StoreFileFn<'_>,
+    store: StoreFileFn<'_>,
 ) -> io::Result<Manifest> {
     let patterns: Vec<_> = wanted
         .iter()
@@ -107,46 +112,46 @@ pub(super) fn collect(
         ..Manifest::default()
     };
     let (mut found, mut bytes, mut listed) = (Vec::new(), 0_u64, 0);
-    let mut folders = Vec::from_iter(
-        top.symlink_metadata()?
+    let mut dirs = Vec::from_iter(
+        root.symlink_metadata()?
             .is_dir()
-            .then(|| (top.to_owned(), PathBuf::new())),
+            .then(|| (root.to_owned(), PathBuf::new())),
     );
-    while let Some((folder, known_as)) = folders.pop() {
-        for entry in fs::read_dir(&folder)? {
+    while let Some((dir, relative)) = dirs.pop() {
+        for entry in fs::read_dir(&dir)? {
             let entry = entry?;
             let (path, is_link) = (
-                known_as.join(entry.file_name()),
+                relative.join(entry.file_name()),
                 entry.file_type()?.is_symlink(),
             );
-            let by: Vec<&String> = patterns
+            let matched: Vec<&String> = patterns
                 .iter()
-                .filter(|(text, pattern)| names(text, pattern.as_ref(), &path))
+                .filter(|(text, pattern)| matches_path(text, pattern.as_ref(), &path))
                 .map(|(text, _)| *text)
                 .collect();
-            if by.is_empty()
+            if matched.is_empty()
                 && !entry.file_type()?.is_dir()
                 && !wanted.iter().any(|text| Path::new(text).starts_with(&path))
             {
                 continue;
             }
             let Some(real) = (if is_link {
-                resolve(top, &entry.path(), &mut { LINKS_MAX })
+                resolve(root, &entry.path(), &mut { LINKS_MAX })
             } else {
                 Some(entry.path())
             }) else {
-                manifest.missing.retain(|text| !by.contains(&text));
-                note_link(&mut manifest, &path, &fs::read_link(entry.path())?);
+                manifest.missing.retain(|text| !matched.contains(&text));
+                record_dangling_link(&mut manifest, &path, &fs::read_link(entry.path())?);
                 continue;
             };
             let meta = real.symlink_metadata()?;
-            if meta.is_dir() && !folder.starts_with(&real) {
+            if meta.is_dir() && !dir.starts_with(&real) {
                 manifest
                     .missing
-                    .extend(moved(&real, &path).filter(|_| !by.is_empty()));
-                folders.push((real, path.clone()));
-            } else if meta.is_file() && !by.is_empty() {
-                manifest.missing.retain(|text| !by.contains(&text));
+                    .extend(renamed_dir_note(&real, &path).filter(|_| !matched.is_empty()));
+                dirs.push((real, path.clone()));
+            } else if meta.is_file() && !matched.is_empty() {
+                manifest.missing.retain(|text| !matched.contains(&text));
                 bytes = bytes.saturating_add(if is_link { 0 } else { meta.len() });
                 match path.to_str().filter(|text| text.len() <= limits::PATH_MAX) {
                     Some(text) if meta.len() <= bytes_max => {
@@ -157,27 +162,29 @@ pub(super) fn collect(
                     )),
                 }
             }
-            listed += by.first().map_or(0, |_| ENTRY + path.as_os_str().len());
-            if listed > LIST_MAX || bytes > bytes_max {
+            listed += matched
+                .first()
+                .map_or(0, |_| ENTRY_OVERHEAD + path.as_os_str().len());
+            if listed > LIST_BYTES_MAX || bytes > bytes_max {
                 return Err(io::Error::other(
                     "they exceed the task's `disk` or the limit of about 40,000 files; pack large numbers of files into an archive",
                 ));
             }
         }
     }
-    manifest.refused.truncate(REFUSALS_TOLD);
-    with_entries(manifest, found, keep)
+    manifest.refused.truncate(PROBLEMS_MAX);
+    store_entries(manifest, found, store)
 }
 
-/// Keeps each file, given by its name and where it really is.
-fn with_entries(
+/// Stores each file, given by its name and resolved path, and adds it to the manifest.
+fn store_entries(
     mut manifest: Manifest,
     mut found: Vec<(String, PathBuf, fs::Metadata)>,
-    keep: StoreFileFn<'_>,
+    store: StoreFileFn<'_>,
 ) -> io::Result<Manifest> {
     found.sort_by(|a, b| a.0.cmp(&b.0));
     for (path, real, meta) in found {
-        let (sha256, size) = keep(&real)?;
+        let (sha256, size) = store(&real)?;
         let modified = TimeMs(
             u64::try_from(meta.mtime())
                 .unwrap_or(0)

@@ -14,73 +14,73 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// One inotify instance for the node, made when it is first needed.
+/// The node's single inotify instance, created lazily.
 #[derive(Default)]
 pub(super) struct ChangeNotifier(OnceLock<Option<(Arc<Watches>, AbortOnDropHandle<()>)>>);
 
 struct Watches {
     inotify: AsyncFd<OwnedFd>,
-    told: Mutex<HashMap<i32, watch::Sender<()>>>,
+    subscribers: Mutex<HashMap<i32, watch::Sender<()>>>,
 }
 
-/// A reader's interest in one directory.
+/// A reader's subscription to one directory.
 pub(super) struct Watch {
-    all: Arc<Watches>,
-    number: i32,
-    news: Option<watch::Receiver<()>>,
+    watches: Arc<Watches>,
+    descriptor: i32,
+    receiver: Option<watch::Receiver<()>>,
 }
 
 impl ChangeNotifier {
-    /// Watches a directory of output; `None` where the kernel's limits allow no more.
+    /// Watches a log directory. Returns `None` on failure, such as at the kernel's inotify limits.
     pub(super) fn watch(&self, dir: &Path) -> Option<Watch> {
-        let (all, _) = self
+        let (watches, _) = self
             .0
             .get_or_init(|| {
                 let inotify = crate::channels::register(
                     inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok()?,
                 )
                 .ok()?;
-                let all = Arc::new(Watches {
+                let watches = Arc::new(Watches {
                     inotify,
-                    told: Mutex::default(),
+                    subscribers: Mutex::default(),
                 });
                 Some((
-                    all.clone(),
-                    AbortOnDropHandle::new(prism_spawn::task(all.tell())),
+                    watches.clone(),
+                    AbortOnDropHandle::new(prism_spawn::task(watches.dispatch_events())),
                 ))
             })
             .as_ref()?;
-        let mut told = all.lock();
-        let number = inotify::add_watch(&all.inotify, dir, WatchFlags::MODIFY).ok()?;
-        let news = Some(told.entry(number).or_default().subscribe());
+        let mut subscribers = watches.lock();
+        let descriptor = inotify::add_watch(&watches.inotify, dir, WatchFlags::MODIFY).ok()?;
+        let receiver = Some(subscribers.entry(descriptor).or_default().subscribe());
         Some(Watch {
-            all: all.clone(),
-            number,
-            news,
+            watches: watches.clone(),
+            descriptor,
+            receiver,
         })
     }
 }
 
 impl Watches {
     fn lock(&self) -> MutexGuard<'_, HashMap<i32, watch::Sender<()>>> {
-        self.told.lock()
+        self.subscribers.lock()
     }
 
-    async fn tell(self: Arc<Self>) {
+    async fn dispatch_events(self: Arc<Self>) {
         let read = |fd: &OwnedFd| {
             let mut buffer = [MaybeUninit::uninit(); 4096];
             let mut events = inotify::Reader::new(fd, &mut buffer);
             loop {
                 let event = events.next()?;
-                let (number, flags) = (event.wd(), event.events());
+                let (descriptor, flags) = (event.wd(), event.events());
                 if flags.contains(ReadFlags::QUEUE_OVERFLOW) {
                     self.lock()
                         .values()
                         .for_each(|readers| readers.send_replace(()));
                 } else if flags.contains(ReadFlags::IGNORED) {
                     // The directory was removed.
-                    self.lock().remove(&number);
-                } else if let Some(readers) = self.lock().get(&number) {
+                    self.lock().remove(&descriptor);
+                } else if let Some(readers) = self.lock().get(&descriptor) {
                     readers.send_replace(());
                 }
                 if events.is_buffer_empty() {
@@ -94,26 +94,30 @@ impl Watches {
             .await
             .is_ok()
         {
-            // A flood wakes the reader of the silent stream no more often than this.
+            // Limit how often heavy output on one stream wakes the reader of the other.
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }
     }
 }
 
 impl Watch {
-    /// Ends when something was written since the last time.
+    /// Waits until something has been written since the last call.
     pub(super) async fn changed(&mut self) -> Option<()> {
-        self.news.as_mut()?.changed().await.ok()
+        self.receiver.as_mut()?.changed().await.ok()
     }
 }
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut told = self.all.lock();
-        self.news = None;
-        if told.get(&self.number).is_some_and(watch::Sender::is_closed) {
-            told.remove(&self.number);
-            let _gone_with_its_directory = inotify::remove_watch(&self.all.inotify, self.number);
+        let mut subscribers = self.watches.lock();
+        self.receiver = None;
+        if subscribers
+            .get(&self.descriptor)
+            .is_some_and(watch::Sender::is_closed)
+        {
+            subscribers.remove(&self.descriptor);
+            // Removing the directory also removes the watch.
+            let _ = inotify::remove_watch(&self.watches.inotify, self.descriptor);
         }
     }
 }

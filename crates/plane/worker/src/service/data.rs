@@ -11,13 +11,13 @@ use crate::outputs;
 use crate::session::WorkerShared;
 use crate::staging::{self, images, volumes};
 
-pub(super) fn answer(shared: &WorkerShared, call: DataCall) -> Result<DataAnswer, NodeError> {
+pub(super) fn respond(shared: &WorkerShared, call: DataCall) -> Result<DataAnswer, NodeError> {
     let changes_offers = matches!(call, DataCall::RemoveImage(_) | DataCall::CreateVolume(..));
-    let answer = carry_out(shared, call);
+    let respond = execute(shared, call);
     if changes_offers {
         shared.offers_changed.notify_one();
     }
-    answer.map_err(io_rejection)
+    respond.map_err(io_rejection)
 }
 
 fn task_cpu(shared: &WorkerShared, tasks: Vec<prism_types::TaskRef>) -> DataAnswer {
@@ -43,7 +43,7 @@ pub(super) fn io_rejection(e: io::Error) -> NodeError {
     }
 }
 
-fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
+fn execute(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
     let config = &shared.config;
     let scope = |name: &str| staging::store(config).scope(name);
     let key = |id: u64| config.data_dir.join(format!("keys/{id:016x}"));
@@ -67,9 +67,9 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
         }
         DataCall::Hold(namespace, trees, job) => hold(shared, &namespace, &trees, job).map(done),
         DataCall::Outputs(task) => outputs::manifest(config, task).map(DataAnswer::bytes),
-        DataCall::Output(job, piece) => outputs::piece(config, job, &piece).map(DataAnswer::bytes),
-        DataCall::Resolve(name, anew) => {
-            images::resolve(shared, &name, anew).map(DataAnswer::Image)
+        DataCall::Output(job, range) => outputs::piece(config, job, &range).map(DataAnswer::bytes),
+        DataCall::Resolve(name, refresh) => {
+            images::resolve(shared, &name, refresh).map(DataAnswer::Image)
         }
         DataCall::Pull(name) => images::pull(shared, &name, None).map(done),
         DataCall::Pulls => Ok(DataAnswer::Usage(images::progress(shared))),
@@ -90,7 +90,7 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
         DataCall::Volumes => Ok(DataAnswer::Usage(
             volumes::list(config)
                 .iter()
-                .map(|(key, size)| (key.clone(), volumes::taken(shared, key), size.0))
+                .map(|(key, size)| (key.clone(), volumes::used_bytes(shared, key), size.0))
                 .collect(),
         )),
         DataCall::Binds(call) => staging::host_binds::answer(shared, call),
@@ -124,11 +124,11 @@ fn hold(
     let owner = job.map(|job| job.0);
     // This node then removes the job's files from the bucket, even if the nodes that ran it are gone.
     if let Some(owner) = owner {
-        prism_fs::private_dir(&staging::kept(&shared.config, owner))?;
+        prism_fs::private_dir(&staging::owner_dir(&shared.config, owner))?;
     }
-    trees
-        .iter()
-        .try_for_each(|tree| staging::hold(shared, namespace.as_str(), tree, owner).map(drop))
+    trees.iter().try_for_each(|tree| {
+        staging::retain_tree(shared, namespace.as_str(), tree, owner).map(drop)
+    })
 }
 
 fn read_stream(

@@ -9,24 +9,24 @@ use parking_lot::Mutex;
 use prism_fs::{AtomicWrite, Durability};
 use prism_runtime::{BootMs, readers_file, readers_text};
 
-/// So long a reader counts after it was last heard of, milliseconds; one that waits for a slow client says every few seconds that it is
-/// there.
-const COUNTS: u64 = 30_000;
-/// So long the place of one that has left counts: another may be at the same, and says so every 5 s.
-const LEFT: u64 = 7_000;
-/// How often the file is written for a reader that stays where it is.
-const AGAIN: u64 = 10_000;
+/// How long a reader's position stays valid after its last update. A reader blocked on a slow
+/// client refreshes it every few seconds.
+const READER_TTL_MS: u64 = 30_000;
+/// How long a departed reader's position stays valid. Another reader may share it, and refreshes it every 5 s.
+const DEPARTED_TTL_MS: u64 = 7_000;
+/// How often the file is rewritten for a reader that does not advance.
+const REFRESH_INTERVAL_MS: u64 = 10_000;
 
-/// All of them on this node.
+/// The followed streams on this node, by the path of their readers file.
 #[derive(Debug, Default)]
 pub struct LogFollowers(Mutex<HashMap<PathBuf, FollowedStream>>);
 
-/// Those of one stream.
+/// The readers of one stream.
 #[derive(Debug, Default)]
 struct FollowedStream {
-    /// Where they are, and until when that counts. Two at the same place are one, until the second is heard of again.
+    /// Reader offsets and their expiry times. Readers at the same offset share an entry until their next update.
     readers: BTreeMap<u64, BootMs>,
-    /// The first of them in the file, and when that was written.
+    /// The lowest offset in the file, and when it was written.
     written: Option<(u64, BootMs)>,
 }
 
@@ -34,7 +34,7 @@ impl FollowedStream {
     fn moves(&mut self, from: u64, to: u64, now: BootMs) {
         self.readers.retain(|_, until| *until > now);
         self.readers.remove(&from);
-        self.readers.insert(to, BootMs(now.0 + COUNTS));
+        self.readers.insert(to, BootMs(now.0 + READER_TTL_MS));
     }
 
     fn write(&mut self, path: &Path, now: BootMs) -> io::Result<()> {
@@ -54,30 +54,37 @@ impl FollowedStream {
         Ok(())
     }
 
-    /// Whether the runtime is to be told: of each `step` bytes, and at times of one that stays.
+    /// Whether the file needs rewriting: the slowest reader moved back or advanced by `step` bytes,
+    /// or a refresh is due.
     fn is_news(&self, step: u64, now: BootMs) -> bool {
         let first = self.readers.keys().next().copied().unwrap_or(0);
-        self.written
-            .is_none_or(|(was, at)| first < was || first >= was + step || now.0 >= at.0 + AGAIN)
+        self.written.is_none_or(|(previous, at)| {
+            first < previous || first >= previous + step || now.0 >= at.0 + REFRESH_INTERVAL_MS
+        })
     }
 }
 
 impl LogFollowers {
-    /// The reader at this offset has left.
-    pub fn leaves(&self, (dir, stream): (&Path, &str), at: u64, now: BootMs) -> io::Result<()> {
+    /// Records that the reader at `offset` has disconnected.
+    pub fn remove_reader(
+        &self,
+        (dir, stream): (&Path, &str),
+        offset: u64,
+        now: BootMs,
+    ) -> io::Result<()> {
         let path = dir.join(readers_file(stream));
-        let mut all = self.0.lock();
-        all.get_mut(&path).map_or(Ok(()), |followed| {
+        let mut streams = self.0.lock();
+        streams.get_mut(&path).map_or(Ok(()), |followed| {
             followed
                 .readers
-                .entry(at)
-                .and_modify(|until| *until = BootMs(now.0 + LEFT));
+                .entry(offset)
+                .and_modify(|until| *until = BootMs(now.0 + DEPARTED_TTL_MS));
             followed.write(&path, now)
         })
     }
 
-    /// A reader of a stream in `dir` that wanted output from one offset wants it from another now. Of a log of which `keep` bytes stay
-    /// the file is as exact as it needs to be.
+    /// Moves a reader of a stream in `dir` between offsets. The file is updated only as precisely
+    /// as a log that retains `keep` bytes needs.
     pub fn moves(
         &self,
         (dir, stream): (&Path, &str),
@@ -85,14 +92,14 @@ impl LogFollowers {
         (keep, now): (u64, BootMs),
     ) -> io::Result<()> {
         let path = dir.join(readers_file(stream));
-        let mut all = self.0.lock();
-        let followed = all.entry(path.clone()).or_default();
+        let mut streams = self.0.lock();
+        let followed = streams.entry(path.clone()).or_default();
         followed.moves(from, to, now);
         if !followed.is_news(keep / 16, now) {
             return Ok(());
         }
         followed.write(&path, now)?;
-        all.retain(|_, followed| followed.readers.values().any(|until| *until > now));
+        streams.retain(|_, followed| followed.readers.values().any(|until| *until > now));
         Ok(())
     }
 }

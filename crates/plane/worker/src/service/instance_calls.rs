@@ -87,7 +87,7 @@ pub(super) fn disk_snapshots(
     id: InstanceId,
     call: DiskSnapshotCall,
 ) -> Result<Vec<DiskSnapshot>, NodeError> {
-    let _reading = shared.readers.begin(id);
+    let _reading = shared.readers.register(id);
     let Some(record) = shared.table.get(id).filter(|record| record.has_disk) else {
         let message = format!("instance {id} has no disks yet; try again after it has started");
         return Err(Rejection::new(Reason::WrongState, message));

@@ -134,7 +134,7 @@ impl Service {
             if let LogOf::Exec(sandbox, exec) = &target {
                 self.shared
                     .table
-                    .reads(*sandbox, (exec.clone(), stream), ended);
+                    .record_read(*sandbox, (exec.clone(), stream), ended);
             }
         };
         if max == 0 && wait.is_none() {
@@ -142,7 +142,8 @@ impl Service {
                 self.log_source(&target, stream)?.dir,
                 self.followers.clone(),
             );
-            let unfollow = move || followers.leaves((&dir, name_of(stream)), offset, boot_now());
+            let unfollow =
+                move || followers.remove_reader((&dir, name_of(stream)), offset, boot_now());
             // On failure, the follower's entry times out.
             let _ = prism_spawn::blocking(unfollow).await;
         }
@@ -228,7 +229,7 @@ impl Service {
         let shared = self.shared.clone();
         let owner = secret_owner(&shared.table, target, final_len);
         let read = move || {
-            let redactor = owner.map(|owner| Redactor::of_owner(&shared.config, owner));
+            let redactor = owner.map(|owner| Redactor::for_owner(&shared.config, owner));
             let redactor = redactor.unwrap_or_default();
             let follower = followers.as_deref().map(|all| (all, retained_bytes));
             read_at(&redactor, &dir, stream, (offset, max), final_len, follower)

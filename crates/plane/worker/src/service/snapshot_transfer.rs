@@ -71,7 +71,7 @@ fn download(
 ) -> io::Result<()> {
     let ask = |holder, part| match shared
         .wants
-        .ask(DataRequest::Snapshot(instance, holder, part))?
+        .call(DataRequest::Snapshot(instance, holder, part))?
     {
         DataAnswer::SnapshotPart(holder, bytes) => Ok((holder, bytes.0)),
         _ => Err(io::Error::from(ErrorKind::InvalidData)),

@@ -92,7 +92,7 @@ pub(super) fn take(
     name: Option<Name>,
     kind: SnapshotKind,
 ) -> Result<Snapshot, NodeError> {
-    let reading = shared.readers.begin(sandbox);
+    let reading = shared.readers.register(sandbox);
     let instance = shared.table.get(sandbox).filter(|record| record.has_disk);
     let instance = instance.ok_or_else(|| not_running_error(sandbox))?;
     let facet = shared

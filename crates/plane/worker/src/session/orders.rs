@@ -78,7 +78,7 @@ impl Worker {
                 ToWorker::ServicesKept(keys) => self.shared.membership.on_kept(&keys),
                 ToWorker::ServiceScope(_) => self.shared.membership.on_table_complete(),
                 ToWorker::Traces(links) => self.shared.traces.extend(&links),
-                ToWorker::Given(number, response) => self.staging.on_given(number, response),
+                ToWorker::Given(number, response) => self.staging.on_response(number, response),
                 ToWorker::LogOwners(owners) => self.on_log_owners(owners),
                 ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),
                 ToWorker::Left => self.on_left(),
@@ -162,9 +162,9 @@ impl Worker {
             tracing::error!(%job, error = %e, "could not write a job's files; its tasks cannot start");
             self.input_errors.insert(job, e);
         }
-        self.logs.note(job.0, spec.namespace.clone());
+        self.logs.set_namespace(job.0, spec.namespace.clone());
         if crate::staging::is_needed(&spec) {
-            self.staging.want(job);
+            self.staging.require(job);
         }
         if !spec.attached.services.is_empty() {
             self.shared.membership.announce(&spec.namespace);
@@ -300,13 +300,13 @@ impl Worker {
             // A task that would have to wait for GPUs held by sandboxes is returned instead, once
             // the leader knows why.
             spec.has_gpus()
-                && gpus.free_for(wanted).is_none()
+                && gpus.select(wanted).is_none()
                 && crate::offers::gpu_piece(&self.shared).is_none_or(|piece| wanted <= piece)
         };
         let may_start = |job: &JobId| {
             let has_failed = self.unrecorded_failures.iter().any(|task| task.job == *job);
             if has_failed
-                || self.staging.holds_back(job)
+                || self.staging.is_waiting(job)
                 || jobs.get(job).is_some_and(lacks_gpu)
                 || lease.is_none() && is_single_instance(jobs, job)
             {

@@ -20,7 +20,7 @@ use crate::borrowed::{ResultSaver, SavedBatch};
 use crate::metrics::{ExpectedMetrics, Watcher};
 use crate::redact::Redactor;
 use crate::staging::{images, secrets, volumes};
-use crate::{UnsandboxedFallback, inputs, launch, outcome, replaced};
+use crate::{UnsandboxedFallback, inputs, launch, outcome, replaced_links};
 
 /// Maximum number of outcomes in one message.
 const FINISHED_BATCH: usize = 4096;
@@ -354,7 +354,7 @@ impl Reports {
             }
             let mut outcome = outcome::collect(task, report, &logs, &expected.unwrap_or_default());
             if shared.config.refuses_memory {
-                outcome::name_refused_memory(&mut outcome);
+                outcome::detect_allocation_failure(&mut outcome);
             }
             if needs_digests {
                 outcome::add_digests(&shared.config, &mut outcome, &logs, spec.is_some());
@@ -410,7 +410,7 @@ impl Reports {
                 CollectedReport::Saved(batch) => self.finish(batch.outcomes, &batch.interrupted),
                 CollectedReport::Metrics(mut metrics) => {
                     for of_job in metrics.chunk_by_mut(|a, b| a.task.job == b.task.job) {
-                        let redactor = Redactor::of(&self.shared.config, of_job[0].task.job);
+                        let redactor = Redactor::for_job(&self.shared.config, of_job[0].task.job);
                         of_job
                             .iter_mut()
                             .for_each(|metric| redactor.0.text(&mut metric.line));
@@ -512,22 +512,23 @@ fn has_disk(config: &crate::Config, task: TaskRef, spec: Option<&JobSpec>) -> bo
 fn clean_up(shared: &WorkerShared, task: TaskRef, spec: Option<&JobSpec>, report: &mut RunReport) {
     let (config, run) = (&shared.config, RunId::task(task));
     let scratch = launch::scratch(&config.data_dir, &run);
-    replaced::keep(&scratch, report);
-    crate::outputs::keep(shared, task, &scratch, report);
+    replaced_links::copy_back(&scratch, report);
+    crate::outputs::save(shared, task, &scratch, report);
     match shared.files.discard(&scratch) {
         Ok(()) => {}
         Err(RuntimeError::Unsupported(why)) => report.add_note(RunNote::ForeignOwner, &why),
         Err(e) => log_removal_failure(&scratch, &e),
     }
-    if let Err(e) = Redactor::of(config, task.job).files(&launch::task_logs(&config.data_dir, task))
+    if let Err(e) =
+        Redactor::for_job(config, task.job).redact_files(&launch::task_logs(&config.data_dir, task))
     {
         report.add_detail(&format!("could not redact secrets from its output: {e}"));
     }
-    secrets::note_refusals(config, task.job.0, &run, report);
+    secrets::note_blocked_connections(config, task.job.0, &run, report);
     crate::staging::bucket_inputs::note_changed(config, task.job, report);
     let mut written = spec
         .iter()
-        .flat_map(|spec| volumes::written(&spec.attached));
+        .flat_map(|spec| volumes::writable_keys(&spec.attached));
     if report.failure().is_none()
         && let Some((_, why)) = written.find_map(|key| volumes::overfull(shared, key))
     {

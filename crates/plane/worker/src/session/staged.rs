@@ -12,70 +12,70 @@ use tokio::sync::mpsc;
 
 use super::Worker;
 use super::services::PendingLink;
-use crate::staging::wants::{DataRequester, PendingRequest};
+use crate::staging::data_requester::{DataRequester, PendingRequest};
 use crate::staging::{self, StagedInputs, volumes};
 
-const AT_ONCE: usize = 8;
-/// For so long tasks fail by what has failed, before it is tried again.
-const FAILURE_HOLDS: Duration = Duration::from_millis(500);
+const REQUESTS_IN_FLIGHT_MAX: usize = 8;
+/// How long a staging failure is cached, failing the job's tasks, before staging is retried.
+const FAILURE_TTL: Duration = Duration::from_millis(500);
 
 enum StagingPhase {
-    Begun,
+    InProgress,
     Ready(StagedInputs),
     Failed(String, Instant),
 }
 
 pub(super) enum StagingEvent {
-    Asked(PendingRequest),
-    Looked,
+    Request(PendingRequest),
+    OffersRefreshed,
     Staged(JobId, Result<StagedInputs, String>),
-    /// The volumes that hold too much, and how long counting took.
-    Counted(BTreeMap<String, (u64, String)>, Duration),
+    /// The volumes over their size limit, and how long measuring took.
+    VolumesMeasured(BTreeMap<String, (u64, String)>, Duration),
 }
 
 pub(super) struct Staging {
     jobs: BTreeMap<JobId, StagingPhase>,
-    /// Jobs that need it and are not ready.
+    /// Jobs that need staging and are not ready.
     unready: BTreeSet<JobId>,
-    asked: BTreeMap<u64, PendingRequest>,
-    last_asked: u64,
-    is_looking: bool,
-    wants: mpsc::Receiver<PendingRequest>,
-    news: (mpsc::Sender<StagingEvent>, mpsc::Receiver<StagingEvent>),
-    /// `None` while volumes are being counted.
-    next_count: Option<Instant>,
+    in_flight: BTreeMap<u64, PendingRequest>,
+    last_request_id: u64,
+    is_refreshing_offers: bool,
+    requests: mpsc::Receiver<PendingRequest>,
+    events: (mpsc::Sender<StagingEvent>, mpsc::Receiver<StagingEvent>),
+    /// `None` while volumes are being measured.
+    next_measurement: Option<Instant>,
     overfull: BTreeMap<String, u64>,
     /// Runs that the worker killed, and why.
-    ended: BTreeMap<RunId, (StopCause, String)>,
+    killed: BTreeMap<RunId, (StopCause, String)>,
 }
 
 impl Staging {
     pub(super) fn new() -> (Self, DataRequester) {
-        let (ask, wants) = mpsc::channel(64);
+        let (sender, requests) = mpsc::channel(64);
         let staging = Self {
             jobs: BTreeMap::new(),
             unready: BTreeSet::new(),
-            asked: BTreeMap::new(),
-            last_asked: 0,
-            is_looking: false,
-            wants,
-            news: mpsc::channel(64),
-            next_count: Some(Instant::now()),
+            in_flight: BTreeMap::new(),
+            last_request_id: 0,
+            is_refreshing_offers: false,
+            requests,
+            events: mpsc::channel(64),
+            next_measurement: Some(Instant::now()),
             overfull: BTreeMap::new(),
-            ended: BTreeMap::new(),
+            killed: BTreeMap::new(),
         };
-        (staging, DataRequester::new(ask))
+        (staging, DataRequester::new(sender))
     }
 
     pub(super) async fn next(&mut self) -> Option<StagingEvent> {
         tokio::select! {
-            Some(asked) = self.wants.recv(), if self.asked.len() < AT_ONCE => Some(StagingEvent::Asked(asked)),
-            news = self.news.1.recv() => news,
+            Some(request) = self.requests.recv(), if self.in_flight.len() < REQUESTS_IN_FLIGHT_MAX => Some(StagingEvent::Request(request)),
+            event = self.events.1.recv() => event,
         }
     }
 
-    /// A job has come, or a new revision of it.
-    pub(super) fn want(&mut self, job: JobId) {
+    /// Marks a new or revised job as needing staging.
+    pub(super) fn require(&mut self, job: JobId) {
         self.unready.insert(job);
     }
 
@@ -84,40 +84,44 @@ impl Staging {
         self.unready.remove(&job);
     }
 
-    pub(super) fn holds_back(&self, job: &JobId) -> bool {
+    pub(super) fn is_waiting(&self, job: &JobId) -> bool {
         self.unready.contains(job) && !matches!(self.jobs.get(job), Some(StagingPhase::Failed(..)))
     }
 
-    pub(super) fn on_given(&mut self, number: u64, answer: Result<DataAnswer, String>) {
-        let _given_up = self.asked.remove(&number).map(|(_, to)| to.send(answer));
+    pub(super) fn on_response(&mut self, number: u64, response: Result<DataAnswer, String>) {
+        // The requester may have stopped waiting.
+        let _ = self
+            .in_flight
+            .remove(&number)
+            .map(|(_, reply)| reply.send(response));
     }
 
-    /// What a new session is asked again.
-    pub(super) fn unanswered(&self) -> impl Iterator<Item = ToControl> {
-        self.asked
+    /// Returns the requests to resend in a new session.
+    pub(super) fn pending_requests(&self) -> impl Iterator<Item = ToControl> {
+        self.in_flight
             .iter()
-            .map(|(number, (want, _))| ToControl::Want(*number, want.clone()))
+            .map(|(number, (request, _))| ToControl::Want(*number, request.clone()))
     }
 
-    /// On a thread that the daemon's end does not wait for.
+    /// Runs `work` on a detached thread, which does not delay shutdown. Returns whether it started.
     fn spawn(&self, work: impl FnOnce() -> StagingEvent + Send + 'static) -> bool {
-        let tell = self.news.0.clone();
+        let sender = self.events.0.clone();
         std::thread::Builder::new()
-            .spawn(move || tell.blocking_send(work()).is_ok())
+            .spawn(move || sender.blocking_send(work()).is_ok())
             .is_ok()
     }
 }
 
 impl Worker {
-    pub(super) fn on_staging(&mut self, news: StagingEvent) {
+    pub(super) fn on_staging(&mut self, event: StagingEvent) {
         let staging = &mut self.staging;
-        match news {
-            StagingEvent::Looked => staging.is_looking = false,
-            StagingEvent::Asked(asked) => {
-                staging.last_asked += 1;
+        match event {
+            StagingEvent::OffersRefreshed => staging.is_refreshing_offers = false,
+            StagingEvent::Request(request) => {
+                staging.last_request_id += 1;
                 self.reports
-                    .push(ToControl::Want(staging.last_asked, asked.0.clone()));
-                staging.asked.insert(staging.last_asked, asked);
+                    .push(ToControl::Want(staging.last_request_id, request.0.clone()));
+                staging.in_flight.insert(staging.last_request_id, request);
             }
             StagingEvent::Staged(job, _) if !self.jobs.contains_key(&job) => {
                 staging::release(&self.shared, job)
@@ -131,14 +135,14 @@ impl Worker {
                     .jobs
                     .insert(job, StagingPhase::Failed(why, Instant::now())),
             ),
-            StagingEvent::Counted(overfull, took) => {
-                staging.next_count = Some(Instant::now() + took * 20);
-                self.end_writers(overfull);
+            StagingEvent::VolumesMeasured(overfull, elapsed) => {
+                staging.next_measurement = Some(Instant::now() + elapsed * 20);
+                self.kill_overfull_writers(overfull);
             }
         }
     }
 
-    /// Begins for the jobs whose tasks wait for it.
+    /// Starts staging for jobs that have queued tasks.
     pub(super) fn stage_jobs(&mut self) {
         for job in self
             .staging
@@ -148,8 +152,8 @@ impl Worker {
             .filter(|job| self.queue.contains(*job))
         {
             match self.staging.jobs.get(&job) {
-                Some(StagingPhase::Begun) => continue,
-                Some(StagingPhase::Failed(_, at)) if at.elapsed() < FAILURE_HOLDS => continue,
+                Some(StagingPhase::InProgress) => continue,
+                Some(StagingPhase::Failed(_, at)) if at.elapsed() < FAILURE_TTL => continue,
                 _ => {}
             }
             let (shared, Some(spec)) = (self.shared.clone(), self.jobs.get(&job).cloned()) else {
@@ -164,12 +168,12 @@ impl Worker {
                 .staging
                 .spawn(move || StagingEvent::Staged(job, stage()))
             {
-                self.staging.jobs.insert(job, StagingPhase::Begun);
+                self.staging.jobs.insert(job, StagingPhase::InProgress);
             }
         }
     }
 
-    /// Adds what was staged, and GPUs. `Busy` while those are taken.
+    /// Adds staged inputs and GPUs to a launch. Returns `Busy` if too few GPUs are free.
     pub(super) fn attach(
         &self,
         task: TaskRef,
@@ -194,7 +198,7 @@ impl Worker {
         match self
             .shared
             .gpus
-            .give(spec.resources_of(task.index).gpu, &mut launch)
+            .assign(spec.resources_of(task.index).gpu, &mut launch)
         {
             Ok(true) => Ok(launch),
             Ok(false) => Err(RuntimeError::Busy(String::new())),
@@ -215,14 +219,14 @@ impl Worker {
     pub(super) fn kill_runs(&mut self, runs: Vec<RunId>, cause: StopCause, why: &str) {
         self.stop_runs(&runs, Millis(0));
         self.staging
-            .ended
+            .killed
             .extend(runs.into_iter().map(|run| (run, (cause, why.to_owned()))));
     }
 
-    /// A run is over, or never began.
+    /// Releases the GPUs of a run that exited or never started, and records why the worker killed it, if it did.
     pub(super) fn detach(&mut self, run: &RunId, report: &mut RunReport) {
         self.shared.gpus.release(run);
-        if let Some((cause, why)) = self.staging.ended.remove(run) {
+        if let Some((cause, why)) = self.staging.killed.remove(run) {
             report.cause = cause;
             report.replace_detail(why);
         }
@@ -233,7 +237,7 @@ impl Worker {
         let mut all = BTreeMap::<String, Vec<RunId>>::new();
         for task in self.queue.running() {
             let spec = self.jobs.get(&task.job).into_iter();
-            for key in spec.flat_map(|spec| volumes::written(&spec.attached)) {
+            for key in spec.flat_map(|spec| volumes::writable_keys(&spec.attached)) {
                 all.entry(key.to_owned())
                     .or_default()
                     .push(RunId::task(task));
@@ -242,18 +246,22 @@ impl Worker {
         all
     }
 
-    pub(super) fn look_at_offers(&mut self) {
-        if !self.staging.is_looking && crate::offers::may_change(&self.shared) {
+    pub(super) fn poll_offers(&mut self) {
+        if !self.staging.is_refreshing_offers && crate::offers::may_change(&self.shared) {
             let shared = self.shared.clone();
-            self.staging.is_looking = self.staging.spawn(move || {
-                crate::offers::look(&shared);
-                StagingEvent::Looked
+            self.staging.is_refreshing_offers = self.staging.spawn(move || {
+                crate::offers::refresh(&shared);
+                StagingEvent::OffersRefreshed
             });
         }
     }
 
-    pub(super) fn count_volumes(&mut self) {
-        if self.staging.next_count.is_none_or(|at| at > Instant::now()) {
+    pub(super) fn measure_volumes(&mut self) {
+        if self
+            .staging
+            .next_measurement
+            .is_none_or(|at| at > Instant::now())
+        {
             return;
         }
         let mut keys = self.shared.table.written_volumes();
@@ -261,30 +269,30 @@ impl Worker {
         if keys.is_empty() {
             return;
         }
-        let (keys, shared, began) = (keys.into_iter(), self.shared.clone(), Instant::now());
+        let (keys, shared, started) = (keys.into_iter(), self.shared.clone(), Instant::now());
         let count = move || {
-            StagingEvent::Counted(
+            StagingEvent::VolumesMeasured(
                 keys.filter_map(|key| volumes::overfull(&shared, &key).map(|found| (key, found)))
                     .collect(),
-                began.elapsed(),
+                started.elapsed(),
             )
         };
         if self.staging.spawn(count) {
-            self.staging.next_count = None;
+            self.staging.next_measurement = None;
         }
     }
 
-    /// Only where one has grown: somebody has to be able to tidy it up.
-    fn end_writers(&mut self, overfull: BTreeMap<String, (u64, String)>) {
+    /// Kills the writers of an overfull volume, but only if it has grown, so that a cleanup task can still run.
+    fn kill_overfull_writers(&mut self, overfull: BTreeMap<String, (u64, String)>) {
         let mut tasks = self.writers();
         // A volume without writers was not counted, so it keeps its last size.
         let written = self.shared.table.written_volumes();
         self.staging.overfull.retain(|key, _| {
             overfull.contains_key(key) || !(tasks.contains_key(key) || written.contains(key))
         });
-        for (key, (taken, why)) in overfull {
-            let before = self.staging.overfull.insert(key.clone(), taken);
-            if before.is_some_and(|before| before < taken) {
+        for (key, (used, why)) in overfull {
+            let before = self.staging.overfull.insert(key.clone(), used);
+            if before.is_some_and(|before| before < used) {
                 let runs = tasks.remove(&key).unwrap_or_default();
                 for id in self.shared.table.writers_of(&key) {
                     self.instances.kill_for_volume(id, why.clone());

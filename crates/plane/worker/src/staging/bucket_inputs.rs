@@ -42,7 +42,7 @@ pub(super) fn stage(
         .as_ref()
         .ok_or("inputs: this node has no --bucket")?;
     let directory = crate::inputs::dir(&config.data_dir, job).join("bucket");
-    std::fs::create_dir_all(&directory).map_err(super::of("inputs"))?;
+    std::fs::create_dir_all(&directory).map_err(super::field_error("inputs"))?;
     let mut allowed = spec
         .resources
         .disk
@@ -76,13 +76,13 @@ pub(super) fn stage(
             let submitted = UNIX_EPOCH + Duration::from_millis(job.0.unix_ms());
             if spec.task_count() > 1 && saved.modified > Some(submitted) {
                 std::fs::write(changed_marker(config, job), &input.key)
-                    .map_err(super::of("inputs"))?;
+                    .map_err(super::field_error("inputs"))?;
             }
             saved.size
         };
-        std::fs::write(size_file, size.to_string()).map_err(super::of("inputs"))?;
+        std::fs::write(size_file, size.to_string()).map_err(super::field_error("inputs"))?;
         allowed = allowed.saturating_sub(size);
-        staged.show(path, &input.at, true);
+        staged.mount(path, &input.at, true);
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use prism_types::{ImageConfig, ResolvedImage};
 
 use crate::session::WorkerShared;
 
-/// Those that are under way, by name.
+/// Pulls in progress, by image name.
 pub(crate) type Pulls = Mutex<BTreeMap<String, Arc<Progress>>>;
 
 fn cache(shared: &WorkerShared) -> ImageCache {
@@ -35,11 +35,11 @@ fn lookup(shared: &WorkerShared, name: &str) -> io::Result<Option<ImageInfo>> {
     }
 }
 
-/// The name with its digest.
-pub(crate) fn resolve(shared: &WorkerShared, name: &str, anew: bool) -> io::Result<String> {
+/// Resolves an image name to a reference pinned by digest.
+pub(crate) fn resolve(shared: &WorkerShared, name: &str, refresh: bool) -> io::Result<String> {
     let digest = match lookup(shared, name)? {
-        Some(here) if !anew => hex(&here),
-        _ => cache(shared).resolve(&Reference::parse(name)?, anew)?,
+        Some(info) if !refresh => hex(&info),
+        _ => cache(shared).resolve(&Reference::parse(name)?, refresh)?,
     };
     Ok(pinned(name, &digest))
 }
@@ -48,11 +48,11 @@ fn pinned(name: &str, digest: &str) -> String {
     format!("{}@sha256:{digest}", name.split('@').next().unwrap_or(name))
 }
 
-/// Resolves a workload's image: a loaded one locally, and a registry's tag always anew.
+/// Resolves a workload's image. A loaded image resolves locally, and a tag is always looked up in its registry.
 pub(crate) fn inspect(shared: &WorkerShared, name: &str) -> io::Result<ResolvedImage> {
     let (local, (digest, config)) = match lookup(shared, name)? {
-        Some(here) if !here.name.starts_with(PULLED_PREFIX) => {
-            (true, (hex(&here), full_config(here)?))
+        Some(info) if !info.name.starts_with(PULLED_PREFIX) => {
+            (true, (hex(&info), full_config(info)?))
         }
         _ => (false, cache(shared).inspect(&Reference::parse(name)?)?),
     };
@@ -72,7 +72,7 @@ fn full_config(loaded: ImageInfo) -> io::Result<ImageConfig> {
     })
 }
 
-/// Gets an image by such a name. It stays while there is a file `holder`.
+/// Pulls an image pinned by digest. It is not evicted while the file `holder` exists.
 pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> io::Result<()> {
     if lookup(shared, name)?.is_some_and(|loaded| !loaded.name.starts_with(PULLED_PREFIX)) {
         return Ok(());
@@ -96,8 +96,8 @@ pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> 
     );
     pulls().remove(&image.name());
     if is_new? {
-        let kept = [digests_in_use(shared), vec![digest.to_owned()]].concat();
-        cache.trim(shared.config.offers.image_cache.0, &kept, &|digest| {
+        let retained = [digests_in_use(shared), vec![digest.to_owned()]].concat();
+        cache.trim(shared.config.offers.image_cache.0, &retained, &|digest| {
             remove_unpacked(shared, digest)
         });
         shared.offers_changed.notify_one();
@@ -126,7 +126,7 @@ pub(crate) fn progress(shared: &WorkerShared) -> Vec<(String, u64, u64)> {
         .collect()
 }
 
-/// Each as `NAME@sha256:DIGEST`.
+/// Lists the pulled images as `NAME@sha256:DIGEST`.
 pub(crate) fn pulled(shared: &WorkerShared) -> impl Iterator<Item = String> {
     cache(shared)
         .list()
@@ -156,7 +156,7 @@ fn digests_in_use(shared: &WorkerShared) -> Vec<String> {
         .collect()
 }
 
-fn found(shared: &WorkerShared, image: &ImageRef) -> Option<ImageInfo> {
+fn image_info(shared: &WorkerShared, image: &ImageRef) -> Option<ImageInfo> {
     match image {
         ImageRef::Named(name) => shared.files.image(name).ok(),
         ImageRef::Host => None,
@@ -170,14 +170,14 @@ pub(crate) fn note_unapplied(
     start: &prism_spec::StartSettings,
     report: &mut prism_types::RunReport,
 ) {
-    if let Some(note) = found(shared, image).and_then(|image| start.unapplied(&image.config)) {
+    if let Some(note) = image_info(shared, image).and_then(|image| start.unapplied(&image.config)) {
         report.add_note(prism_types::RunNote::ImageSettings, &note);
     }
 }
 
-/// A small file of an image, unless the way to it has a link: that would be followed on the host.
+/// Reads a small file from an image. Skips paths with symlinks, which would resolve on the host.
 pub(super) fn read(shared: &WorkerShared, image: &ImageRef, path: &str) -> Option<Vec<u8>> {
-    let mut files = found(shared, image)?
+    let mut files = image_info(shared, image)?
         .layers
         .into_iter()
         .flat_map(std::fs::canonicalize)
@@ -194,16 +194,16 @@ fn hex(image: &ImageInfo) -> String {
 }
 
 pub(crate) fn is_pulled(shared: &WorkerShared, image: &ImageRef) -> bool {
-    found(shared, image).is_some_and(|found| found.name.starts_with(PULLED_PREFIX))
+    image_info(shared, image).is_some_and(|found| found.name.starts_with(PULLED_PREFIX))
 }
 
 /// Removes the image that was loaded under a name, or else those that were pulled under it.
 pub(crate) fn remove(shared: &WorkerShared, name: &str) -> io::Result<()> {
     let (cache, used) = (cache(shared), digests_in_use(shared));
-    let busy = |who| {
+    let busy = |user| {
         Err(io::Error::new(
             io::ErrorKind::ResourceBusy,
-            format!("the image is in use by {who}"),
+            format!("the image is in use by {user}"),
         ))
     };
     if let Some(loaded) = shared
@@ -218,17 +218,18 @@ pub(crate) fn remove(shared: &WorkerShared, name: &str) -> io::Result<()> {
         return shared.files.image_remove(name).map_err(io::Error::other);
     }
     let image = Reference::parse(name)?;
-    let all = cache.digests(&image);
-    if all.iter().any(|digest| used.contains(digest)) {
+    let digests = cache.digests(&image);
+    if digests.iter().any(|digest| used.contains(digest)) {
         return busy("a sandbox or snapshot, or by a workload revision");
     }
-    if all.iter().any(|digest| cache.is_held(digest)) {
+    if digests.iter().any(|digest| cache.is_in_use(digest)) {
         return busy("a job");
     }
     cache.untag(&image);
-    if all.is_empty() {
+    if digests.is_empty() {
         return Err(io::ErrorKind::NotFound.into());
     }
-    all.iter()
+    digests
+        .iter()
         .try_for_each(|digest| cache.remove(digest, &|digest| remove_unpacked(shared, digest)))
 }

@@ -2,6 +2,7 @@
 //! (blocking). `kept/ID` holds its outputs and links to its image and trees until it is removed.
 
 pub(crate) mod bucket_inputs;
+pub(crate) mod data_requester;
 pub(crate) mod directory_keys;
 pub(crate) mod gpus;
 pub(crate) mod host_binds;
@@ -19,7 +20,6 @@ pub(crate) mod volume_files;
 pub(crate) mod volume_inventory;
 pub(crate) mod volume_setup;
 pub(crate) mod volumes;
-pub(crate) mod wants;
 
 use std::io;
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ use secrets::SecretSource;
 
 pub(crate) use ownership::program_owner;
 
-/// What each launch of it gets.
+/// The staged resources that are added to each launch of a job or sandbox.
 #[derive(Debug, Default)]
 pub(crate) struct StagedInputs {
     pub layers: Vec<PathBuf>,
@@ -49,7 +49,7 @@ pub(crate) struct StagedInputs {
 }
 
 impl StagedInputs {
-    fn show(&mut self, path: impl Into<PathBuf>, at: impl Into<PathBuf>, read_only: bool) {
+    fn mount(&mut self, path: impl Into<PathBuf>, at: impl Into<PathBuf>, read_only: bool) {
         self.volumes.push(Volume {
             path: path.into(),
             at: at.into(),
@@ -75,16 +75,16 @@ pub(crate) fn store(config: &Config) -> Store {
     Store(config.cache_dir.join("contents"))
 }
 
-pub(crate) fn kept(config: &Config, owner: Id) -> PathBuf {
+pub(crate) fn owner_dir(config: &Config, owner: Id) -> PathBuf {
     config.data_dir.join("kept").join(owner.to_string())
 }
 
-/// An error with the field of the spec that it is about.
-fn of(field: &str) -> impl Fn(io::Error) -> String {
+/// Returns a function that prefixes an error with its spec field.
+fn field_error(field: &str) -> impl Fn(io::Error) -> String {
     move |e| format!("{field}: {e}")
 }
 
-/// Pulls an image that is named by digest, and keeps it for its owner.
+/// Pulls an image that is pinned by digest, and retains it for `owner`.
 pub(crate) fn fetch_image(
     shared: &WorkerShared,
     owner: Id,
@@ -92,16 +92,16 @@ pub(crate) fn fetch_image(
 ) -> Result<(), String> {
     let config = &shared.config;
     if let (ImageRef::Named(name), Some(_)) = (image, image.digest()) {
-        let pull = || images::pull(shared, name, Some(&kept(config, owner).join("image")));
-        // Another node may have the login, or a way to the registry.
+        let pull = || images::pull(shared, name, Some(&owner_dir(config, owner).join("image")));
+        // Another node may have credentials for the registry, or a route to it.
         pull()
             .or_else(|e| {
                 shared
                     .wants
-                    .ask(prism_protocol::DataRequest::Image(owner))
+                    .call(prism_protocol::DataRequest::Image(owner))
                     .map_or(Err(e), |_| pull())
             })
-            .map_err(of(&format!("image {name}")))?;
+            .map_err(field_error(&format!("image {name}")))?;
     }
     Ok(())
 }
@@ -115,8 +115,8 @@ pub(crate) fn stage(
     staged: &mut StagedInputs,
 ) -> Result<(), String> {
     let config = &shared.config;
-    volumes::require_named(shared, attached).map_err(of("volumes"))?;
-    volumes::stage(config, attached, staged).map_err(of("volumes"))?;
+    volumes::require_named(shared, attached).map_err(field_error("volumes"))?;
+    volumes::stage(config, attached, staged).map_err(field_error("volumes"))?;
     for name in &attached.devices {
         let files = config
             .offers
@@ -125,7 +125,8 @@ pub(crate) fn stage(
             .ok_or_else(|| format!("devices: this node does not offer {name}"))?;
         staged.devices.extend_from_slice(files);
     }
-    secrets::stage(shared, owner, (image, attached, options), source, staged).map_err(of("secrets"))
+    secrets::stage(shared, owner, (image, attached, options), source, staged)
+        .map_err(field_error("secrets"))
 }
 
 pub(crate) fn stage_job(
@@ -143,10 +144,10 @@ pub(crate) fn stage_job(
         return Err("this node's supervisor is too old for image settings; restart prismd while the node is idle".to_owned());
     }
     fetch_image(shared, job.0, &spec.image)?;
-    subpath_guard::admit_job(shared, job, spec).map_err(of("volumes"))?;
+    subpath_guard::admit_job(shared, job, spec).map_err(field_error("volumes"))?;
     stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
     if spec.attached.start.may_change_user() {
-        secrets::share_files(&shared.config, job.0).map_err(of("secrets"))?;
+        secrets::share_files(&shared.config, job.0).map_err(field_error("secrets"))?;
     }
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
     bucket_inputs::stage(&shared.config, job, spec, &mut staged)?;
@@ -154,7 +155,7 @@ pub(crate) fn stage_job(
         resolver::stage_gateway(&shared.config, job.0, &[], &mut staged)?;
     }
     staged.service = service;
-    crate::outputs::note_rule(&shared.config, job, spec).map_err(of("outputs"))?;
+    crate::outputs::save_rule(&shared.config, job, spec).map_err(field_error("outputs"))?;
     Ok(staged)
 }
 
@@ -167,19 +168,19 @@ pub(crate) fn stage_trees(
     staged: &mut StagedInputs,
 ) -> Result<(), String> {
     for tree in &project.trees {
-        let layer = hold(shared, namespace.as_str(), &tree.sha256, Some(owner))
+        let layer = retain_tree(shared, namespace.as_str(), &tree.sha256, Some(owner))
             .and_then(|held| held.layer())
-            .map_err(of(&format!("the directory for {}", tree.at)))?;
+            .map_err(field_error(&format!("the directory for {}", tree.at)))?;
         match tree.at == TASK_DIR {
             true => staged.layers.push(layer),
-            false => staged.show(layer.join("work"), &tree.at, true),
+            false => staged.mount(layer.join("work"), &tree.at, true),
         }
     }
     Ok(())
 }
 
-/// Gets a tree, and keeps it for a job or instance.
-pub(crate) fn hold(
+/// Fetches a tree and retains it for a job or instance.
+pub(crate) fn retain_tree(
     shared: &WorkerShared,
     scope: &str,
     sha256: &str,
@@ -189,7 +190,7 @@ pub(crate) fn hold(
         .scope(scope)?
         .tree(sha256, &shared.wants.peers(scope, None))?;
     owner.map_or(Ok(()), |owner| {
-        tree.hold(&kept(&shared.config, owner).join("trees"))
+        tree.hold(&owner_dir(&shared.config, owner).join("trees"))
     })?;
     Ok(tree)
 }
@@ -199,18 +200,19 @@ pub(crate) fn is_needed(spec: &JobSpec) -> bool {
     spec.needs_staging() || spec.volumes.iter().any(|volume| !volume.read_only)
 }
 
-/// Nothing of a job runs here any more.
+/// Releases a job's resources once it has no tasks on this node.
 pub(crate) fn release(shared: &WorkerShared, job: JobId) {
     let config = &shared.config;
     shared.subpaths.release_job(job);
     shared.membership.leave(job.0);
     secrets::remove(config, job.0);
-    let _mostly_none = std::fs::remove_file(kept(config, job.0).join("image"));
+    // The file usually does not exist.
+    let _ = std::fs::remove_file(owner_dir(config, job.0).join("image"));
 }
 
-/// The work is removed. What stays of it is asked about again.
+/// Deletes the files of removed work. Leftovers are found by a later query to the leader.
 pub(crate) fn forget(shared: &WorkerShared, owner: Id) {
-    let dir = kept(&shared.config, owner);
+    let dir = owner_dir(&shared.config, owner);
     if !dir.exists() {
         return;
     }
@@ -222,7 +224,7 @@ pub(crate) fn forget(shared: &WorkerShared, owner: Id) {
     }
 }
 
-/// Whose things are kept. Not the newest: a volume is made before the leader knows its owner.
+/// Lists the owners of stored files. Skips recent ones, because a volume is created before the leader knows its owner.
 pub(crate) fn owners(config: &Config) -> impl Iterator<Item = Id> {
     entries(&config.data_dir.join("kept"))
         .filter(|(_, dir)| is_older(dir, Duration::from_secs(600)))
@@ -235,21 +237,23 @@ pub(crate) fn is_older(path: &std::path::Path, than: Duration) -> bool {
         .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > than))
 }
 
-/// The leader was asked about some work. One that was put back to an earlier state knows none of the newest, so what that has made stays for a week.
-pub(crate) fn on_answer(shared: &WorkerShared, owner: Id, is_known: bool) {
+/// Handles the leader's response about an owner. A leader restored from a backup does not know
+/// recent work, so the data of unknown owners stays for a week.
+pub(crate) fn on_owner_status(shared: &WorkerShared, owner: Id, is_known: bool) {
     const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
-    let dir = kept(&shared.config, owner);
-    let since = dir.join("unknown");
-    let has_made = || {
+    let dir = owner_dir(&shared.config, owner);
+    let marker = dir.join("unknown");
+    let has_data = || {
         dir.join("files").exists()
             || shared.config.offers.bucket.is_some()
             || volumes::has_written(&shared.config, owner)
     };
     if is_known || !dir.exists() {
-        let _mostly_none = std::fs::remove_file(since);
-    } else if !has_made() || is_older(&since, WEEK) {
+        // The file usually does not exist.
+        let _ = std::fs::remove_file(marker);
+    } else if !has_data() || is_older(&marker, WEEK) {
         forget(shared, owner);
-    } else if std::fs::File::create_new(since).is_ok() {
+    } else if std::fs::File::create_new(marker).is_ok() {
         tracing::warn!(%owner, "the leader has no record of this job or sandbox; keeping its outputs and volumes for a week");
     }
 }

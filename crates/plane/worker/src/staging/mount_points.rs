@@ -10,7 +10,7 @@ use prism_spec::InstanceSpec;
 use prism_types::Id;
 
 use super::volume_files::if_present;
-use super::{StagedInputs, kept};
+use super::{StagedInputs, owner_dir};
 use crate::Config;
 
 /// A mount point, and whether it is a directory.
@@ -53,7 +53,7 @@ pub(crate) fn add_missing(
                 .then(|| (rest.to_owned(), *is_dir))
         }));
         if !missing.is_empty() {
-            let copy = kept(config, owner).join(format!("nested/{index}"));
+            let copy = owner_dir(config, owner).join(format!("nested/{index}"));
             copy_with_points(&volume.path, &copy, &missing).map_err(|e| {
                 format!("cannot create mount points in {}: {e}", volume.at.display())
             })?;

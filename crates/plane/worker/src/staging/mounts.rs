@@ -11,7 +11,7 @@ use prism_types::Id;
 
 use super::ownership::FileOwner;
 use super::volume_files::{mount_source, recreate};
-use super::{StagedInputs, hold, kept};
+use super::{StagedInputs, owner_dir, retain_tree};
 use crate::session::WorkerShared;
 
 pub(crate) fn stage(
@@ -21,18 +21,18 @@ pub(crate) fn stage(
     staged: &mut StagedInputs,
 ) -> Result<(), String> {
     for (index, mount) in spec.mounts.iter().enumerate() {
-        let copy = kept(&shared.config, owner).join(format!("mounts/{index}"));
+        let copy = owner_dir(&shared.config, owner).join(format!("mounts/{index}"));
         let source = match &mount.source {
             ContentSource::Text(text) => write_copy(mount, text.as_bytes(), 0o444, copy),
             ContentSource::Tree { digest, path } => {
-                hold(shared, spec.namespace.as_str(), digest, Some(owner))
+                retain_tree(shared, spec.namespace.as_str(), digest, Some(owner))
                     .and_then(|tree| tree.layer())
                     .and_then(|layer| mount_source(&layer.join("work"), path))
                     .and_then(|source| with_overrides(mount, source, copy))
             }
         };
         let source = source.map_err(|e| format!("cannot mount {}: {e}", mount.at))?;
-        staged.show(source, &mount.at, true);
+        staged.mount(source, &mount.at, true);
     }
     Ok(())
 }

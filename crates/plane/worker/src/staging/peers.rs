@@ -8,7 +8,7 @@ use prism_protocol::{
 };
 use prism_spec::ContentRange;
 
-use super::wants::DataRequester;
+use super::data_requester::DataRequester;
 
 /// Limits the size of a request.
 const OBJECTS_PER_STREAM: usize = 4096;
@@ -39,7 +39,7 @@ impl DataRequester {
                 return Ok(true);
             };
             let request = DataRequest::Fetch(Box::new(objects), history.clone());
-            let (holder, route) = match self.ask(request) {
+            let (holder, route) = match self.call(request) {
                 Ok(DataAnswer::Source(holder, route)) => (holder, route),
                 Err(error) if attempt == 0 => return Err(error),
                 // A source that failed may only have lost its leader.
@@ -84,7 +84,7 @@ struct ContentPeers<'a> {
 impl ContentPeers<'_> {
     fn query(&self, query: ContentQuery) -> io::Result<DataAnswer> {
         let (scope, image) = (self.scope.to_owned(), self.image.map(str::to_owned));
-        self.leader.ask(DataRequest::Content(scope, image, query))
+        self.leader.call(DataRequest::Content(scope, image, query))
     }
 }
 

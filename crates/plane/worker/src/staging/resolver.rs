@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use prism_types::Id;
 use prism_types::service_net::GATEWAY;
 
-use super::{StagedInputs, kept, of};
+use super::{StagedInputs, field_error, owner_dir};
 use crate::Config;
 
 const MOUNT_POINT: &str = "/etc/resolv.conf";
@@ -40,7 +40,7 @@ pub(super) fn stage_relay(
             .append(true)
             .open(file)?
             .write_all(search_lines(search).as_bytes())?;
-        staged.show(file, MOUNT_POINT, true);
+        staged.mount(file, MOUNT_POINT, true);
     }
     Ok(())
 }
@@ -57,11 +57,11 @@ pub(crate) fn stage_gateway(
     }
     let file = match search {
         [] => config.data_dir.join("resolv.conf"),
-        _ => kept(config, owner).join("resolv.conf"),
+        _ => owner_dir(config, owner).join("resolv.conf"),
     };
     let text = format!("nameserver {GATEWAY}\n{}", search_lines(search));
-    write_once(&file, &text).map_err(of(MOUNT_POINT))?;
-    staged.show(file, MOUNT_POINT, true);
+    write_once(&file, &text).map_err(field_error(MOUNT_POINT))?;
+    staged.mount(file, MOUNT_POINT, true);
     Ok(())
 }
 

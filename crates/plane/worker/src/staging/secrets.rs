@@ -17,10 +17,11 @@ use super::ownership::FileOwner;
 use crate::Config;
 use crate::session::WorkerShared;
 
-/// The value of the variable of a secret that stays outside; clients refuse to ask without one.
+/// Placeholder for a secret that stays outside the sandbox. Clients refuse to send a request if the
+/// variable has no value.
 const PLACEHOLDER: &str = "added-by-prism";
-const ROOTS: &str = "/run/prism-roots.pem";
-const ROOTS_VARIABLES: [&str; 7] = [
+const CA_BUNDLE_PATH: &str = "/run/prism-roots.pem";
+const CA_BUNDLE_VARIABLES: [&str; 7] = [
     "AWS_CA_BUNDLE",
     "CURL_CA_BUNDLE",
     "GIT_SSL_CAINFO",
@@ -29,8 +30,8 @@ const ROOTS_VARIABLES: [&str; 7] = [
     "REQUESTS_CA_BUNDLE",
     "SSL_CERT_FILE",
 ];
-const BUNDLE: &str = "etc/ssl/certs/ca-certificates.crt";
-const IN_MEMORY: &str = "/dev/shm";
+const SYSTEM_CA_BUNDLE: &str = "etc/ssl/certs/ca-certificates.crt";
+const SHM_DIR: &str = "/dev/shm";
 
 /// Where the values of secrets come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,19 +51,24 @@ pub(crate) fn are_staged(config: &Config, owner: Id, attached: &Attachments) -> 
 }
 
 /// Adds the destinations that the network rules blocked to the report of a failure.
-pub(crate) fn note_refusals(config: &Config, owner: Id, run: &RunId, report: &mut RunReport) {
-    let places = prism_network::take_refusals(&dir(config, owner), run);
-    if let Some(places) = places.filter(|_| report.failure().is_some()) {
+pub(crate) fn note_blocked_connections(
+    config: &Config,
+    owner: Id,
+    run: &RunId,
+    report: &mut RunReport,
+) {
+    let destinations = prism_network::take_refusals(&dir(config, owner), run);
+    if let Some(destinations) = destinations.filter(|_| report.failure().is_some()) {
         report.add_note(
             RunNote::NetworkBlocked,
-            &format!("{} {places}", MessageMarker::NetworkBlocked),
+            &format!("{} {destinations}", MessageMarker::NetworkBlocked),
         );
     }
 }
 
-/// [`note_refusals`] under the name that the relay has for an instance.
-pub(crate) fn note_instance_refusals(config: &Config, id: InstanceId, report: &mut RunReport) {
-    note_refusals(config, id.0, &RunId::sandbox(id), report);
+/// Calls [`note_blocked_connections`] with the run ID that the relay uses for an instance.
+pub(crate) fn note_instance_blocked(config: &Config, id: InstanceId, report: &mut RunReport) {
+    note_blocked_connections(config, id.0, &RunId::sandbox(id), report);
 }
 
 fn prefix(node: NodeId) -> String {
@@ -70,22 +76,23 @@ fn prefix(node: NodeId) -> String {
 }
 
 pub(crate) fn dir(config: &Config, owner: Id) -> PathBuf {
-    format!("{IN_MEMORY}/{}{owner}", prefix(config.node)).into()
+    format!("{SHM_DIR}/{}{owner}", prefix(config.node)).into()
 }
 
 pub(crate) fn remove(config: &Config, owner: Id) {
-    let _mostly_none = fs::remove_dir_all(dir(config, owner));
+    // The directory usually does not exist.
+    let _ = fs::remove_dir_all(dir(config, owner));
 }
 
-/// Removes those of work that is not among these.
+/// Removes the secrets of owners for which `is_wanted` is false.
 pub(crate) fn keep_only(node: NodeId, is_wanted: impl Fn(Id) -> bool) {
-    for (name, dir) in entries(IN_MEMORY.as_ref()) {
+    for (name, dir) in entries(SHM_DIR.as_ref()) {
         if name
             .strip_prefix(&prefix(node))
             .and_then(|id| id.parse().ok())
             .is_some_and(|owner| !is_wanted(owner))
         {
-            let _gone_already = fs::remove_dir_all(dir);
+            let _ = fs::remove_dir_all(dir);
         }
     }
 }
@@ -97,7 +104,7 @@ pub(crate) fn values(config: &Config, owner: Id) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// A value as a variable or header has it: without the line end of `echo` and of editors, and the mark that Windows puts first.
+/// Reads a secret as text for a variable or header, without trailing newlines or a byte order mark.
 fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
     let text = String::from_utf8(fs::read(dir(config, owner).join("values").join(name))?)
         .ok()
@@ -113,7 +120,7 @@ fn text(config: &Config, owner: Id, name: &str) -> io::Result<String> {
         .to_owned())
 }
 
-/// The variables of what was staged.
+/// Returns the environment variables for the staged secrets.
 pub(crate) fn variables(config: &Config, owner: Id, attached: &Attachments) -> io::Result<Env> {
     let mut env = Env::default();
     for secret in &attached.secrets {
@@ -127,25 +134,26 @@ pub(crate) fn variables(config: &Config, owner: Id, attached: &Attachments) -> i
             .as_ref()
             .is_some_and(|host| host.starts_with("https:"))
         {
-            env.extend(ROOTS_VARIABLES.map(|name| (name, ROOTS)));
+            env.extend(CA_BUNDLE_VARIABLES.map(|name| (name, CA_BUNDLE_PATH)));
         }
     }
     Ok(env)
 }
 
-/// Every user inside may read a secret's file, but for what programs refuse then. On the host its folder guards it.
+/// Returns the mode of a secret file: world-readable, unless programs reject that, as for private
+/// keys. On the host, its directory protects it.
 fn file_mode(at: &str, value: &[u8]) -> u32 {
-    let is_checked = memchr::memmem::find(value, b"PRIVATE KEY--").is_some()
+    let needs_private_mode = memchr::memmem::find(value, b"PRIVATE KEY--").is_some()
         && !value.starts_with(b"{")
         || at.ends_with("pgpass")
         || at.ends_with(".netrc");
-    if !is_checked || at.starts_with("/home/") || owners_are_unmapped() {
+    if !needs_private_mode || at.starts_with("/home/") || owners_are_unmapped() {
         return 0o444;
     }
     0o400
 }
 
-/// Before Linux 6.3 a file in memory cannot be shown to root's runs as their own.
+/// Before Linux 6.3, tmpfs lacks ID-mapped mounts, so sandboxes started by root cannot own its files.
 fn owners_are_unmapped() -> bool {
     let release = rustix::system::uname()
         .release()
@@ -208,7 +216,7 @@ pub(super) fn stage(
         return Ok(());
     }
     let (config, dir) = (&shared.config, dir(&shared.config, owner));
-    make_own(&dir)?;
+    ensure_private_dir(&dir)?;
     let mut settings = Settings {
         allow: attached.network.clone(),
         publish: attached.publish.clone(),
@@ -221,12 +229,12 @@ pub(super) fn stage(
         let value: Vec<u8> = match source {
             SecretSource::Staged => fs::read(dir.join("values").join(&secret.name))?,
             SecretSource::Leader => {
-                let want = DataRequest::Secret(owner, secret.name.clone());
-                shared.wants.ask(want)?.into_bytes().into()
+                let request = DataRequest::Secret(owner, secret.name.clone());
+                shared.wants.call(request)?.into_bytes().into()
             }
         };
         replace(&dir.join("values").join(&secret.name), &value)?;
-        // For masking: tasks that run on may have an earlier value.
+        // Keep every version for redaction, because running tasks may have an earlier value.
         replace(
             &dir.join("given")
                 .join(prism_objects::sha256_of(&value[..])?.0),
@@ -236,7 +244,7 @@ pub(super) fn stage(
             let path = dir.join("files").join(n.to_string());
             replace(&path, &value)?;
             fs::set_permissions(&path, fs::Permissions::from_mode(file_mode(at, &value)))?;
-            staged.show(path, at, true);
+            staged.mount(path, at, true);
         }
         if let Some(((scheme, host), header)) = secret
             .host
@@ -264,24 +272,29 @@ pub(super) fn stage(
         staged.network = Some(dir);
         super::resolver::stage_relay(&files.resolver, &options.dns_search, staged)?;
         if let Some(roots) = files.roots {
-            let own = super::images::read(shared, image, BUNDLE).unwrap_or_default();
-            io::Write::write_all(&mut fs::File::options().append(true).open(&roots)?, &own)?;
+            let image_bundle =
+                super::images::read(shared, image, SYSTEM_CA_BUNDLE).unwrap_or_default();
+            io::Write::write_all(
+                &mut fs::File::options().append(true).open(&roots)?,
+                &image_bundle,
+            )?;
             staged
                 .layers
-                .push(as_system_roots(&roots, &super::kept(config, owner))?);
-            staged.show(roots, ROOTS, true);
+                .push(ca_bundle_layer(&roots, &super::owner_dir(config, owner))?);
+            staged.mount(roots, CA_BUNDLE_PATH, true);
         }
     }
     Ok(())
 }
 
-/// A layer for programs that read no variable. Unlike a mount it lets package managers replace the file.
-fn as_system_roots(roots: &std::path::Path, kept: &std::path::Path) -> io::Result<PathBuf> {
+/// Builds a layer with the system CA bundle, for programs that ignore the variables. Unlike a
+/// mount, a layer lets package managers replace the file.
+fn ca_bundle_layer(roots: &std::path::Path, owner_dir: &std::path::Path) -> io::Result<PathBuf> {
     let pem = fs::read(roots)?;
-    let layer = kept
+    let layer = owner_dir
         .join("roots")
         .join(prism_objects::sha256_of(&pem[..])?.0);
-    let file = layer.join(BUNDLE);
+    let file = layer.join(SYSTEM_CA_BUNDLE);
     if !file.exists() {
         replace(&file, &pem)?;
     }
@@ -294,13 +307,13 @@ fn as_system_roots(roots: &std::path::Path, kept: &std::path::Path) -> io::Resul
     Ok(layer)
 }
 
-/// Anybody can make a folder there first.
-pub(super) fn make_own(dir: &std::path::Path) -> io::Result<()> {
+/// Creates a private directory and verifies its owner and mode, because any user could have created it first.
+pub(super) fn ensure_private_dir(dir: &std::path::Path) -> io::Result<()> {
     private_dir(dir)?;
-    let found = fs::symlink_metadata(dir)?;
-    if !found.is_dir()
-        || found.uid() != rustix::process::geteuid().as_raw()
-        || found.mode() & 0o077 != 0
+    let metadata = fs::symlink_metadata(dir)?;
+    if !metadata.is_dir()
+        || metadata.uid() != rustix::process::geteuid().as_raw()
+        || metadata.mode() & 0o077 != 0
     {
         return Err(io::Error::other(format!(
             "{} must be a directory that only this user can access",

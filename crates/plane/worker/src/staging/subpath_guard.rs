@@ -84,7 +84,7 @@ pub(super) fn admit_job(shared: &WorkerShared, job: JobId, spec: &JobSpec) -> io
     if written.is_empty() {
         return Ok(());
     }
-    let dir = super::kept(&shared.config, job.0);
+    let dir = super::owner_dir(&shared.config, job.0);
     prism_fs::private_dir(&dir)?;
     prism_fs::replace(&dir.join(WRITTEN_FILE), &serde_json::to_vec(&written)?)?;
     shared.subpaths.staged_jobs.lock().insert(job);
@@ -137,7 +137,7 @@ fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option
     let mut jobs = shared.subpaths.staged_jobs.lock().clone();
     jobs.extend(shared.live.lock().iter().map(|task| task.job));
     for job in jobs {
-        let path = super::kept(&shared.config, job.0).join(WRITTEN_FILE);
+        let path = super::owner_dir(&shared.config, job.0).join(WRITTEN_FILE);
         if let Some(bytes) = if_present(fs::read(path))?
             && !serde_json::from_slice::<VolumeKeys>(&bytes)?.is_disjoint(mounted)
         {

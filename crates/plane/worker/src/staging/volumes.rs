@@ -24,7 +24,7 @@ fn owner_of(key: &str) -> Option<Id> {
     key.split('.').nth(2)?.parse().ok()
 }
 
-/// One that is kept outlives a node that is there for one run.
+/// Returns a volume's directory. Persistent volumes are in the cache directory, which outlives a single-run node.
 pub(super) fn dir(config: &Config, key: &str) -> io::Result<PathBuf> {
     if key.contains('/') || !prism_spec::is_beneath(key) {
         return Err(io::ErrorKind::InvalidData.into());
@@ -46,7 +46,7 @@ fn size(config: &Config, key: &str) -> Option<Bytes> {
 pub(crate) fn list(config: &Config) -> std::collections::BTreeMap<String, Bytes> {
     let all = [&config.cache_dir, &config.data_dir]
         .into_iter()
-        .flat_map(|top| entries(&top.join("volumes")));
+        .flat_map(|root| entries(&root.join("volumes")));
     all.filter(|(key, _)| !is_missing(config, key))
         .filter_map(|(key, _)| size(config, &key).map(|size| (key, size)))
         .collect()
@@ -78,17 +78,17 @@ pub(super) fn require_named(shared: &WorkerShared, attached: &Attachments) -> io
         .map_or(Ok(()), |key| Err(vanished(shared, key)))
 }
 
-/// Makes one, or gives it another size.
+/// Creates or resizes a managed volume.
 pub(crate) fn create(shared: &WorkerShared, key: &str, size: Bytes) -> io::Result<()> {
     let dir = dir(&shared.config, key)?;
     owner_of(key).map_or(Ok(()), |owner| {
-        private_dir(&super::kept(&shared.config, owner))
+        private_dir(&super::owner_dir(&shared.config, owner))
     })?;
     if is_missing(&shared.config, key) {
         if volume_inventory::is_reported(shared, key) {
             return Err(vanished(shared, key));
         }
-        // What a removal that broke off has left.
+        // Clear what an interrupted removal left behind.
         shared.files.discard(&dir).map_err(io::Error::other)?;
         private_dir(&dir.join("data"))?;
         fs::set_permissions(dir.join("data"), fs::Permissions::from_mode(0o777))?;
@@ -143,7 +143,7 @@ pub(super) fn remove_owned(shared: &WorkerShared, owner: Id) -> io::Result<()> {
         .try_for_each(|key| remove(shared, key))
 }
 
-/// Whether there is anything in a volume of some work's own.
+/// Whether any volume that belongs to `owner` contains files.
 pub(super) fn has_written(config: &Config, owner: Id) -> bool {
     let mut all = entries(&config.data_dir.join("volumes"));
     all.any(|(key, dir)| {
@@ -151,15 +151,15 @@ pub(super) fn has_written(config: &Config, owner: Id) -> bool {
     })
 }
 
-pub(crate) fn taken(shared: &WorkerShared, key: &str) -> u64 {
+pub(crate) fn used_bytes(shared: &WorkerShared, key: &str) -> u64 {
     dir(&shared.config, key)
         .ok()
         .and_then(|dir| shared.files.dir_usage(&dir.join("data")).ok())
         .unwrap_or(0)
 }
 
-/// The keys of the managed volumes that something may write to.
-pub(crate) fn written(attached: &Attachments) -> impl Iterator<Item = &str> {
+/// Returns the keys of the managed volumes that are mounted writable.
+pub(crate) fn writable_keys(attached: &Attachments) -> impl Iterator<Item = &str> {
     attached
         .volumes
         .iter()
@@ -167,11 +167,11 @@ pub(crate) fn written(attached: &Attachments) -> impl Iterator<Item = &str> {
         .filter_map(|volume| volume.managed.as_deref())
 }
 
-/// What one holds and a sentence about it, if that is more than its size.
+/// Returns a volume's usage and an error message if it exceeds its size.
 pub(crate) fn overfull(shared: &WorkerShared, key: &str) -> Option<(u64, String)> {
     let size = size(&shared.config, key).filter(|size| size.0 > 0)?;
-    let (taken, name) = (taken(shared, key), key.split('.').nth(1)?);
-    (taken > size.0).then(|| (taken, format!("volume {name} exceeds its size of {size}")))
+    let (used, name) = (used_bytes(shared, key), key.split('.').nth(1)?);
+    (used > size.0).then(|| (used, format!("volume {name} exceeds its size of {size}")))
 }
 
 /// Creates and mounts the volumes for the image's `VOLUME` paths, limited to `resources.disk`.
@@ -194,7 +194,7 @@ pub(crate) fn stage_image_volumes(
             create(shared, &key, limit)?;
             shared.volume_created.notify_one();
         }
-        staged.show(dir(&shared.config, &key)?.join("data"), at, false);
+        staged.mount(dir(&shared.config, &key)?.join("data"), at, false);
     }
     Ok(())
 }
@@ -258,7 +258,7 @@ pub(super) fn stage(
         ));
     }
     for volume in &attached.paths {
-        staged.show(&volume.path, &volume.at, volume.read_only);
+        staged.mount(&volume.path, &volume.at, volume.read_only);
     }
     for volume in &attached.volumes {
         let (path, read_only) = match &volume.managed {
@@ -280,7 +280,7 @@ pub(super) fn stage(
             mount_source(&path, subpath)
                 .map_err(|e| io::Error::other(format!("{}: subpath {e}", volume.name)))?
         };
-        staged.show(
+        staged.mount(
             path,
             &volume.at,
             read_only || volume.read_only == Some(true),

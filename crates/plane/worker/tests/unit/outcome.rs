@@ -4,13 +4,13 @@ use std::fs;
 
 use prism_diagnostics::error_summary::find_error_line;
 use prism_types::{ExitStatus, JobId, RunReport, StopCause, TaskRef, TimeMs};
-use prism_worker::internals::{ExpectedMetrics, TAIL_MAX, collect, last_words};
+use prism_worker::internals::{ExpectedMetrics, TAIL_MAX, collect, output_tail};
 
 #[test]
 fn ansi_colours_are_stripped() {
     let stderr =
         b"\x1b[31mcannot reach the licence\n\x1b[0m\n\x1b[1;31m\xe2\x95\xb5\x1b[0m\x1b[0m\n";
-    let tail = last_words(stderr);
+    let tail = output_tail(stderr);
     assert_eq!(tail, "cannot reach the licence\n\n\u{2575}\n");
     assert_eq!(find_error_line(&tail), "cannot reach the licence");
 }
@@ -74,7 +74,7 @@ fn the_first_compiler_error_survives_long_output() {
     let error = "a.cpp:5:7: error: no match for ‘operator<’";
     let note = "a.h:9:1: note: no known conversion from ‘A’ to ‘B’\n";
     let stderr = format!("a.cpp: In function ‘f’:\n{error}\n{}", note.repeat(500));
-    let tail = last_words(stderr.as_bytes());
+    let tail = output_tail(stderr.as_bytes());
     assert_eq!(find_error_line(&tail), error);
     assert!(tail.len() <= TAIL_MAX && tail.ends_with(note), "{tail}");
 }
@@ -85,7 +85,7 @@ fn a_subprocess_error_survives_a_long_traceback() {
     let frames = "  File \"a.py\", line 2, in f\n    f()\n".repeat(200);
     let last = "subprocess.CalledProcessError: Command 'ls' returned 2.";
     let stderr = format!("{error}\nTraceback (most recent call last):\n{frames}{last}\n");
-    let tail = last_words(stderr.as_bytes());
+    let tail = output_tail(stderr.as_bytes());
     assert_eq!(find_error_line(&tail), error);
     assert!(tail.ends_with(&format!("{last}\n")), "{tail}");
 }

@@ -4,7 +4,7 @@ use prism_protocol::Stream;
 use prism_worker::internals::Redactor;
 
 #[test]
-fn a_secret_is_hidden_wherever_writes_and_reads_cut_it() {
+fn a_secret_is_redacted_across_chunk_boundaries() {
     let (dir, redactor) = (
         tempfile::tempdir().unwrap(),
         Redactor(prism_agent_host::SecretMask::new(vec![

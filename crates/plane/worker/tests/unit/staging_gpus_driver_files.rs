@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
-use prism_worker::internals::{DRIVER, find};
+use prism_worker::internals::{DRIVER_DIR, find};
 
 fn write(root: &Path, name: &str, content: &str) {
     let path = root.join(name);
@@ -14,7 +14,7 @@ fn write(root: &Path, name: &str, content: &str) {
 }
 
 fn assert_found(root: &Path, expected: &[&str]) {
-    let expected = expected.iter().map(|at| Path::new(DRIVER).join(at));
+    let expected = expected.iter().map(|at| Path::new(DRIVER_DIR).join(at));
     assert_eq!(
         Vec::from_iter(find(root).into_keys()),
         Vec::from_iter(expected)

@@ -1,10 +1,10 @@
 //! Fragments of other programs' error messages that identify a missing resource.
 
-/// What Python says of a package that is not there.
+/// Python's message for a missing package.
 pub const NO_MODULE: &str = "No module named";
 
-/// What Node and PHP say of a library that is not there, and the folder in which a project has them.
-pub const IN_PROJECT: &[(&[&str], &str)] = &[
+/// Node and PHP messages for a missing library, each with the project directory that holds libraries.
+pub const MISSING_PROJECT_LIBRARY: &[(&[&str], &str)] = &[
     (
         &[
             "Cannot find module",
@@ -16,8 +16,8 @@ pub const IN_PROJECT: &[(&[&str], &str)] = &[
     (&["vendor/autoload.php"], "vendor"),
 ];
 
-/// What Python, R, Julia, Ruby and Perl say of a package that is not there.
-pub const MISSING: &[&str] = &[
+/// Python, R, Julia, Ruby and Perl messages for a missing package.
+pub const MISSING_PACKAGE: &[&str] = &[
     NO_MODULE,
     "there is no package called",
     "not found in current path",
@@ -25,20 +25,20 @@ pub const MISSING: &[&str] = &[
     "in @INC",
 ];
 
-pub use prism_diagnostics::error_summary::NO_MEMORY;
+pub use prism_diagnostics::error_summary::ALLOCATION_ERRORS;
 
-/// What Python, ssh and gpg say of a socket whose path has more than 107 bytes.
-pub const NO_SOCKET: &[&str] = &[
+/// Python, ssh and gpg messages for a socket path longer than 107 bytes.
+pub const SOCKET_PATH_TOO_LONG: &[&str] = &[
     "AF_UNIX path too long",
     "too long for Unix domain socket",
     "No agent running",
     "can't connect to the agent",
 ];
 
-/// What sanitizers say that could not reserve their addresses.
-pub const NO_SHADOW: &[&str] = &["ReserveShadowMemoryRange", "Sanitizer failed to allocate"];
+/// Sanitizer messages for a failure to reserve shadow memory.
+pub const NO_SHADOW_MEMORY: &[&str] = &["ReserveShadowMemoryRange", "Sanitizer failed to allocate"];
 
-/// What programs say that were refused a thread.
+/// Messages for a failure to create a thread.
 pub const NO_THREAD: &[&str] = &[
     "can't start new thread",
     "pthread_create",
@@ -47,7 +47,7 @@ pub const NO_THREAD: &[&str] = &[
     "Thread creation failed",
 ];
 
-/// What shells and Python say that were refused a process.
+/// Shell and Python messages for a failed fork.
 pub const NO_PROCESS: &[&str] = &[
     "Cannot fork",
     "fork: retry",
@@ -55,7 +55,7 @@ pub const NO_PROCESS: &[&str] = &[
     "BlockingIOError",
 ];
 
-/// What programs say that found no network.
+/// Messages for an unreachable network or host.
 pub const NO_NETWORK: &[&str] = &[
     "Failed to connect",
     "ECONNREFUSED",
@@ -72,15 +72,15 @@ pub const NO_NETWORK: &[&str] = &[
     "Network is unreachable",
 ];
 
-/// What programs say that may not give files away.
-pub const NO_OWNERS: &[&str] = &[
+/// Messages for a failed `chown`.
+pub const CHOWN_FAILED: &[&str] = &[
     "Cannot change ownership to uid",
     "changing ownership of",
     "lchown",
     "failed to preserve ownership",
 ];
 
-/// What programs say of a variable that is not there.
+/// Messages for an unset environment variable.
 pub const NO_VARIABLE: &[&str] = &[
     "KeyError",
     "unbound variable",
@@ -88,14 +88,14 @@ pub const NO_VARIABLE: &[&str] = &[
     "nvironment variable",
 ];
 
-pub fn says(message: &str, one_of: &[&str]) -> bool {
-    one_of.iter().any(|said| message.contains(said))
+pub fn contains_any(message: &str, patterns: &[&str]) -> bool {
+    patterns.iter().any(|pattern| message.contains(pattern))
 }
 
-/// The program that Prism or a shell did not find.
-pub fn not_found(message: &str) -> Option<&str> {
+/// Extracts the program name from a "not found" message of Prism or a shell.
+pub fn missing_program(message: &str) -> Option<&str> {
     if let Some(rest) = prism_types::MessageMarker::ProgramNotFound.after(message) {
-        // It may be what a link leads to, or what a script's first line names.
+        // The missing program may be a symlink's target or a script's interpreter.
         let name = rest.split(';').next()?.split(", which ").next()?;
         return name.rsplit(" is a link to ").next();
     }
@@ -110,9 +110,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_java_that_was_refused_memory_is_known_by_either_of_its_outputs() {
+    fn both_java_out_of_memory_messages_are_recognized() {
         let warning = "OpenJDK 64-Bit Server VM warning: INFO: os::commit_memory(0x00007e798c000000, 966367641600, 0) failed; error='Not enough space' (errno=12)";
         let report = "# There is insufficient memory for the Java Runtime Environment to continue.";
-        assert!([warning, report].iter().all(|said| says(said, NO_MEMORY)));
+        assert!(
+            [warning, report]
+                .iter()
+                .all(|message| contains_any(message, ALLOCATION_ERRORS))
+        );
     }
 }

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use crate::missing_files::ends_path;
 use crate::output::text::quoted;
 
-/// Whether a sandbox has that path of the machine.
-fn is_in_sandboxes(path: &Path) -> bool {
-    let seen = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
-    seen.iter().any(|top| path.starts_with(top))
+/// Whether this host path is visible in sandboxes.
+fn is_visible_in_sandbox(path: &Path) -> bool {
+    let visible = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
+    visible.iter().any(|prefix| path.starts_with(prefix))
 }
 
-/// Where `ldconfig` has found a library that a task did not.
-pub fn library_folder(message: &str) -> Option<String> {
+/// Looks up the directory of a task's missing library in the host's `ldconfig` cache.
+pub fn library_dir(message: &str) -> Option<String> {
     let (before, _) = message.split_once(": cannot open shared object file")?;
     let name = before.rsplit(ends_path).next()?;
     let cache = std::fs::read("/etc/ld.so.cache").ok()?;
@@ -21,12 +21,12 @@ pub fn library_folder(message: &str) -> Option<String> {
         .split(|byte| *byte == 0)
         .filter_map(|text| std::str::from_utf8(text).ok())
         .map(Path::new);
-    let found =
-        paths.find(|path| path.is_absolute() && path.ends_with(name) && !is_in_sandboxes(path))?;
+    let found = paths
+        .find(|path| path.is_absolute() && path.ends_with(name) && !is_visible_in_sandbox(path))?;
     Some(found.parent()?.to_str()?.to_owned())
 }
 
-/// The program that a script's first line names.
+/// Returns the interpreter from a script's shebang line.
 fn interpreter(script: &Path) -> Option<PathBuf> {
     let mut first = Vec::new();
     let file = std::fs::File::open(script).ok()?;
@@ -35,16 +35,17 @@ fn interpreter(script: &Path) -> Option<PathBuf> {
     line.split_whitespace().next().map(PathBuf::from)
 }
 
-/// How tasks come by a program of this machine.
-pub fn shown_to_tasks(program: &Path) -> String {
+/// Returns a hint on how to make a host program available to tasks.
+pub fn mount_hint(program: &Path) -> String {
     let shown = program.display();
-    // Each may be a link: pipx makes them to its programs, and the Python of a virtual environment is one to that of uv, pyenv or conda.
+    // Either may be a symlink: pipx links its programs, and a virtual environment's Python links to
+    // one from uv, pyenv or conda.
     let needed = [Some(program.to_owned()), interpreter(program)];
     let needed = needed.into_iter().flatten();
     let needed = needed.flat_map(|path| [Some(path.clone()), path.canonicalize().ok()]);
     let mut volumes = Vec::new();
-    for path in needed.flatten().filter(|path| !is_in_sandboxes(path)) {
-        let volume = volume_with(&path);
+    for path in needed.flatten().filter(|path| !is_visible_in_sandbox(path)) {
+        let volume = volume_flag(&path);
         if !volumes.contains(&volume) {
             volumes.push(volume);
         }
@@ -53,21 +54,24 @@ pub fn shown_to_tasks(program: &Path) -> String {
         return format!("{shown} is not on the task's PATH: use its full path, or pass --env PATH");
     }
     let volumes = volumes.join(" ");
-    let top = program.ancestors().nth(2).filter(|top| {
-        program.starts_with(top.join("bin")) && volumes.contains(&format!("{}:ro", top.display()))
+    let prefix = program.ancestors().nth(2).filter(|prefix| {
+        program.starts_with(prefix.join("bin"))
+            && volumes.contains(&format!("{}:ro", prefix.display()))
     });
-    let top = top.filter(|top| !top.ends_with(".local")).or(program
-        .parent()
-        .filter(|bin| bin.ends_with("bin") && !program.is_symlink()));
-    let field = top.map_or(String::new(), |top| {
-        let name = if top.join("bin/python").exists() {
+    let prefix = prefix
+        .filter(|prefix| !prefix.ends_with(".local"))
+        .or(program
+            .parent()
+            .filter(|bin| bin.ends_with("bin") && !program.is_symlink()));
+    let field = prefix.map_or(String::new(), |prefix| {
+        let name = if prefix.join("bin/python").exists() {
             "python"
         } else {
             "environments"
         };
         format!(
             "; `{name}: {}` in a job file makes it available on any node",
-            top.display()
+            prefix.display()
         )
     });
     format!(
@@ -75,12 +79,15 @@ pub fn shown_to_tasks(program: &Path) -> String {
     )
 }
 
-/// The flag that shows a program to tasks.
-fn volume_with(program: &Path) -> String {
-    // What is in a `bin` needs what is beside that, unless it is a whole home.
-    let beside = ["etc", "lib", "lib64", "libexec", "share"];
+/// Returns the `--volume` flag that makes a program visible to tasks.
+fn volume_flag(program: &Path) -> String {
+    // A program in `bin` needs its whole installation prefix, unless that is the home directory.
+    let siblings = ["etc", "lib", "lib64", "libexec", "share"];
     let is_in_prefix = |bin: &&Path| {
-        bin.ends_with("bin") && beside.iter().any(|name| bin.with_file_name(name).is_dir())
+        bin.ends_with("bin")
+            && siblings
+                .iter()
+                .any(|name| bin.with_file_name(name).is_dir())
     };
     let prefix = program
         .parent()
@@ -91,14 +98,14 @@ fn volume_with(program: &Path) -> String {
     format!("--volume {}", quoted(&format!("{folder}:{folder}:ro")))
 }
 
-/// The folders outside a virtual environment that it takes packages from: by path files, and as pip and uv note them (PEP 610).
+/// Returns the source directories of a virtual environment's editable packages, from `.pth` files and PEP 610 records.
 pub fn editable_sources(environment: &Path) -> Vec<String> {
     let entries = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let installed =
-        entries(environment.join("lib")).flat_map(|of| entries(of.path().join("site-packages")));
+    let installed = entries(environment.join("lib"))
+        .flat_map(|version_dir| entries(version_dir.path().join("site-packages")));
     let mut found = Vec::new();
     for path in installed.map(|entry| entry.path()) {
-        if path.extension().is_some_and(|ending| ending == "pth") {
+        if path.extension().is_some_and(|extension| extension == "pth") {
             let text = std::fs::read_to_string(&path).unwrap_or_default();
             found.extend(
                 text.lines()
@@ -106,61 +113,61 @@ pub fn editable_sources(environment: &Path) -> Vec<String> {
                     .map(str::to_owned),
             );
         } else if let Ok(text) = std::fs::read(path.join("direct_url.json")) {
-            let noted: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
-            let url = noted["url"]
+            let record: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+            let url = record["url"]
                 .as_str()
-                .filter(|_| noted["dir_info"]["editable"] == true);
+                .filter(|_| record["dir_info"]["editable"] == true);
             found.extend(
                 url.and_then(|url| url.strip_prefix("file://"))
                     .map(str::to_owned),
             );
         }
     }
-    // A project that has the environment in it cannot be a volume beside that.
+    // Sort a project that contains the environment last, because the two cannot be mounted together.
     found.sort_by_key(|source| environment.starts_with(source));
-    found.retain(|source| Path::new(source).is_dir() && !is_in_sandboxes(Path::new(source)));
+    found.retain(|source| Path::new(source).is_dir() && !is_visible_in_sandbox(Path::new(source)));
     found
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::error_patterns::not_found;
-    use super::super::shell::of_shell;
+    use super::super::error_patterns::missing_program;
+    use super::super::shell::find_in_path;
     use super::*;
 
     #[test]
-    fn a_program_of_the_shell_is_named_with_the_volume_that_brings_it() {
+    fn the_hint_mounts_a_host_programs_prefix() {
         let venv = tempfile::tempdir().unwrap();
         let bin = venv.path().join("bin");
         std::fs::create_dir(&bin).unwrap();
         std::fs::create_dir(venv.path().join("lib")).unwrap();
         std::fs::write(bin.join("tool"), "").unwrap();
-        for said in [
+        for message in [
             "program not found: tool; x",
             "sh: 1: tool: not found",
             "a.sh: line 2: tool: command not found",
         ] {
-            let program = of_shell(not_found(said).unwrap(), bin.as_os_str()).unwrap();
+            let program = find_in_path(missing_program(message).unwrap(), bin.as_os_str()).unwrap();
             assert!(
-                shown_to_tasks(&program)
+                mount_hint(&program)
                     .contains(&format!("--volume {0}:{0}:ro", venv.path().display()))
             );
         }
     }
 
     #[test]
-    fn so_is_the_installation_that_an_environment_links_to() {
+    fn the_hint_also_mounts_a_linked_installation() {
         let root = tempfile::tempdir().unwrap();
         let at = |path: &str| root.path().canonicalize().unwrap().join(path);
-        for folder in ["venv/bin", "venv/lib", "base/bin", "base/lib"] {
-            std::fs::create_dir_all(at(folder)).unwrap();
+        for dir in ["venv/bin", "venv/lib", "base/bin", "base/lib"] {
+            std::fs::create_dir_all(at(dir)).unwrap();
         }
         std::fs::write(at("base/bin/python"), "").unwrap();
         std::os::unix::fs::symlink(at("base/bin/python"), at("venv/bin/python")).unwrap();
-        let told = shown_to_tasks(&at("venv/bin/python"));
+        let hint = mount_hint(&at("venv/bin/python"));
         for needed in ["venv", "base"] {
             let volume = format!("--volume {0}:{0}:ro", at(needed).display());
-            assert!(told.contains(&volume), "{told}");
+            assert!(hint.contains(&volume), "{hint}");
         }
     }
 }

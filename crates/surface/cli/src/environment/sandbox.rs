@@ -7,34 +7,36 @@ use prism_sandbox::IDS_PER_SLOT;
 use prism_spec::{ImageRef, JobSpec};
 use prism_types::MessageMarker;
 
-use super::error_patterns::{MISSING, NO_MODULE, NO_NETWORK, NO_OWNERS, not_found, says};
-use super::installed::{editable_sources, library_folder, shown_to_tasks};
-use super::shell::of_shell;
+use super::error_patterns::{
+    CHOWN_FAILED, MISSING_PACKAGE, NO_MODULE, NO_NETWORK, contains_any, missing_program,
+};
+use super::installed::{editable_sources, library_dir, mount_hint};
+use super::shell::find_in_path;
 use crate::missing_files::{NO_FILE, ends_path};
 use crate::output::CliOutput;
 use crate::output::text::quoted;
 use crate::volumes;
 
-/// What only a sandbox lacks.
-pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
-    let said = |list| message.is_some_and(|message| says(message, list));
-    if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
+/// Prints the hints that apply only to sandboxed tasks.
+pub fn print_sandbox_hints(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
+    let mentions = |list| message.is_some_and(|message| contains_any(message, list));
+    if mentions(CHOWN_FAILED) && !rustix::process::geteuid().is_root() {
         out.note("tasks cannot change file owners because this account can map only one user ID: use tar --no-same-owner, cp --no-preserve=ownership or rsync --no-o --no-g, or follow the advice on users in `prismctl doctor`");
     }
-    if said(&["Permission denied"])
-        && let Some((path, id)) = of_a_stranger(spec)
+    if mentions(&["Permission denied"])
+        && let Some((path, id)) = unmapped_volume_owner(spec)
     {
         out.note(&format!(
             "{path} belongs to ID {id}, and sandboxes started by root do not map IDs of {IDS_PER_SLOT} and above: run as the owner, or with --isolation none"
         ));
     }
-    if said(&["Read-only file system"]) && spec.image == ImageRef::Host {
+    if mentions(&["Read-only file system"]) && spec.image == ImageRef::Host {
         out.note("tasks cannot write to /usr or to read-only volumes: mount an output directory with --volume DIR and use its relative path");
     }
-    if said(NO_NETWORK) && !spec.attached.has_network() {
+    if mentions(NO_NETWORK) && !spec.attached.has_network() {
         out.note("tasks have no network access by default: add --network internet (`network` in a job file), or use --isolation none");
     }
-    if said(NO_NETWORK) && said(&["localhost", "127.0.0.1"]) {
+    if mentions(NO_NETWORK) && mentions(&["localhost", "127.0.0.1"]) {
         out.note("localhost is the task itself; to reach the host, connect to host.prism.internal and add --network host.prism.internal:PORT");
     }
     if let Some(device) = message.and_then(device) {
@@ -42,24 +44,24 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
             "tasks cannot access host devices such as {device} by default: add --gpu 1 or --device, or use --isolation none"
         ));
     }
-    if spec.has_project() && said(&["not a git repository", "InvalidGitRepositoryError"]) {
+    if spec.has_project() && mentions(&["not a git repository", "InvalidGitRepositoryError"]) {
         out.note("project uploads skip .git: list it in `files`, or pass the commit with --env");
     }
     if spec.has_project()
-        && said(&[NO_MODULE])
+        && mentions(&[NO_MODULE])
         && std::env::var_os("PYTHONPATH").is_some()
         && !spec.env.contains_key("PYTHONPATH")
     {
         return out.note("tasks do not inherit this shell's PYTHONPATH: add --env PYTHONPATH");
     }
     if spec.image == ImageRef::Host {
-        note_of_host(spec, message, out);
+        print_host_hints(spec, message, out);
     }
 }
 
-/// What the machine has, and a task on its `/usr` does not.
-fn note_of_host(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
-    let said = |list| message.is_some_and(|message| says(message, list));
+/// Prints hints for host files that a task on the host's `/usr` cannot see.
+fn print_host_hints(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
+    let mentions = |list| message.is_some_and(|message| contains_any(message, list));
     if let Some(python) = spec
         .env
         .get("VIRTUAL_ENV")
@@ -71,41 +73,42 @@ fn note_of_host(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
                     && Path::new(bin).join("python3").exists()
             })
         })
-        .filter(|_| said(&[NO_MODULE]))
+        .filter(|_| mentions(&[NO_MODULE]))
     {
-        let own = if spec.has_project() {
+        let project_hint = if spec.has_project() {
             ""
         } else {
             "; to include your own modules, set `project: .`"
         };
         return out.note(&format!(
-            "the task uses the Python in {python}: install the package there, or select another environment with `python: NAME` (--python){own}"
+            "the task uses the Python in {python}: install the package there, or select another environment with `python: NAME` (--python){project_hint}"
         ));
     }
     let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"]
         .into_iter()
         .filter_map(|name| std::env::var(name).ok())
         .find(|path| !path.is_empty());
-    let of_shown = message.and_then(|message| hint_of_shown(spec, message));
-    if let Some(hint) = of_shown
+    let for_volume = message.and_then(|message| mounted_volume_hint(spec, message));
+    if let Some(hint) = for_volume
         .or_else(|| hint(message?, activated.as_deref()))
-        .or_else(|| looked_for(spec, message?))
+        .or_else(|| missing_program_hint(spec, message?))
     {
         out.note(&hint);
     }
 }
 
-/// What a task did not find though a volume should have it: what a link there leads to, or the source of an editable package.
-fn hint_of_shown(spec: &JobSpec, message: &str) -> Option<String> {
-    if let Some(why) = unseen(message).and_then(|path| volumes::missed(spec, Path::new("/"), path))
+/// Returns a hint for something missing despite a mounted volume: a symlink's target, or an editable package's source.
+fn mounted_volume_hint(spec: &JobSpec, message: &str) -> Option<String> {
+    if let Some(why) = hidden_host_path(message)
+        .and_then(|path| volumes::explain_missing_path(spec, Path::new("/"), path))
     {
         return Some(why);
     }
     if !message.contains(NO_MODULE) {
         return None;
     }
-    let mut shown = spec.volumes.iter().map(|volume| Path::new(&volume.path));
-    let environment = shown.find(|path| path.join("pyvenv.cfg").is_file())?;
+    let mut mounted = spec.volumes.iter().map(|volume| Path::new(&volume.path));
+    let environment = mounted.find(|path| path.join("pyvenv.cfg").is_file())?;
     let mut sources = editable_sources(environment).into_iter();
     Some(
         match sources.find(|source| {
@@ -127,9 +130,9 @@ fn hint_of_shown(spec: &JobSpec, message: &str) -> Option<String> {
     )
 }
 
-/// Of a program that this shell does not have either.
-fn looked_for(spec: &JobSpec, message: &str) -> Option<String> {
-    let name = not_found(message).filter(|name| {
+/// Returns a hint for a program that is missing from this shell too.
+fn missing_program_hint(spec: &JobSpec, message: &str) -> Option<String> {
+    let name = missing_program(message).filter(|name| {
         !name.contains(['/', ' ', '[']) && !["source", "pushd", "shopt", "declare"].contains(name)
     })?;
     let path = spec
@@ -141,8 +144,8 @@ fn looked_for(spec: &JobSpec, message: &str) -> Option<String> {
     ))
 }
 
-/// A volume of root's job whose owner no sandbox knows, and that owner.
-fn of_a_stranger(spec: &JobSpec) -> Option<(&str, u32)> {
+/// When run as root, finds a volume whose owner ID is not mapped in sandboxes. Returns its path and that ID.
+fn unmapped_volume_owner(spec: &JobSpec) -> Option<(&str, u32)> {
     let is_root = rustix::process::geteuid().is_root();
     spec.volumes.iter().find_map(|volume| {
         let found = std::fs::metadata(&volume.path).ok()?;
@@ -151,31 +154,31 @@ fn of_a_stranger(spec: &JobSpec) -> Option<(&str, u32)> {
     })
 }
 
-/// Something in `/dev` that a task did not find, though it is here.
+/// Returns a device that the task did not find but that exists on this host.
 fn device(message: &str) -> Option<&str> {
-    let lines = message.lines().filter(|line| says(line, NO_FILE));
+    let lines = message.lines().filter(|line| contains_any(line, NO_FILE));
     let mut words = lines.flat_map(|line| line.split(ends_path));
-    let of_all = [
+    let standard = [
         "null", "zero", "stdin", "stdout", "stderr", "urandom", "tty",
     ];
     words.find(|word| {
         let name = word.strip_prefix("/dev/");
-        name.is_some_and(|name| !of_all.contains(&name)) && Path::new(word).exists()
+        name.is_some_and(|name| !standard.contains(&name)) && Path::new(word).exists()
     })
 }
 
-/// A file or folder that a task did not find, though it is here.
-fn unseen(message: &str) -> Option<&str> {
+/// Returns a path that the task did not find but that exists on this host.
+fn hidden_host_path(message: &str) -> Option<&str> {
     // Other lines, as those of a traceback, name files that were found.
-    let lines = message.lines().filter(|line| says(line, NO_FILE));
-    // Between quotes, as Python writes it, a path may hold blanks.
+    let lines = message.lines().filter(|line| contains_any(line, NO_FILE));
+    // A quoted path, as Python prints it, may contain spaces.
     let mut words = lines.flat_map(|line| line.split(['\'', '"']).chain(line.split(ends_path)));
     words.find(|word| {
         let path = Path::new(word);
         let inside = [
             "/usr", "/bin", "/sbin", "/lib", "/lib64", "/work", "/proc", "/dev",
         ];
-        // Sandboxes have folders of these names, though not what the machine has in them.
+        // These directories exist in sandboxes too, though without the host's contents.
         let same_name = ["/", "/etc", "/sys", "/tmp"];
         !same_name.iter().any(|known| path == Path::new(known))
             && path.is_absolute()
@@ -186,9 +189,9 @@ fn unseen(message: &str) -> Option<&str> {
 
 fn hint(message: &str, activated: Option<&str>) -> Option<String> {
     if !MessageMarker::ProgramNotFound.is_in(message)
-        && let Some(path) = unseen(message)
+        && let Some(path) = hidden_host_path(message)
     {
-        // A place has no `..`.
+        // A mount point must not contain `..`.
         let real = Path::new(path)
             .canonicalize()
             .ok()
@@ -199,24 +202,24 @@ fn hint(message: &str, activated: Option<&str>) -> Option<String> {
             "{path} exists on this machine, but tasks see only /usr and uploaded files: mount it with --volume {volume} (`volumes` in a job file), or use --isolation none (`isolation: none`); on a server, both require --allow-plain"
         ));
     }
-    if let Some(folder) = library_folder(message) {
-        let volume = quoted(&format!("{folder}:{folder}:ro"));
+    if let Some(dir) = library_dir(message) {
+        let volume = quoted(&format!("{dir}:{dir}:ro"));
         return Some(format!(
-            "the library is in {folder}, but tasks see only /usr: mount it with --volume {volume}"
+            "the library is in {dir}, but tasks see only /usr: mount it with --volume {volume}"
         ));
     }
-    if let Some(program) = not_found(message)
-        .and_then(|name| of_shell(name, &std::env::var_os("PATH").unwrap_or_default()))
+    if let Some(program) = missing_program(message)
+        .and_then(|name| find_in_path(name, &std::env::var_os("PATH").unwrap_or_default()))
     {
-        return Some(shown_to_tasks(&program));
+        return Some(mount_hint(&program));
     }
-    if !says(message, MISSING) {
+    if !contains_any(message, MISSING_PACKAGE) {
         return None;
     }
     Some(match activated.filter(|_| message.contains(NO_MODULE)) {
         Some(path) => format!(
             "the task does not use your activated environment; {}",
-            shown_to_tasks(&Path::new(path).join("bin/python"))
+            mount_hint(&Path::new(path).join("bin/python"))
         ),
         None => "the task sees only /usr and uploaded files: add a Python environment with `python: .venv` (--python) or other tools with `environments: [DIR]`, or use `isolation: none` with the full path of the program"
             .to_owned(),
@@ -228,10 +231,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_missing_for_that_reason_is_hinted_at() {
+    fn hints_appear_only_for_things_that_the_sandbox_hides() {
         let python = "exit code 1: ModuleNotFoundError: No module named 'x'; it is not tried again";
-        let told = hint(python, Some("/home/me/env")).unwrap();
-        assert!(told.contains("/home/me/env/bin/python"), "{told}");
+        let text = hint(python, Some("/home/me/env")).unwrap();
+        assert!(text.contains("/home/me/env/bin/python"), "{text}");
         assert!(hint(python, None).unwrap().contains("isolation: none"));
         let r = "Error in library(x) : there is no package called 'x'";
         assert!(
@@ -245,7 +248,7 @@ mod tests {
         assert!(hint(&absent, None).unwrap().contains(&here));
         let file = format!("[Errno 2] No such file or directory: '{here}'");
         assert!(hint(&file, None).unwrap().contains("isolation: none"));
-        assert_eq!(unseen("/bin/sh: 1: cd: can't cd to build"), None);
+        assert_eq!(hidden_host_path("/bin/sh: 1: cd: can't cd to build"), None);
         assert_eq!(device("cat: /dev/full: No such file"), Some("/dev/full"));
         assert_eq!(device("sh: a >/dev/null: No such file"), None);
         for other in ["program not found: nowhere; x", "ValueError: bad"] {

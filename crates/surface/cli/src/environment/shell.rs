@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 
 use prism_spec::JobSpec;
 
-use super::error_patterns::{NO_VARIABLE, not_found, says};
+use super::error_patterns::{NO_VARIABLE, contains_any, missing_program};
 use crate::missing_files::{NO_FILE, ends_path};
 use crate::output::CliOutput;
 use crate::output::text::quoted;
 
-/// What this shell has by its home and its variables.
-pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
-    let said = |list| message.is_some_and(|message| says(message, list));
+/// Prints hints for things that come from this shell's home directory or variables.
+pub fn print_shell_hints(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
+    let mentions = |list| message.is_some_and(|message| contains_any(message, list));
     let libraries = "LD_LIBRARY_PATH";
-    if said(&["cannot open shared object file"])
+    if mentions(&["cannot open shared object file"])
         && std::env::var_os(libraries).is_some()
         && !spec.env.contains_key(libraries)
     {
@@ -22,21 +22,21 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
     }
     if let Some(path) = message
         .zip(std::env::home_dir())
-        .and_then(|(message, home)| in_home(spec, message, &home))
+        .and_then(|(message, home)| missing_home_path(spec, message, &home))
     {
         let volume = quoted(&format!("~/{path}:{path}"));
         out.note(&format!(
             "tasks have their own home directory, without your ~/{path}: mount it with --volume {volume}"
         ));
     }
-    if said(&["dubious ownership"]) {
+    if mentions(&["dubious ownership"]) {
         out.note("tasks have their own home directory, without your git configuration: use git -c safe.directory='*' …");
     }
-    let own = message
-        .and_then(not_found)
+    let host_program = message
+        .and_then(missing_program)
         .filter(|name| !name.contains('/'))
-        .and_then(|name| of_shell(name, &std::env::var_os("PATH")?));
-    if let Some(program) = own.filter(|_| !spec.isolation.is_isolated()) {
+        .and_then(|name| find_in_path(name, &std::env::var_os("PATH")?));
+    if let Some(program) = host_program.filter(|_| !spec.isolation.is_isolated()) {
         out.note(&format!(
             "tasks on a server do not inherit your PATH: use {}, or add --env PATH",
             program.display()
@@ -44,33 +44,37 @@ pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
     }
 }
 
-/// What a task missed in its own home, which ends with `/work`, and is in this one.
-fn in_home<'m>(spec: &JobSpec, message: &'m str, home: &Path) -> Option<&'m str> {
+/// Returns a path that is missing from the task's home, which ends in `/work`, but exists in the user's.
+fn missing_home_path<'m>(spec: &JobSpec, message: &'m str, home: &Path) -> Option<&'m str> {
     // Other lines, as those of a traceback, name files that were found.
-    let lines = message.lines().filter(|line| says(line, NO_FILE));
+    let lines = message.lines().filter(|line| contains_any(line, NO_FILE));
     let words = lines.flat_map(|line| line.split(ends_path));
     let mut paths = words.filter_map(|word| Some(word.rsplit_once("/work/")?.1));
     paths.find(|path| !path.is_empty() && !spec.provides_path(path) && home.join(path).exists())
 }
 
-/// A variable that a task missed, and that this shell has.
-pub fn own_variable<'m>(spec: &JobSpec, message: &'m str) -> Option<&'m str> {
+/// Returns a variable that the task lacked and that is set in this shell.
+pub fn missing_variable<'m>(spec: &JobSpec, message: &'m str) -> Option<&'m str> {
     let is_lacking = |name: &&str| {
         name.len() > 1
             && !["HOME", "PATH"].contains(name)
             && !spec.env.contains_key(*name)
             && std::env::var_os(name).is_some()
     };
-    let lines = message.lines().filter(|line| says(line, NO_VARIABLE));
-    let ends = |c: char| !c.is_ascii_alphanumeric() && c != '_';
-    lines.flat_map(|line| line.split(ends)).find(is_lacking)
+    let lines = message
+        .lines()
+        .filter(|line| contains_any(line, NO_VARIABLE));
+    let is_delimiter = |c: char| !c.is_ascii_alphanumeric() && c != '_';
+    lines
+        .flat_map(|line| line.split(is_delimiter))
+        .find(is_lacking)
 }
 
-/// The flags that lead a plain process to this person's packages of Python, as far as the job does not have them.
-pub fn own_packages(spec: &JobSpec) -> Option<String> {
+/// Returns the flags that an unsandboxed task still needs to find the user's Python packages.
+pub fn python_package_flags(spec: &JobSpec) -> Option<String> {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let in_home = std::env::home_dir().is_some_and(|home| home.join(".local/lib").is_dir());
-    // No value is shown: a path may need quotes.
+    // Omit the values, because a path may need quoting.
     let flag = |name| match name {
         _ if spec.env.contains_key(name) => None,
         "PATH" => {
@@ -87,8 +91,8 @@ pub fn own_packages(spec: &JobSpec) -> Option<String> {
     (!flags.is_empty()).then(|| flags.join(" "))
 }
 
-/// Where a shell with this `path` finds it.
-pub fn of_shell(name: &str, path: &OsStr) -> Option<PathBuf> {
+/// Finds a program in the search `path`, as a shell would.
+pub fn find_in_path(name: &str, path: &OsStr) -> Option<PathBuf> {
     std::env::split_paths(path)
         .map(|dir| dir.join(name))
         .find(|file| file.is_absolute() && file.is_file())

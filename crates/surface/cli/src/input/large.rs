@@ -12,97 +12,94 @@ use sha2::{Digest, Sha256};
 use crate::dirs;
 use crate::output::{CliOutput, human};
 
-/// From this size on people are told where it goes: it may have no end.
-const TOLD_AT: u64 = 1 << 30;
+/// Size at which the user is told where the input is going, in case it is endless.
+const NOTICE_BYTES: u64 = 1 << 30;
 /// Bytes that are copied at once.
-const PIECE: u64 = 1 << 20;
-/// The copy of this process, with a shared lock against its removal.
-static HELD: OnceLock<File> = OnceLock::new();
+const CHUNK_BYTES: u64 = 1 << 20;
+/// This process's spool file. Its shared lock prevents removal.
+static SPOOL_FILE: OnceLock<File> = OnceLock::new();
 
-/// Copies it, and answers where to: a path that tells its content from any other. The error follows the words "standard input".
+/// Spools the input and returns a content-addressed path. Error messages are worded to follow "standard input".
 pub(super) fn spooled(input: impl Read, out: &CliOutput) -> Result<String, String> {
-    let folder = folder().ok_or("cannot be stored: set XDG_STATE_HOME")?;
+    let dir = spool_dir().ok_or("cannot be stored: set XDG_STATE_HOME")?;
     remove_spooled();
-    spool(input, &folder, out).map_err(|e| format!("cannot be stored in {}: {e}", folder.display()))
+    spool(input, &dir, out).map_err(|e| format!("cannot be stored in {}: {e}", dir.display()))
 }
 
-fn folder() -> Option<PathBuf> {
+fn spool_dir() -> Option<PathBuf> {
     Some(dirs::state()?.join("input"))
 }
 
-/// Held while copies are named or removed.
-fn lock(folder: &Path) -> io::Result<FileLock> {
-    FileLock::acquire(open_lock_file(&folder.with_extension("lock"))?)
+/// Takes the lock that guards creating, renaming and removing spool files.
+fn lock(dir: &Path) -> io::Result<FileLock> {
+    FileLock::acquire(open_lock_file(&dir.with_extension("lock"))?)
 }
 
-fn spool(input: impl Read, folder: &Path, out: &CliOutput) -> io::Result<String> {
-    dirs::create_private(folder)?;
-    let part = folder.join(format!(
+fn spool(input: impl Read, dir: &Path, out: &CliOutput) -> io::Result<String> {
+    dirs::create_private(dir)?;
+    let partial = dir.join(format!(
         "part-{}-{}",
         std::process::id(),
         crate::server::now().0
     ));
     let mut file = {
-        let _turn = lock(folder)?;
-        let file = File::create_new(&part)?;
+        let _guard = lock(dir)?;
+        let file = File::create_new(&partial)?;
         file.lock().map(|()| file)?
     };
-    let digest = copy(input, &mut file, folder, out)?;
-    // By its content, so that the same command goes on with the same run.
-    let path = folder.join(digest);
-    let _turn = lock(folder)?;
+    let digest = copy(input, &mut file, dir, out)?;
+    // Name the file by its content, so that repeating the command resumes the same run.
+    let path = dir.join(digest);
+    let _guard = lock(dir)?;
     drop(file);
     match path.exists() {
-        true => std::fs::remove_file(part)?,
-        false => std::fs::rename(part, &path)?,
+        true => std::fs::remove_file(partial)?,
+        false => std::fs::rename(partial, &path)?,
     }
     let held = File::open(&path)?;
-    HELD.get_or_init(|| held).lock_shared()?;
+    SPOOL_FILE.get_or_init(|| held).lock_shared()?;
     Ok(path.canonicalize()?.display().to_string())
 }
 
-/// Answers the digest.
-fn copy(
-    mut input: impl Read,
-    file: &mut File,
-    folder: &Path,
-    out: &CliOutput,
-) -> io::Result<String> {
-    let most = prism_daemon::Disk::of(folder).map_or(0, |disk| disk.bytes.free / 2);
-    let (mut hash, mut piece, mut size) = (Sha256::new(), Vec::new(), 0);
-    while input.by_ref().take(PIECE).read_to_end(&mut piece)? > 0 {
-        size += piece.len() as u64;
-        if size > most {
+/// Copies the input to `file` and returns its SHA-256.
+fn copy(mut input: impl Read, file: &mut File, dir: &Path, out: &CliOutput) -> io::Result<String> {
+    let max = prism_daemon::Disk::of(dir).map_or(0, |disk| disk.bytes.free / 2);
+    let (mut hash, mut chunk, mut size) = (Sha256::new(), Vec::new(), 0);
+    while input.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk)? > 0 {
+        size += chunk.len() as u64;
+        if size > max {
             let why = format!(
                 "it is larger than {}, half of the free disk space",
-                human::size(most)
+                human::size(max)
             );
             return Err(io::Error::other(why));
         }
-        if size == TOLD_AT {
+        if size == NOTICE_BYTES {
             out.note(&format!(
                 "copying standard input to {}; tasks start when the input ends",
-                folder.display()
+                dir.display()
             ));
         }
-        hash.update(&piece);
-        file.write_all(&piece)?;
-        piece.clear();
+        hash.update(&chunk);
+        file.write_all(&chunk)?;
+        chunk.clear();
     }
     Ok(hex::encode(hash.finalize()))
 }
 
-/// Removes the copy of this process, and those of processes that were killed.
+/// Removes this process's spool file, and those left by killed processes.
 pub fn remove_spooled() {
-    let Some(folder) = folder().filter(|folder| folder.exists()) else {
+    let Some(dir) = spool_dir().filter(|dir| dir.exists()) else {
         return;
     };
-    let Ok(_turn) = lock(&folder) else { return };
-    let _else_it_stays = HELD.get().map(File::unlock);
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+    let Ok(_guard) = lock(&dir) else { return };
+    // On failure, the file stays until a later run.
+    let _ = SPOOL_FILE.get().map(File::unlock);
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let file = File::options().write(true).open(entry.path());
         if file.is_ok_and(|file| file.try_lock().is_ok()) {
-            let _the_next_run_tries_again = std::fs::remove_file(entry.path());
+            // The next run tries again.
+            let _ = std::fs::remove_file(entry.path());
         }
     }
 }

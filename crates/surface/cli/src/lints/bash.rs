@@ -3,10 +3,10 @@
 
 use prism_spec::{Submission, Work};
 
-use super::{expands, outside, unquoted};
+use super::{expands, strip_quoted, unquoted};
 
-/// How each is written, and what `sh` makes of it.
-const ONLY_BASH: &[(&str, &str)] = &[
+/// Bash-only constructs, each with how `sh` treats it.
+const BASHISMS: &[(&str, &str)] = &[
     (
         "&>",
         "runs the command in the background: write > FILE 2>&1",
@@ -16,66 +16,69 @@ const ONLY_BASH: &[(&str, &str)] = &[
     ("source ", "is not found: write . ./FILE"),
 ];
 
-/// Variables that are bash's own.
-const VARIABLES: [&str; 4] = ["RANDOM", "SECONDS", "HOSTNAME", "BASH_SOURCE"];
+/// Variables that only bash sets.
+const BASH_VARIABLES: [&str; 4] = ["RANDOM", "SECONDS", "HOSTNAME", "BASH_SOURCE"];
 
-/// A line about the first.
-pub(super) fn doubt(submission: &Submission) -> Option<String> {
+/// Returns a warning about the first bashism, if any.
+pub(super) fn warning(submission: &Submission) -> Option<String> {
     let spec = &submission.spec;
-    let of_text = |text: &str| of_text(text, |name| spec.env.contains_key(name));
-    let of_line = |line: &str| {
+    let check_text = |text: &str| find_bashism(text, |name| spec.env.contains_key(name));
+    let check_line = |line: &str| {
         Some(format!(
             "the command is run by sh, where {}; for bash, write -- bash -c '…', or #!/bin/bash as the first line of `command`",
-            of_text(line)?
+            check_text(line)?
         ))
     };
-    let of_command = |command: &[String]| match command {
-        [shell, option, line, ..] if shell == "sh" && option == "-c" => of_line(line),
+    let check_command = |command: &[String]| match command {
+        [shell, option, line, ..] if shell == "sh" && option == "-c" => check_line(line),
         [shell, path, ..] if shell == "sh" => {
             let file = spec.files.iter().find(|file| file.path == *path)?;
             let script = String::from_utf8_lossy(submission.blobs.get(&file.sha256)?);
             Some(format!(
                 "{path} is run by sh, where {}; for bash, make #!/bin/bash its first line",
-                of_text(&script).filter(|_| !script.starts_with("#!"))?
+                check_text(&script).filter(|_| !script.starts_with("#!"))?
             ))
         }
         _ => None,
     };
     match &spec.work {
         Work::Map { command, lines } if matches!(&command[..], [shell, _, line] if shell == "sh" && line.trim() == "{item}") => {
-            lines.iter().find_map(of_line)
+            lines.iter().find_map(check_line)
         }
-        Work::Array { command, .. } | Work::Map { command, .. } => of_command(command),
-        Work::List { tasks } => tasks.iter().find_map(|task| of_command(&task.command)),
-        Work::Sweep(sweep) => sweep.runners.iter().find_map(|r| of_command(&r.command)),
+        Work::Array { command, .. } | Work::Map { command, .. } => check_command(command),
+        Work::List { tasks } => tasks.iter().find_map(|task| check_command(&task.command)),
+        Work::Sweep(sweep) => sweep.runners.iter().find_map(|r| check_command(&r.command)),
     }
 }
 
-fn of_text(text: &str, is_given: impl Fn(&str) -> bool) -> Option<String> {
-    // What is in comments, quotes or a here-document is somebody else's to read.
+fn find_bashism(text: &str, is_in_env: impl Fn(&str) -> bool) -> Option<String> {
+    // Ignore comments, quoted text and here-documents, which `sh` does not run.
     let lines = text.split("<<").next()?.lines();
     let text = Vec::from_iter(lines.filter(|line| !line.trim_start().starts_with('#'))).join("\n");
-    let (bare, expanded) = (unquoted(&text), outside(&text, &['\'']).replace("\\$", ""));
+    let (bare, expanded) = (
+        unquoted(&text),
+        strip_quoted(&text, &['\'']).replace("\\$", ""),
+    );
     let commands = || bare.split([';', '&', '|', '(', '\n']).map(without_keywords);
     let has = |word: &str| match word.starts_with(char::is_alphabetic) {
         true => commands().any(|command| command.starts_with(word)),
         false => bare.contains(word),
     };
-    if let Some((word, what)) = ONLY_BASH.iter().find(|(word, _)| has(word)) {
-        return Some(format!("{} {what}", word.trim()));
+    if let Some((word, effect)) = BASHISMS.iter().find(|(word, _)| has(word)) {
+        return Some(format!("{} {effect}", word.trim()));
     }
     if commands().any(|command| command.starts_with("[ ") && command.contains(" == ")) {
         return Some("[ … == … ] is an error, which counts as false: write =".to_owned());
     }
-    let is_set = |name: &str| is_given(name) || text.contains(&format!("{name}="));
-    let mut variables = VARIABLES.into_iter();
+    let is_set = |name: &str| is_in_env(name) || text.contains(&format!("{name}="));
+    let mut variables = BASH_VARIABLES.into_iter();
     if let Some(name) = variables.find(|name| expands(&expanded, name) && !is_set(name)) {
         return Some(format!("${name} is empty"));
     }
     let braces = bare.split('{').skip(1);
     let mut braces = braces.filter_map(|rest| Some(rest.split_once('}')?.0));
-    let several = braces.find(|inner| is_range(inner) || is_list(inner))?;
-    Some(format!("{{{several}}} is not expanded"))
+    let expansion = braces.find(|inner| is_range(inner) || is_list(inner))?;
+    Some(format!("{{{expansion}}} is not expanded"))
 }
 
 fn without_keywords(command: &str) -> &str {
@@ -85,25 +88,25 @@ fn without_keywords(command: &str) -> &str {
     rest.unwrap_or(command).trim_start()
 }
 
-/// `1..3`.
+/// Whether brace contents are a range, such as `1..3`.
 fn is_range(inner: &str) -> bool {
     let is_end = |end: &str| !end.is_empty() && end.chars().all(|c| c.is_ascii_alphanumeric());
     inner.contains("..") && inner.split("..").all(is_end)
 }
 
-/// `logs,plots`, and `,.bak`.
+/// Whether brace contents are a list, such as `logs,plots` or `,.bak`.
 fn is_list(inner: &str) -> bool {
-    let is_of_names = |c: char| c.is_alphanumeric() || ",._-/*".contains(c);
-    inner.contains(',') && inner.contains(char::is_alphanumeric) && inner.chars().all(is_of_names)
+    let is_name_char = |c: char| c.is_alphanumeric() || ",._-/*".contains(c);
+    inner.contains(',') && inner.contains(char::is_alphanumeric) && inner.chars().all(is_name_char)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::of_text;
+    use super::find_bashism;
 
     #[test]
-    fn words_of_bash_are_found_where_sh_reads_them() {
-        for (text, found) in [
+    fn bashisms_are_detected_only_where_sh_interprets_them() {
+        for (text, expected) in [
             ("mkdir -p o/{logs,plots}", Some("{logs,plots}")),
             ("echo \"seed=$RANDOM\"", Some("$RANDOM")),
             ("# it's time\nfor a in b; do echo -e a; done", Some("echo")),
@@ -113,9 +116,11 @@ mod tests {
             ("echo {\"a\":1,\"b\":2} \\$RANDOM; expr a == a", None),
             ("HOSTNAME=a; echo $HOSTNAME\n# source a", None),
         ] {
-            let said = of_text(text, |_| false);
-            let first = said.as_ref().and_then(|said| said.split(' ').next());
-            assert_eq!(first, found, "{text}");
+            let message = find_bashism(text, |_| false);
+            let first = message
+                .as_ref()
+                .and_then(|message| message.split(' ').next());
+            assert_eq!(first, expected, "{text}");
         }
     }
 }

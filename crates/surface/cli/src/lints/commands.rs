@@ -5,23 +5,23 @@ use prism_spec::{JobSpec, Work};
 
 use super::unquoted;
 
-/// What a command follows.
-const BEFORE: [char; 5] = [';', '&', '|', '(', '\n'];
+/// Characters after which a new command starts.
+const SEPARATORS: [char; 5] = [';', '&', '|', '(', '\n'];
 
 /// Programs that run their arguments.
 const WRAPPERS: [&str; 7] = [
     "timeout", "nice", "ionice", "time", "env", "nohup", "stdbuf",
 ];
 
-/// What only a shell that reads the line itself understands.
-const OF_SHELL: [char; 7] = ['>', '<', '|', ';', '&', '$', '*'];
+/// Operators that work only if a shell parses the item itself.
+const SHELL_OPERATORS: [char; 7] = ['>', '<', '|', ';', '&', '$', '*'];
 
-/// A line about the first that would not run as it reads.
-pub(super) fn doubt(spec: &JobSpec) -> Option<String> {
+/// Returns a warning about the first operator that would be passed literally.
+pub(super) fn warning(spec: &JobSpec) -> Option<String> {
     let Work::Map { command, lines } = &spec.work else {
         return None;
     };
-    let is_within = |pair: &[String]| {
+    let embeds_item = |pair: &[String]| {
         let bare = unquoted(&pair[1]);
         let is_command = |part: &str| {
             let is_prefix = |word: &&str| {
@@ -30,14 +30,14 @@ pub(super) fn doubt(spec: &JobSpec) -> Option<String> {
             };
             part.split_whitespace().find(|word| !is_prefix(word)) == Some("{item}")
         };
-        pair[0] == "-c" && bare.trim() != "{item}" && bare.split(BEFORE).any(is_command)
+        pair[0] == "-c" && bare.trim() != "{item}" && bare.split(SEPARATORS).any(is_command)
     };
-    if !command.windows(2).any(is_within) {
+    if !command.windows(2).any(embeds_item) {
         return None;
     }
-    let of_shell = |line| unquoted(line).chars().find(|c| OF_SHELL.contains(c));
-    let sign = lines.iter().find_map(of_shell)?;
+    let find_operator = |line| unquoted(line).chars().find(|c| SHELL_OPERATORS.contains(c));
+    let operator = lines.iter().find_map(find_operator)?;
     Some(format!(
-        "inside a longer command, {sign} in an input line is passed as a literal argument: to have the shell interpret it, use eval \"{{item}}\", or sh -c \"$PRISM_MAP_ITEM\" after a wrapper such as `timeout`"
+        "inside a longer command, {operator} in an input line is passed as a literal argument: to have the shell interpret it, use eval \"{{item}}\", or sh -c \"$PRISM_MAP_ITEM\" after a wrapper such as `timeout`"
     ))
 }

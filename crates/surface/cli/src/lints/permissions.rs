@@ -8,17 +8,17 @@ use rustix::process::{getegid, geteuid};
 
 use crate::symlinks::entries;
 
-/// Entries of a volume whose modes are asked for: on a file server each is a request.
-pub(super) const LOOKED_AT: usize = 200;
+/// Maximum entries checked per volume. On a network file system, each is a request.
+pub(super) const CHECKED_ENTRIES_MAX: usize = 200;
 
-/// A line for each kind, about the first file of it in a volume that is written to.
-pub(super) fn doubts(spec: &JobSpec) -> Vec<String> {
+/// Warns about the first write-protected file and the first file of another group in writable volumes.
+pub(super) fn warnings(spec: &JobSpec) -> Vec<String> {
     let (mut protected, mut shared) = (None, None);
-    let open = spec
+    let writable = spec
         .volumes
         .iter()
         .filter(|volume| !volume.read_only && !geteuid().is_root());
-    for entry in open.flat_map(|volume| entries(volume).into_iter().take(LOOKED_AT)) {
+    for entry in writable.flat_map(|volume| entries(volume).into_iter().take(CHECKED_ENTRIES_MAX)) {
         let own = entry
             .metadata()
             .ok()
@@ -28,21 +28,19 @@ pub(super) fn doubts(spec: &JobSpec) -> Vec<String> {
         if file.mode() & 0o200 == 0 {
             protected.get_or_insert_with(|| format!("{} is write-protected, but tasks run as root in their sandbox and may still change it: mount it with :ro", path.display()));
         }
-        if file.gid() != getegid().as_raw() && !path.parent().is_some_and(hands_group_down) {
+        if file.gid() != getegid().as_raw() && !path.parent().is_some_and(is_setgid) {
             shared.get_or_insert_with(|| format!("a task that replaces {} cannot preserve its group: give the directory that group and run chmod g+s, or use --isolation none", path.display()));
         }
     }
     protected.into_iter().chain(shared).collect()
 }
 
-fn hands_group_down(folder: &Path) -> bool {
-    folder
-        .metadata()
-        .is_ok_and(|folder| folder.mode() & 0o2000 != 0)
+fn is_setgid(dir: &Path) -> bool {
+    dir.metadata().is_ok_and(|dir| dir.mode() & 0o2000 != 0)
 }
 
-/// Where this process keeps its new files from others, and a server's tasks will not.
-pub fn of_umask(spec: &JobSpec) -> Option<String> {
+/// Warns if this process has a private umask, which tasks on a server do not inherit.
+pub fn umask_warning(spec: &JobSpec) -> Option<String> {
     spec.volumes.iter().find(|volume| !volume.read_only)?;
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let mask = status

@@ -3,40 +3,43 @@
 
 use prism_spec::{JobSpec, Work, placeholders};
 
-/// A line about the first such name.
-pub(super) fn doubt(spec: &JobSpec) -> Option<String> {
+/// Returns a warning about the first name that is both a placeholder and a variable.
+pub(super) fn warning(spec: &JobSpec) -> Option<String> {
     let (command, names) = match &spec.work {
         Work::Array { command, .. } => (command, &["index"][..]),
         Work::Map { command, .. } => (command, &["index", "item"][..]),
         Work::List { .. } | Work::Sweep(_) => return None,
     };
-    let is_both = |name: &&&str| {
+    let clashes = |name: &&&str| {
         command.iter().any(|text| {
             placeholders(text).any(|found| found == **name)
                 && text.split(['\n', ';']).any(|line| defines(line, name))
         })
     };
-    let name = names.iter().find(is_both)?;
+    let name = names.iter().find(clashes)?;
     Some(format!(
         "Prism substitutes {{{name}}} before the command runs: to use the program's own {name} variable, write {{{{{name}}}}}"
     ))
 }
 
-/// Whether a line gives the name another value than the task's: in a loop, as a parameter, or by ` = `.
+/// Whether a line binds `name` to something other than the placeholder: in a loop, as a parameter or by assignment.
 fn defines(line: &str, name: &str) -> bool {
-    let has = |text: &str| {
+    let has_name = |text: &str| {
         let mut words = text.split(|c: char| !c.is_alphanumeric() && !"_{".contains(c));
         words.any(|word| word == name)
     };
     let is_between = |(open, close): (&str, &str)| {
         let mut parts = line.split(open).skip(1);
-        parts.any(|rest| rest.split_once(close).is_some_and(|(names, _)| has(names)))
+        parts.any(|rest| {
+            rest.split_once(close)
+                .is_some_and(|(names, _)| has_name(names))
+        })
     };
     let is_assigned = line.split_once(" = ").is_some_and(|(left, right)| {
         left.split(',').any(|word| word.trim() == name) && !right.contains(&format!("{{{name}}}"))
     });
-    let around = [("for ", " in "), ("def ", "):"), ("lambda ", ":")];
-    is_assigned || around.into_iter().any(is_between)
+    let delimiters = [("for ", " in "), ("def ", "):"), ("lambda ", ":")];
+    is_assigned || delimiters.into_iter().any(is_between)
 }
 
 #[cfg(test)]
@@ -44,8 +47,8 @@ mod tests {
     use super::defines;
 
     #[test]
-    fn a_name_is_the_programs_where_it_gives_it_a_value() {
-        for (line, is_own) in [
+    fn variable_definitions_are_detected() {
+        for (line, expected) in [
             ("for index, name in enumerate(names):", true),
             ("def save(part, index):", true),
             ("  index = len(rows)", true),
@@ -53,7 +56,7 @@ mod tests {
             ("table.to_csv(f'{index}.csv', index=False)", false),
             ("for row in table.index:", false),
         ] {
-            assert_eq!(defines(line, "index"), is_own, "{line}");
+            assert_eq!(defines(line, "index"), expected, "{line}");
         }
     }
 }

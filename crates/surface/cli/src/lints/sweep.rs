@@ -2,17 +2,21 @@
 
 use prism_spec::{JobSpec, Runner, Submission, SweepWork, parameter_variable, placeholders};
 
-/// A line for each.
-pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
+/// Returns one line for each likely mistake in a sweep.
+pub fn warnings(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
     let spec = &submission.spec;
     let words = sweep.runners.iter().flat_map(|runner| &runner.command);
     let line = words.map(String::as_str).collect::<Vec<_>>().join(" ");
-    let mut all = [as_variables(spec, sweep, &line), slips(spec, sweep)].concat();
+    let mut all = [
+        check_shell_variables(spec, sweep, &line),
+        check_typos(spec, sweep),
+    ]
+    .concat();
     if all.is_empty() {
-        let each = sweep.runners.iter();
-        all.extend(each.filter_map(|runner| unused(submission, sweep, runner)));
+        let runners = sweep.runners.iter();
+        all.extend(runners.filter_map(|runner| check_unused_parameters(submission, sweep, runner)));
     }
-    all.extend(in_aggregate(spec, sweep));
+    all.extend(check_aggregate(spec, sweep));
     if line.contains(" | ") && !line.contains("pipefail") {
         all.push("a pipeline exits with the status of its last command, so a beam that crashes before the `|` counts as completed and can be ranked best: use a bash script with `set -o pipefail`".to_owned());
     }
@@ -28,47 +32,54 @@ pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
 }
 
 /// Placeholders that pass every parameter.
-const WHOLE_POINT: [&str; 2] = ["args", "args_no_hyphens"];
+const ALL_ARGS_PLACEHOLDERS: [&str; 2] = ["args", "args_no_hyphens"];
 
-/// Parameters that are neither passed nor read by a file that is sent. Of a program that is not sent nothing is known.
-fn unused(submission: &Submission, sweep: &SweepWork, runner: &Runner) -> Option<String> {
+/// Warns about parameters that are neither passed nor read by an uploaded file. Programs that are
+/// not uploaded cannot be checked.
+fn check_unused_parameters(
+    submission: &Submission,
+    sweep: &SweepWork,
+    runner: &Runner,
+) -> Option<String> {
     let spec = &submission.spec;
-    let (line, own) = (runner.command.join(" "), &runner.files);
-    let files: Vec<_> = spec.files.iter().chain(own).collect();
+    let (line, runner_files) = (runner.command.join(" "), &runner.files);
+    let files: Vec<_> = spec.files.iter().chain(runner_files).collect();
     let passed = spec
         .env
         .values()
         .fold(line.clone(), |all, text| all + " " + text);
     if !files.iter().any(|file| line.contains(&file.path))
-        || WHOLE_POINT.iter().any(|name| is_passed(&passed, name))
+        || ALL_ARGS_PLACEHOLDERS
+            .iter()
+            .any(|name| is_passed(&passed, name))
     {
         return None;
     }
-    let sent = files
+    let uploaded = files
         .iter()
         .filter_map(|file| submission.blobs.get(&file.sha256))
         .map(|bytes| String::from_utf8_lossy(bytes));
-    let texts: Vec<_> = sent.chain([passed.as_str().into()]).collect();
+    let texts: Vec<_> = uploaded.chain([passed.as_str().into()]).collect();
     let mut names = sweep.parameters();
     names.retain(|name| name != "generation" && !is_passed(&passed, name));
-    names.retain(|name| !texts.iter().any(|text| reads(text, name)));
+    names.retain(|name| !texts.iter().any(|text| reads_parameter(text, name)));
     let first = names.first()?;
-    let who = match sweep.runners.len() {
+    let subject = match sweep.runners.len() {
         1 => "the script".to_owned(),
         _ => format!("the runner {}", runner.name),
     };
     Some(format!(
-        "{who} does not seem to receive {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or read params.json or {}",
+        "{subject} does not seem to receive {}: pass them all with {{args}} in a `command`, one with {{{first}}}, or read params.json or {}",
         names.join(", "),
         parameter_variable(first)
     ))
 }
 
-/// Names in braces in the command of the aggregate, which has no point.
-fn in_aggregate(spec: &JobSpec, sweep: &SweepWork) -> Option<String> {
+/// Warns about placeholders in the aggregate command, which has no parameter values.
+fn check_aggregate(spec: &JobSpec, sweep: &SweepWork) -> Option<String> {
     let line = sweep.aggregate.as_ref()?.command.join(" ");
-    let of_best = ["{best.".to_owned(), format!("{{{}.best.", spec.name)];
-    let is_used = of_best.iter().any(|open| line.contains(open))
+    let best_prefixes = ["{best.".to_owned(), format!("{{{}.best.", spec.name)];
+    let is_used = best_prefixes.iter().any(|open| line.contains(open))
         || sweep.parameters().iter().any(|name| is_passed(&line, name));
     is_used.then(|| format!(
         "placeholders are not substituted in the aggregate command: read results.json, or use {{{0}.best.NAME}} in a job with `after: [{0}]`",
@@ -80,32 +91,32 @@ fn is_passed(text: &str, name: &str) -> bool {
     placeholders(text).any(|used| used == name)
 }
 
-/// Whether a script reads a parameter by its variable, or all of them.
-fn reads(script: &str, name: &str) -> bool {
+/// Whether a script reads this parameter's variable, or reads all parameters.
+fn reads_parameter(script: &str, name: &str) -> bool {
     let variable = parameter_variable(name);
-    let own = variable.trim_start_matches("PRISM_PARAM_");
-    let is_it = |rest: &str| match rest.strip_prefix('_') {
+    let suffix = variable.trim_start_matches("PRISM_PARAM_");
+    let is_match = |rest: &str| match rest.strip_prefix('_') {
         // The rest of the name may be computed.
         Some(rest) => {
             let name = rest
                 .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
                 .next();
-            name.is_none_or(|name| name == own || name.is_empty() || name.ends_with('_'))
+            name.is_none_or(|name| name == suffix || name.is_empty() || name.ends_with('_'))
         }
         None => true,
     };
-    script.contains("params.json") || script.split("PRISM_PARAM").skip(1).any(is_it)
+    script.contains("params.json") || script.split("PRISM_PARAM").skip(1).any(is_match)
 }
 
-/// Parameters that are written as variables, which are empty: every beam would run with the script's defaults.
-fn as_variables(spec: &JobSpec, sweep: &SweepWork, line: &str) -> Vec<String> {
-    let goes_on = |c: char| c.is_alphanumeric() || c == '_';
+/// Warns about parameters written as shell variables. These are empty, so every beam would use the script's defaults.
+fn check_shell_variables(spec: &JobSpec, sweep: &SweepWork, line: &str) -> Vec<String> {
+    let is_name_char = |c: char| c.is_alphanumeric() || c == '_';
     let is_used = |name: &str| {
         line.contains(&format!("${{{name}}}"))
             || line
                 .split(&format!("${name}"))
                 .skip(1)
-                .any(|rest| !rest.starts_with(goes_on))
+                .any(|rest| !rest.starts_with(is_name_char))
     };
     let is_set = |name: &str| {
         spec.env.contains_key(name)
@@ -115,20 +126,21 @@ fn as_variables(spec: &JobSpec, sweep: &SweepWork, line: &str) -> Vec<String> {
     let names = sweep
         .parameters()
         .into_iter()
-        .chain(WHOLE_POINT.map(str::to_owned));
+        .chain(ALL_ARGS_PLACEHOLDERS.map(str::to_owned));
     let unset = names.filter(|name| is_used(name) && !is_set(name));
     unset.map(|name| format!("the command uses the variable ${name}, which the sweep does not set: write {{{name}}}, without $")).collect()
 }
 
-/// Names in braces in variables that are nearly those of parameters. Others may be of a format of the program's own.
-fn slips(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
+/// Warns about placeholders in variables that nearly match a parameter. Other names in braces may
+/// be the program's own format.
+fn check_typos(spec: &JobSpec, sweep: &SweepWork) -> Vec<String> {
     let parameters = sweep.parameters();
-    let slip = |variable: &str, name: &str| {
-        let near = prism_types::nearest(name, parameters.iter().map(String::as_str))?;
-        (near != name).then(|| format!("{{{name}}} in the variable {variable} is not a parameter and is not substituted; did you mean {{{near}}}?"))
+    let typo = |variable: &str, name: &str| {
+        let suggestion = prism_types::nearest(name, parameters.iter().map(String::as_str))?;
+        (suggestion != name).then(|| format!("{{{name}}} in the variable {variable} is not a parameter and is not substituted; did you mean {{{suggestion}}}?"))
     };
-    let each = spec.env.iter().flat_map(|(variable, text)| {
-        placeholders(text).filter_map(move |name| slip(variable, name))
+    let found = spec.env.iter().flat_map(|(variable, text)| {
+        placeholders(text).filter_map(move |name| typo(variable, name))
     });
-    each.collect()
+    found.collect()
 }

@@ -7,12 +7,12 @@ use prism_spec::{JobSpec, TASK_DIR, VolumeSpec, Work};
 
 use crate::symlinks::entries;
 
-/// Folders that a sandbox has of its own, so that a volume is not shown there unasked.
-const OWN: &[&str] = &[
+/// Directories that every sandbox has. A volume with such a path is not mounted there by default.
+const SANDBOX_DIRS: &[&str] = &[
     "/etc", "/root", "/run", "/tmp", "/var", "/var/lib", "/var/log", "/var/tmp",
 ];
 
-/// The words of the command of a job that has volumes in a sandbox.
+/// Splits the command into words. Empty unless the job is sandboxed and has volumes.
 fn words(spec: &JobSpec) -> Vec<&str> {
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return Vec::new();
@@ -20,44 +20,45 @@ fn words(spec: &JobSpec) -> Vec<&str> {
     if !spec.isolation.is_isolated() || spec.volumes.is_empty() {
         return Vec::new();
     }
-    let is_between = |c: char| c.is_whitespace() || "=\"';&|<>()".contains(c);
+    let is_delimiter = |c: char| c.is_whitespace() || "=\"';&|<>()".contains(c);
     command
         .iter()
-        .flat_map(|word| word.split(is_between))
+        .flat_map(|word| word.split(is_delimiter))
         .collect()
 }
 
-/// Why it is not to run: it would take everybody's files for nobody's, mostly to remove them.
-pub fn refusal(spec: &JobSpec) -> Option<String> {
-    let (words, lists) = (
+/// Returns an error for `find -nouser` or `-nogroup`. In a sandbox they match other users' files,
+/// usually in order to delete them.
+pub fn rejection(spec: &JobSpec) -> Option<String> {
+    let (words, databases) = (
         words(spec),
         [("-nouser", "/etc/passwd"), ("-nogroup", "/etc/group")],
     );
-    let is_shown = |list: &str| {
+    let is_mounted = |database: &str| {
         spec.volumes
             .iter()
-            .any(|volume| Path::new(list).starts_with(&volume.at))
+            .any(|volume| Path::new(database).starts_with(&volume.at))
     };
-    let (test, list) = lists
+    let (test, database) = databases
         .into_iter()
-        .find(|(test, list)| words.contains(test) && !is_shown(list))?;
+        .find(|(test, database)| words.contains(test) && !is_mounted(database))?;
     Some(format!(
-        "a sandbox does not have the host's users and groups, so {test} would match their files: add the volume {list}:{list}:ro"
+        "a sandbox does not have the host's users and groups, so {test} would match their files: add the volume {database}:{database}:ro"
     ))
 }
 
-/// A line for each.
-pub(super) fn doubts(spec: &JobSpec) -> Vec<String> {
+/// Returns one line for each likely mistake.
+pub(super) fn warnings(spec: &JobSpec) -> Vec<String> {
     let words = words(spec);
-    let elsewhere = |VolumeSpec { path, at, .. }: &VolumeSpec| {
+    let check_mount_path = |VolumeSpec { path, at, .. }: &VolumeSpec| {
         let is_named = words.iter().any(|word| Path::new(word).starts_with(path));
-        (is_named && OWN.contains(&&**path) && Path::new(at).starts_with(TASK_DIR)).then(|| {
+        (is_named && SANDBOX_DIRS.contains(&&**path) && Path::new(at).starts_with(TASK_DIR)).then(|| {
             format!(
                 "{path} in the command may refer to the sandbox's own directory: the host's is mounted at {at}"
             )
         })
     };
-    let mut all: Vec<String> = spec.volumes.iter().filter_map(elsewhere).collect();
+    let mut all: Vec<String> = spec.volumes.iter().filter_map(check_mount_path).collect();
     if words.contains(&"mountpoint") || words.contains(&"findmnt") {
         all.push(
             "every volume is a mount point inside a task: test for a file on the disk instead"
@@ -68,14 +69,14 @@ pub(super) fn doubts(spec: &JobSpec) -> Vec<String> {
         let mut files = spec.volumes.iter().flat_map(|volume| {
             entries(volume)
                 .into_iter()
-                .take(super::permissions::LOOKED_AT)
+                .take(super::permissions::CHECKED_ENTRIES_MAX)
         });
-        let far = files.find(|entry| {
+        let unmapped = files.find(|entry| {
             entry
                 .metadata()
                 .is_ok_and(|file| file.uid().max(file.gid()) > 65_535)
         });
-        all.extend(far.map(|entry| format!("tasks see owner IDs above 65535 as nobody, including the owner of {}: use --isolation none to preserve them", entry.path().display())));
+        all.extend(unmapped.map(|entry| format!("tasks see owner IDs above 65535 as nobody, including the owner of {}: use --isolation none to preserve them", entry.path().display())));
     }
     all
 }

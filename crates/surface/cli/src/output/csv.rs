@@ -14,30 +14,30 @@ pub struct Columns {
 }
 
 impl Columns {
-    /// These first, also where no item has them.
-    pub fn with(names: &[&str]) -> Self {
+    /// Starts with these columns, which appear even if no item has them.
+    pub fn with_names(names: &[&str]) -> Self {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let known = names.iter().cloned().collect();
         Self { names, known }
     }
 
-    /// Adds those of an item.
-    pub fn see(&mut self, item: &Value) {
-        for (name, _) in flat(item) {
+    /// Adds a column for each new field of `item`.
+    pub fn add_fields(&mut self, item: &Value) {
+        for (name, _) in flatten(item) {
             if !is_message_code(&name, item) && self.known.insert(name.clone()) {
                 self.names.push(name);
             }
         }
     }
 
-    /// The first line.
+    /// Formats the header line.
     pub fn header(&self) -> String {
         line(self.names.iter().map(String::as_str))
     }
 
-    /// The line of an item.
+    /// Formats one item as a row.
     pub fn row(&self, item: &Value) -> String {
-        let cells = flat(item);
+        let cells = flatten(item);
         line(self.names.iter().map(|name| {
             let cell = cells.iter().find(|(n, _)| n == name);
             cell.map_or("", |(_, text)| text)
@@ -51,14 +51,14 @@ fn is_message_code(name: &str, item: &Value) -> bool {
     matches!(name, "notes" | "message_beam") && item["message"].is_string()
 }
 
-/// The items of a list, or one thing, with a header.
+/// Formats a list or a single value as CSV with a header.
 pub fn csv(value: &Value) -> String {
     let items = match (value, &value["items"]) {
         (Value::Array(items), _) | (_, Value::Array(items)) => &items[..],
         _ => std::slice::from_ref(value),
     };
     let mut columns = Columns::default();
-    items.iter().for_each(|item| columns.see(item));
+    items.iter().for_each(|item| columns.add_fields(item));
     if items.is_empty() {
         return String::new();
     }
@@ -66,17 +66,17 @@ pub fn csv(value: &Value) -> String {
     columns.header() + &rows.collect::<String>()
 }
 
-/// The fields of an item; lists stay JSON.
-fn flat(item: &Value) -> Vec<(String, String)> {
+/// Flattens an item into dotted field names and cell text. Arrays stay JSON.
+fn flatten(item: &Value) -> Vec<(String, String)> {
     let Value::Object(fields) = item else {
         return vec![("value".to_owned(), cell(item))];
     };
     let mut cells = Vec::new();
     for (name, value) in fields {
         match value {
-            Value::Object(deeper) if !deeper.is_empty() => {
-                let deeper = flat(value).into_iter();
-                cells.extend(deeper.map(|(n, text)| (format!("{name}.{n}"), text)));
+            Value::Object(nested) if !nested.is_empty() => {
+                let nested = flatten(value).into_iter();
+                cells.extend(nested.map(|(n, text)| (format!("{name}.{n}"), text)));
             }
             _ => cells.push((name.clone(), cell(value))),
         }
@@ -106,15 +106,15 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn items_are_rows_and_what_lies_deeper_is_columns() {
+    fn items_become_rows_and_nested_fields_become_columns() {
         let items = json!({"next": null, "items": [
             {"index": 0, "result": {"a": 0.5, "b": [1, 2]}},
             {"index": 1, "result": "say \"hi\",\nyou\u{1b}"},
             {"index": 2, "name": null},
         ]});
-        let wanted = "index,result.a,result.b,result,name\n0,0.5,\"[1,2]\",,\n\
+        let expected = "index,result.a,result.b,result,name\n0,0.5,\"[1,2]\",,\n\
                       1,,,\"say \"\"hi\"\",\nyou\u{1b}\",\n2,,,,\n";
-        assert_eq!(csv(&items), wanted);
+        assert_eq!(csv(&items), expected);
         assert_eq!(csv(&json!({"a": 1})), "a\n1\n");
         assert_eq!(csv(&json!([])), "");
     }

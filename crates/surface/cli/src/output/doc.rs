@@ -9,7 +9,7 @@ use super::{exact_numbers, text};
 /// Indented JSON, ended by a newline.
 pub fn json(value: &Value) -> String {
     let pretty = serde_json::to_string_pretty(value).expect("a JSON value has only text keys");
-    let mut out = safe_json(&exact_numbers::unmarked(&pretty));
+    let mut out = safe_json(&exact_numbers::restore_numbers(&pretty));
     out.push('\n');
     out
 }

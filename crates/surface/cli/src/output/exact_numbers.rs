@@ -3,21 +3,21 @@
 
 use serde_json::{Number, Value};
 
-/// Stands before such a number. Unicode keeps it for use inside of programs.
+/// Prefix of a string that carries a number. It is a Unicode noncharacter, reserved for internal use.
 const MARK: char = '\u{fdd0}';
 
-/// A text that is JSON as a value that has lost nothing.
+/// Parses JSON without altering any number.
 ///
 /// # Errors
-/// When it is not JSON.
-pub fn read(text: &str) -> serde_json::Result<Value> {
+/// Fails if `text` is not valid JSON.
+pub fn parse(text: &str) -> serde_json::Result<Value> {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
         let (before, found) = rest.split_at(at);
         let length = match found.starts_with('"') {
-            true => string(found),
-            false => found.find(|c| !is_of_number(c)).unwrap_or(found.len()),
+            true => string_len(found),
+            false => found.find(|c| !is_number_char(c)).unwrap_or(found.len()),
         };
         let (token, after) = found.split_at(length);
         out.push_str(before);
@@ -35,8 +35,8 @@ pub fn read(text: &str) -> serde_json::Result<Value> {
     serde_json::from_str(&out)
 }
 
-/// How long the text in quotes is with which this begins.
-fn string(text: &str) -> usize {
+/// Returns the length of the quoted string at the start of `text`, including the quotes.
+fn string_len(text: &str) -> usize {
     let mut escaped = false;
     let end = text.bytes().skip(1).position(|b| {
         let ends = b == b'"' && !escaped;
@@ -46,28 +46,28 @@ fn string(text: &str) -> usize {
     end.map_or(text.len(), |end| end + 2)
 }
 
-fn is_of_number(c: char) -> bool {
+fn is_number_char(c: char) -> bool {
     c.is_ascii_digit() || "+-.eE".contains(c)
 }
 
-/// The number that a text stands for.
+/// Returns the number in a marked string, or `None` for an ordinary string.
 pub fn number(text: &str) -> Option<&str> {
     let number = text.strip_prefix(MARK)?;
-    (!number.is_empty() && number.chars().all(is_of_number)).then_some(number)
+    (!number.is_empty() && number.chars().all(is_number_char)).then_some(number)
 }
 
-/// A value as JSON in one line, with its numbers as they were written.
+/// Serializes a value as compact JSON, with numbers in their original spelling.
 pub fn json(value: &Value) -> String {
-    unmarked(&value.to_string())
+    restore_numbers(&value.to_string())
 }
 
-/// JSON with its marked numbers as they were written.
-pub fn unmarked(text: &str) -> String {
+/// Turns the marked strings in JSON text back into numbers.
+pub fn restore_numbers(text: &str) -> String {
     let marked = format!("\"{MARK}");
     let mut parts = text.split(&marked);
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |out, part| match part.split_once('"') {
-        Some((number, rest)) if number.chars().all(is_of_number) => out + number + rest,
+        Some((number, rest)) if number.chars().all(is_number_char) => out + number + rest,
         _ => out + "\"" + part,
     })
 }
@@ -80,10 +80,10 @@ mod tests {
     fn no_number_is_changed() {
         let seed = "243799254704924441050048792905230269161";
         let text = format!(r#"{{"seed":{seed},"a":[3.10,-1e-05,7,0.5],"b":"1.0 \" 2.0"}}"#);
-        let value = read(&text).unwrap();
+        let value = parse(&text).unwrap();
         assert_eq!(json(&value), text);
         assert_eq!(value["seed"].as_str().and_then(number), Some(seed));
         assert!(value["a"][2].is_u64() && value["a"][3].is_f64());
-        assert!(read("{\"a\":1.}x").is_err() && read("nul").is_err());
+        assert!(parse("{\"a\":1.}x").is_err() && parse("nul").is_err());
     }
 }

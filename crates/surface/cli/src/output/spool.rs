@@ -8,17 +8,17 @@ use std::os::unix::fs::OpenOptionsExt;
 use crate::dirs;
 use crate::exit::Failure;
 
-/// A file that goes with this process.
+/// Creates an unlinked temporary file, which disappears when this process exits.
 pub fn unnamed_file() -> Result<File, Failure> {
-    let place = dirs::state().unwrap_or_else(std::env::temp_dir);
-    let path = place.join(format!("output-{}", std::process::id()));
-    let made = dirs::create_private(&place).and_then(|()| {
+    let dir = dirs::state().unwrap_or_else(std::env::temp_dir);
+    let path = dir.join(format!("output-{}", std::process::id()));
+    let created = dirs::create_private(&dir).and_then(|()| {
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(true);
         options.mode(0o600).open(&path)
     });
-    let made = made.and_then(|file| std::fs::remove_file(&path).map(|()| file));
-    made.map_err(|e| {
+    let created = created.and_then(|file| std::fs::remove_file(&path).map(|()| file));
+    created.map_err(|e| {
         Failure::file(format!(
             "cannot buffer the output in {}: {e}",
             path.display()
@@ -26,10 +26,10 @@ pub fn unnamed_file() -> Result<File, Failure> {
     })
 }
 
-/// Adds a piece; an empty one begins another attempt, and the file anew.
-pub fn write(file: &mut File, piece: &[u8]) -> io::Result<()> {
-    match piece.is_empty() {
+/// Appends a chunk. An empty chunk marks a new attempt and truncates the file.
+pub fn write(file: &mut File, chunk: &[u8]) -> io::Result<()> {
+    match chunk.is_empty() {
         true => file.set_len(0).and_then(|()| file.rewind()),
-        false => file.write_all(piece),
+        false => file.write_all(chunk),
     }
 }

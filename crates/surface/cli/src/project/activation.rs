@@ -69,7 +69,7 @@ pub(super) fn warn_if_unselected(submission: &Submission, words: &[String], dire
         && spec.image == ImageRef::Host
         && spec.isolation.is_isolated()
         && let Some(name) = requested(words)
-        && let Ok(prefix) = environment::named(name, directory)
+        && let Ok(prefix) = environment::find_named(name, directory)
         && !spec.volume_mount_paths().any(|at| prefix.starts_with(at))
     {
         note(&format!(

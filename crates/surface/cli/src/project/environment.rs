@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use prism_spec::{ImageRef, Submission, TASK_DIR};
 
 use super::{activation, add_tree, job_words, packages, scan, uv};
-use crate::volumes::with_home;
+use crate::volumes::expand_home;
 
 fn variable(name: &str) -> Option<PathBuf> {
     std::env::var_os(name)
@@ -22,70 +22,70 @@ fn interpreter(prefix: &Path) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-/// Sandboxes have these of their machine.
-fn is_of_system(path: &Path) -> bool {
+/// Whether `path` is a system directory that sandboxes already have.
+fn is_system_path(path: &Path) -> bool {
     path.parent().is_none()
         || ["/usr", "/bin", "/etc"]
             .iter()
             .any(|top| path.starts_with(top))
 }
 
-/// By its folder, its interpreter, or the name that conda, pyenv or virtualenvwrapper know it by.
-pub(super) fn named(name: &str, directory: &Path) -> Result<PathBuf, String> {
-    let mut places = vec![directory.join(with_home(name))];
-    places.extend(
-        places[0]
+/// Finds a Python environment by its directory, its interpreter, or its conda, pyenv or virtualenvwrapper name.
+pub(super) fn find_named(name: &str, directory: &Path) -> Result<PathBuf, String> {
+    let mut candidates = vec![directory.join(expand_home(name))];
+    candidates.extend(
+        candidates[0]
             .ancestors()
             .nth(2)
-            .filter(|_| places[0].is_file())
+            .filter(|_| candidates[0].is_file())
             .map(Path::to_owned),
     );
     if !name.contains('/') && !name.starts_with('.') {
-        let of_conda =
-            fs::read_to_string(with_home("~/.conda/environments.txt")).unwrap_or_default();
-        places.extend(
-            of_conda
+        let conda_envs =
+            fs::read_to_string(expand_home("~/.conda/environments.txt")).unwrap_or_default();
+        candidates.extend(
+            conda_envs
                 .lines()
                 .map(PathBuf::from)
                 .filter(|path| path.ends_with(name)),
         );
-        for (root, usual, within) in [
+        for (root, default, subpath) in [
             ("MAMBA_ROOT_PREFIX", "~/micromamba", "envs"),
             ("PYENV_ROOT", "~/.pyenv", "versions"),
             ("WORKON_HOME", "~/.virtualenvs", ""),
         ] {
-            places.push(
+            candidates.push(
                 variable(root)
-                    .unwrap_or_else(|| with_home(usual))
-                    .join(within)
+                    .unwrap_or_else(|| expand_home(default))
+                    .join(subpath)
                     .join(name),
             );
         }
     }
-    places
+    candidates
         .iter()
         .find(|prefix| interpreter(prefix).is_some())
         .cloned()
         .ok_or_else(|| {
-            let looked = Vec::from_iter(places.iter().map(|place| place.display().to_string())).join(", ");
-            format!("python: there is no bin/python in {looked}, and conda has no environment {name}; create one with: python3 -m venv .venv")
+            let tried = Vec::from_iter(candidates.iter().map(|place| place.display().to_string())).join(", ");
+            format!("python: there is no bin/python in {tried}, and conda has no environment {name}; create one with: python3 -m venv .venv")
         })
 }
 
-/// The one that `python` means in this shell, if the job has a project or names one of its programs.
-fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
+/// Returns this shell's active Python environment, if the job has a project or uses one of the environment's programs.
+fn find_active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
     let on_path = || {
         let bin = std::env::split_paths(&variable("PATH")?)
             .find(|bin| bin.join("python3").is_file() || bin.join("python").is_file())?;
         if !bin.to_string_lossy().contains("pyenv/shims") {
-            let is_own = |top: &&Path| {
+            let is_user_install = |top: &&Path| {
                 project.is_some()
-                    && !is_of_system(top)
-                    && packages::sites(top).next().is_some()
+                    && !is_system_path(top)
+                    && packages::site_packages(top).next().is_some()
                     && !top.ends_with(".local")
                     && Some(*top) != std::env::home_dir().as_deref()
             };
-            return bin.parent().filter(is_own).map(Path::to_owned);
+            return bin.parent().filter(is_user_install).map(Path::to_owned);
         }
         Some(PathBuf::from(
             String::from_utf8(
@@ -101,15 +101,15 @@ fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
             .next()?,
         ))
     };
-    let of_conda = variable("CONDA_PREFIX");
+    let conda_prefix = variable("CONDA_PREFIX");
     let is_base = variable("CONDA_DEFAULT_ENV").is_some_and(|name| name == Path::new("base"));
-    let beside = project
+    let project_venv = project
         .into_iter()
         .flat_map(|root| [".venv", "venv"].map(|name| root.join(name)))
-        .find(|venv| interpreter(venv).is_some() && (is_base || of_conda.is_none()));
+        .find(|venv| interpreter(venv).is_some() && (is_base || conda_prefix.is_none()));
     let prefix = variable("VIRTUAL_ENV")
-        .or(beside)
-        .or(of_conda)
+        .or(project_venv)
+        .or(conda_prefix)
         .or_else(on_path)
         .filter(|prefix| prefix.is_absolute() && prefix.join("bin").is_dir())?;
     let programs: std::collections::BTreeSet<String> = prism_fs::entries(&prefix.join("bin"))
@@ -120,14 +120,14 @@ fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
         .values()
         .filter(|blob| blob.len() < 64 << 10)
         .filter_map(|blob| str::from_utf8(blob).ok());
-    let mut words = crate::lints::texts(&submission.spec)
+    let mut words = crate::lints::command_and_env_texts(&submission.spec)
         .map(String::as_str)
         .chain(scripts)
         .flat_map(|text| text.split(|c: char| c.is_whitespace() || ";|&(`'\"".contains(c)));
     (project.is_some() || words.any(|word| programs.contains(word))).then_some(prefix)
 }
 
-/// The installations that an environment's interpreter leads through.
+/// Returns the base installations that an environment's interpreter links to.
 fn installations(prefix: &Path) -> Vec<PathBuf> {
     let links = std::iter::successors(interpreter(prefix), |link| {
         Some(link.parent()?.join(fs::read_link(link).ok()?))
@@ -153,7 +153,7 @@ fn installations(prefix: &Path) -> Vec<PathBuf> {
     links.chain(home).filter_map(top).collect()
 }
 
-fn chosen(
+fn select_python(
     submission: &Submission,
     directory: &Path,
     project: Option<&Path>,
@@ -161,14 +161,16 @@ fn chosen(
     const NOT_ON_IMAGE: &str =
         "python: a local environment cannot be combined with `image`: remove one of the two";
     let spec = &submission.spec;
-    let is_usual = spec.image == ImageRef::Host
+    let uses_defaults = spec.image == ImageRef::Host
         && spec.isolation.is_isolated()
         && !spec.env.contains_key("PATH");
     match submission.local.python.as_deref() {
         Some("none" | "false") => Ok(None),
         Some(_) if spec.image != ImageRef::Host => Err(NOT_ON_IMAGE.to_owned()),
-        Some(name) => named(name, directory).map(Some),
-        None => Ok(is_usual.then(|| active(submission, project)).flatten()),
+        Some(name) => find_named(name, directory).map(Some),
+        None => Ok(uses_defaults
+            .then(|| find_active(submission, project))
+            .flatten()),
     }
 }
 
@@ -200,22 +202,23 @@ fn prepare_managers(
     Ok(())
 }
 
-/// Makes `local.environments` the absolute folders that tasks need, and `local.searched` the variables that lead to them.
+/// Sets `local.environments` to the absolute directories that tasks need, and `local.searched` to
+/// the variables that point to them.
 pub(super) fn find(
     submission: &mut Submission,
     directory: &Path,
     project: Option<&Path>,
 ) -> Result<(), String> {
-    let python = chosen(submission, directory, project)?;
+    let python = select_python(submission, directory, project)?;
     prepare_managers(submission, python.as_deref(), directory, project)?;
-    let (mut folders, mut lists) = (Vec::new(), Vec::<(&str, PathBuf)>::new());
+    let (mut dirs, mut variables) = (Vec::new(), Vec::<(&str, PathBuf)>::new());
     if let Some((prefix, given)) =
         python.and_then(|given| Some((given.canonicalize().ok()?, given)))
     {
-        let names = packages::named_by_scripts(&prefix)
+        let names = packages::shebang_prefixes(&prefix)
             .into_iter()
             .chain(std::path::absolute(given));
-        folders.extend(
+        dirs.extend(
             names
                 .filter(|name| {
                     name.is_absolute()
@@ -224,176 +227,171 @@ pub(super) fn find(
                 })
                 .map(|name| PathBuf::from_iter(name.components())),
         );
-        folders.extend(installations(&prefix));
-        lists.extend(
+        dirs.extend(installations(&prefix));
+        variables.extend(
             [
                 ("VIRTUAL_ENV", "pyvenv.cfg"),
                 ("CONDA_PREFIX", "conda-meta"),
             ]
             .iter()
-            .filter(|(_, mark)| prefix.join(mark).exists())
+            .filter(|(_, marker)| prefix.join(marker).exists())
             .map(|(name, _)| (*name, prefix.clone())),
         );
-        let searched = bring_editable(submission, &prefix, project, &mut folders)?;
-        lists.extend(searched.into_iter().map(|folder| ("PYTHONPATH", folder)));
-        lists.push(("PATH", prefix.join("bin")));
-        folders.push(prefix);
+        let python_paths = add_editable_packages(submission, &prefix, project, &mut dirs)?;
+        variables.extend(python_paths.into_iter().map(|dir| ("PYTHONPATH", dir)));
+        variables.push(("PATH", prefix.join("bin")));
+        dirs.push(prefix);
     }
     if project.is_some()
-        && lists.iter().all(|(name, venv)| {
+        && variables.iter().all(|(name, venv)| {
             *name != "VIRTUAL_ENV"
                 || fs::read_to_string(venv.join("pyvenv.cfg"))
                     .is_ok_and(|text| text.contains("site-packages = true"))
         })
     {
-        lists.extend(bring_of_user(submission, project, &mut folders)?);
+        variables.extend(add_user_packages(submission, project, &mut dirs)?);
     }
     for name in &submission.local.environments {
-        let folder = directory
-            .join(with_home(name))
+        let dir = directory
+            .join(expand_home(name))
             .canonicalize()
             .ok()
             .filter(|path| path.is_dir())
             .ok_or_else(|| format!("environments: there is no directory {name}"))?;
-        lists.extend(leading_to(&folder));
-        folders.push(folder);
+        variables.extend(search_path_entries(&dir));
+        dirs.push(dir);
     }
-    show(submission, folders);
-    submission.local.searched = lists
+    set_environments(submission, dirs);
+    submission.local.search_paths = variables
         .into_iter()
-        .map(|(name, folder)| (name, folder.display().to_string()))
+        .map(|(name, dir)| (name, dir.display().to_string()))
         .collect();
     Ok(())
 }
 
-/// Those of these folders that tasks do not have anyway.
-fn show(submission: &mut Submission, mut folders: Vec<PathBuf>) {
-    folders.sort();
-    folders.dedup_by(|inner, outer| inner.starts_with(outer));
-    folders.retain(|folder| {
-        !is_of_system(folder)
+/// Stores in `local.environments` those directories that tasks cannot already see.
+fn set_environments(submission: &mut Submission, mut dirs: Vec<PathBuf>) {
+    dirs.sort();
+    dirs.dedup_by(|inner, outer| inner.starts_with(outer));
+    dirs.retain(|dir| {
+        !is_system_path(dir)
             && !submission
                 .spec
                 .volume_mount_paths()
-                .any(|at| folder.starts_with(at) || Path::new(at).starts_with(folder))
+                .any(|at| dir.starts_with(at) || Path::new(at).starts_with(dir))
     });
-    if !folders.is_empty() {
+    if !dirs.is_empty() {
         submission.spec.env.insert(
             prism_spec::PACKAGES_VARIABLE.to_owned(),
-            packages::digest(&folders),
+            packages::digest(&dirs),
         );
     }
-    submission.local.environments = folders
-        .iter()
-        .map(|folder| folder.display().to_string())
-        .collect();
+    submission.local.environments = dirs.iter().map(|dir| dir.display().to_string()).collect();
 }
 
-/// What `pip install --user` has brought; answers the variables that lead to it.
-fn bring_of_user(
+/// Adds the packages from `pip install --user`. Returns the variables that point to them.
+fn add_user_packages(
     submission: &mut Submission,
     project: Option<&Path>,
-    folders: &mut Vec<PathBuf>,
+    dirs: &mut Vec<PathBuf>,
 ) -> Result<Vec<(&'static str, PathBuf)>, String> {
-    let (spec, base) = (&submission.spec, with_home("~/.local"));
-    let is_usual = submission.local.python.is_none()
+    let (spec, base) = (&submission.spec, expand_home("~/.local"));
+    let uses_defaults = submission.local.python.is_none()
         && spec.image == ImageRef::Host
         && spec.isolation.is_isolated();
-    if !is_usual || packages::sites(&base).next().is_none() {
+    if !uses_defaults || packages::site_packages(&base).next().is_none() {
         return Ok(Vec::new());
     }
     let bin = Some(base.join("bin")).filter(|bin| bin.is_dir());
-    folders.extend(packages::sites(&base).chain(bin.clone()));
-    let searched = bring_editable(submission, &base, project, folders)?;
-    let lists = searched.into_iter().map(|folder| ("PYTHONPATH", folder));
-    Ok(lists
+    dirs.extend(packages::site_packages(&base).chain(bin.clone()));
+    let python_paths = add_editable_packages(submission, &base, project, dirs)?;
+    let variables = python_paths.into_iter().map(|dir| ("PYTHONPATH", dir));
+    Ok(variables
         .chain(bin.map(|bin| ("PATH", bin)))
         .chain([("PYTHONUSERBASE", base)])
         .collect())
 }
 
-/// Editable packages are code, so tasks get them as they are now, like the project. Answers where Python is to look for them.
-fn bring_editable(
+/// Uploads the current source of editable packages, like the project's. Returns their `PYTHONPATH` entries.
+fn add_editable_packages(
     submission: &mut Submission,
     prefix: &Path,
     project: Option<&Path>,
-    folders: &mut Vec<PathBuf>,
+    dirs: &mut Vec<PathBuf>,
 ) -> Result<Vec<PathBuf>, String> {
-    let (all, mut searched) = (packages::editable(prefix), Vec::new());
-    for packages::EditablePackage { folder, package } in &all {
+    let (all, mut python_paths) = (packages::editable(prefix), Vec::new());
+    for packages::EditablePackage { dir, package } in &all {
         let n = submission.spec.project.trees.len();
         let spec = &submission.spec;
-        if let Some(within) = project
-            .and_then(|root| folder.strip_prefix(root).ok())
+        if let Some(subpath) = project
+            .and_then(|root| dir.strip_prefix(root).ok())
             .filter(|_| package.is_empty())
         {
-            searched.push(Path::new(TASK_DIR).join(within));
+            python_paths.push(Path::new(TASK_DIR).join(subpath));
         } else if spec.isolation.is_isolated()
-            && !spec.volume_mount_paths().any(|at| folder.starts_with(at))
+            && !spec.volume_mount_paths().any(|at| dir.starts_with(at))
         {
             let manifest =
-                scan::sources(folder).map_err(|e| format!("python: an editable package: {e}"))?;
+                scan::sources(dir).map_err(|e| format!("python: an editable package: {e}"))?;
             add_tree(
                 submission,
-                folder,
+                dir,
                 manifest,
                 format!("/editable/{n}/{package}").trim_end_matches('/'),
             );
-            searched.push(format!("/editable/{n}").into());
+            python_paths.push(format!("/editable/{n}").into());
         }
     }
-    // Other ways of installing find their files only where they are.
+    // Other kinds of editable install work only at their original path.
     let others = crate::environment::editable_sources(prefix)
         .into_iter()
         .flat_map(fs::canonicalize);
-    for source in others.filter(|source| !all.iter().any(|known| known.folder.starts_with(source)))
-    {
+    for source in others.filter(|source| !all.iter().any(|known| known.dir.starts_with(source))) {
         match project
             .and_then(|root| source.strip_prefix(root).ok())
             .filter(|_| !source.starts_with(prefix))
         {
-            Some(within) => searched.push(Path::new(TASK_DIR).join(within)),
-            None => folders.push(source),
+            Some(subpath) => python_paths.push(Path::new(TASK_DIR).join(subpath)),
+            None => dirs.push(source),
         }
     }
-    Ok(searched)
+    Ok(python_paths)
 }
 
-/// The search paths in which a folder belongs, by what it holds.
-fn leading_to(folder: &Path) -> Vec<(&'static str, PathBuf)> {
-    let within = [
+/// Returns the search path entries for a directory, based on its contents.
+fn search_path_entries(dir: &Path) -> Vec<(&'static str, PathBuf)> {
+    let subpath = [
         ("PATH", "bin"),
         ("PATH", ".bin"),
         ("NODE_PATH", "lib/node_modules"),
     ]
-    .map(|(name, within)| (name, folder.join(within)));
-    let mut lists: Vec<_> = within
+    .map(|(name, subpath)| (name, dir.join(subpath)));
+    let mut variables: Vec<_> = subpath
         .into_iter()
         .filter(|(_, path)| path.is_dir())
         .collect();
-    lists.extend(
-        folder
-            .ends_with("node_modules")
-            .then(|| ("NODE_PATH", folder.to_owned())),
+    variables.extend(
+        dir.ends_with("node_modules")
+            .then(|| ("NODE_PATH", dir.to_owned())),
     );
-    if folder.ends_with("bin") {
-        lists.push(("PATH", folder.to_owned()));
+    if dir.ends_with("bin") {
+        variables.push(("PATH", dir.to_owned()));
     }
-    if interpreter(folder).is_none() && packages::sites(folder).next().is_some() {
-        lists.push(("PYTHONUSERBASE", folder.to_owned()));
+    if interpreter(dir).is_none() && packages::site_packages(dir).next().is_some() {
+        variables.push(("PYTHONUSERBASE", dir.to_owned()));
     }
-    if prism_fs::entries(folder).any(|(_, package)| package.join("DESCRIPTION").exists()) {
-        lists.push(("R_LIBS", folder.to_owned()));
+    if prism_fs::entries(dir).any(|(_, package)| package.join("DESCRIPTION").exists()) {
+        variables.push(("R_LIBS", dir.to_owned()));
     }
-    if prism_fs::entries(folder).any(|(name, _)| name.ends_with("-library")) {
-        lists.push(("R_LIBS_USER", folder.join("%p-library/%v")));
+    if prism_fs::entries(dir).any(|(name, _)| name.ends_with("-library")) {
+        variables.push(("R_LIBS_USER", dir.join("%p-library/%v")));
     }
-    if folder.ends_with(".julia") || folder.join("registries").is_dir() {
-        // Julia writes to the first, and an empty entry stands for its own.
-        lists.extend(
-            ["/tmp/julia".into(), folder.to_owned(), PathBuf::new()]
+    if dir.ends_with(".julia") || dir.join("registries").is_dir() {
+        // Julia writes to the first depot. An empty entry stands for its default depots.
+        variables.extend(
+            ["/tmp/julia".into(), dir.to_owned(), PathBuf::new()]
                 .map(|depot| ("JULIA_DEPOT_PATH", depot)),
         );
     }
-    lists
+    variables
 }

@@ -43,7 +43,9 @@ pub(super) fn of(submission: &Submission, project: Option<&Path>) -> Vec<String>
             .filter(|blob| blob.len() < SCRIPT_BYTES)?;
         Some(shell_part(&file.path, str::from_utf8(blob).ok()?))
     });
-    let texts = crate::lints::texts(spec).map(String::as_str).chain(scripts);
+    let texts = crate::lints::command_and_env_texts(spec)
+        .map(String::as_str)
+        .chain(scripts);
     let mut words: Vec<String> = texts.flat_map(split).map(str::to_owned).collect();
     let read = |word: &String| {
         let path = project.filter(|_| !word.starts_with('/'))?.join(word);

@@ -17,19 +17,19 @@ use std::sync::Arc;
 
 use prism_spec::{JobSpec, Manifest, ManifestEntry, Submission, TASK_DIR};
 
-const OWN_PARAMS: &str = "project: each beam's parameters are written to params.json, which would replace your file: rename it, or add it to .prismignore";
+const PARAMS_CONFLICT: &str = "project: each beam's parameters are written to params.json, which would replace your file: rename it, or add it to .prismignore";
 
-/// A line for people.
+/// Prints a line to stderr, replacing control characters.
 pub fn note(text: &str) {
     use std::io::Write;
-    let _nobody_reads_it = writeln!(
+    let _ = writeln!(
         crate::stdio::stderr(),
         "{}",
         text.replace(char::is_control, "?")
     );
 }
 
-/// Says how far a long transfer is: each second on a terminal, seldom into a log.
+/// Reports the progress of a long transfer: every second on a terminal, otherwise every ten seconds.
 pub struct Progress(std::time::Instant);
 
 impl Progress {
@@ -37,7 +37,7 @@ impl Progress {
         Self(std::time::Instant::now() + std::time::Duration::from_millis(700))
     }
 
-    pub fn tell(&mut self, what: &str, done: u64, total: u64) {
+    pub fn report(&mut self, label: &str, done: u64, total: u64) {
         use crate::output::human::size;
         let (now, is_terminal) = (
             std::time::Instant::now(),
@@ -45,7 +45,7 @@ impl Progress {
         );
         if now >= self.0 && total > 0 {
             self.0 = now + std::time::Duration::from_secs(if is_terminal { 1 } else { 10 });
-            note(&format!("{what}: {} of {}", size(done), size(total)));
+            note(&format!("{label}: {} of {}", size(done), size(total)));
         }
     }
 }
@@ -78,26 +78,31 @@ pub fn move_files_to_tree(
     Ok(())
 }
 
-/// Reads what a job names beside `directory`: its environments, the `files` that are too large for a request, and its project, which is
-/// without the job's own file.
+/// Collects a job's local inputs relative to `directory`: environments, `files` too large to
+/// inline, and the project without the job file.
 ///
 /// # Errors
-/// With the field that names what cannot be read.
+/// Fails if an input cannot be read. The message names the field.
 pub fn read(
     submission: &mut Submission,
     directory: &Path,
     files: &[String],
-    own_file: Option<&Path>,
+    job_file: Option<&Path>,
 ) -> Result<(), String> {
-    let folder = |name: &String| {
+    let resolve_dir = |name: &String| {
         directory
-            .join(crate::volumes::with_home(name))
+            .join(crate::volumes::expand_home(name))
             .canonicalize()
             .ok()
             .filter(|path| path.is_dir())
             .ok_or_else(|| format!("project: there is no directory {name}"))
     };
-    let root = submission.local.project.as_ref().map(folder).transpose()?;
+    let root = submission
+        .local
+        .project
+        .as_ref()
+        .map(resolve_dir)
+        .transpose()?;
     environment::find(submission, directory, root.as_deref())?;
     submission.local.project = root.as_ref().map(|root| root.display().to_string());
     search_paths::adapt(submission, |_| true);
@@ -110,7 +115,7 @@ pub fn read(
         );
     }
     root.map_or(Ok(()), |root| {
-        add_project(submission, root, directory, own_file)
+        add_project(submission, root, directory, job_file)
     })
 }
 
@@ -118,42 +123,42 @@ fn add_project(
     submission: &mut Submission,
     root: std::path::PathBuf,
     directory: &Path,
-    own_file: Option<&Path>,
+    job_file: Option<&Path>,
 ) -> Result<(), String> {
-    refuse_moved_script(&submission.spec, directory, &root)?;
+    reject_moved_script(&submission.spec, directory, &root)?;
     let spec = &submission.spec;
-    let places = spec
+    let mount_points = spec
         .volume_mount_paths()
         .filter_map(|at| Some(root.join(Path::new(at).strip_prefix(TASK_DIR).ok()?)));
-    let folders = spec
+    let mounted_dirs = spec
         .volumes
         .iter()
         .map(|volume| &volume.path)
         .chain(&submission.local.environments)
         .map(Into::into);
-    let skipped = places
-        .chain(folders)
-        .chain(own_file.and_then(|file| file.canonicalize().ok()))
+    let skipped = mount_points
+        .chain(mounted_dirs)
+        .chain(job_file.and_then(|file| file.canonicalize().ok()))
         .collect();
     let mut added = Vec::new();
     for environment in &submission.local.environments {
-        let within = Path::new(environment)
+        let relative = Path::new(environment)
             .strip_prefix(&root)
             .ok()
             .and_then(Path::to_str)
             .filter(|path| !path.is_empty());
-        added.extend(within.map(|path| ManifestEntry {
+        added.extend(relative.map(|path| ManifestEntry {
             path: path.to_owned(),
             link: Some(environment.clone()),
             ..ManifestEntry::default()
         }));
     }
     let outputs = &spec.project.outputs.paths;
-    // Empty, or a task would go on from the checkpoint of a run by hand.
+    // Output directories start empty, so that a task does not resume from a manual run's checkpoint.
     added.extend(
         outputs
             .iter()
-            .flat_map(|path| outputs::folders(&root, path)),
+            .flat_map(|path| outputs::dir_skeleton(&root, path)),
     );
     let mut manifest = scan::project(&root, skipped, added).map_err(|e| format!("project: {e}"))?;
     if spec.sweep().is_some()
@@ -162,10 +167,10 @@ fn add_project(
             .iter()
             .any(|entry| entry.path == "params.json")
     {
-        return Err(OWN_PARAMS.to_owned());
+        return Err(PARAMS_CONFLICT.to_owned());
     }
     outputs::prepare(&root, outputs, &mut manifest);
-    let versions = version::of(&root, &manifest, spec);
+    let versions = version::compute(&root, &manifest, spec);
     add_tree(submission, &root, manifest, TASK_DIR);
     if let Some(tree) = submission.spec.project.trees.last_mut() {
         (tree.version, tree.beam_version) = versions;
@@ -173,27 +178,28 @@ fn add_project(
     Ok(())
 }
 
-/// A script of the project that would run at another place in it would import other modules.
-fn refuse_moved_script(spec: &JobSpec, directory: &Path, root: &Path) -> Result<(), String> {
+/// Rejects a script that would run from a different path in the project, where it would import different modules.
+fn reject_moved_script(spec: &JobSpec, directory: &Path, root: &Path) -> Result<(), String> {
     let is_run = |file: &&prism_spec::FileSpec| {
         let is_script = file.mode & 0o100 != 0
             || [".py", ".sh", ".R", ".js"]
                 .iter()
-                .any(|ending| file.path.ends_with(ending));
+                .any(|extension| file.path.ends_with(extension));
         is_script
-            && crate::lints::texts(spec).any(|word| word.trim_start_matches("./") == file.path)
+            && crate::lints::command_and_env_texts(spec)
+                .any(|word| word.trim_start_matches("./") == file.path)
     };
     let directory = directory.join(".").canonicalize().unwrap_or_default();
     for file in spec.files.iter().filter(is_run) {
-        let whole = directory.join(&file.path);
-        if let Ok(within) = whole.strip_prefix(root)
-            && within != Path::new(&file.path)
-            && whole.exists()
+        let absolute = directory.join(&file.path);
+        if let Ok(relative) = absolute.strip_prefix(root)
+            && relative != Path::new(&file.path)
+            && absolute.exists()
         {
             return Err(format!(
                 "project: tasks start in {}, where the script's path is {}: submit from that directory, or use that path in `command`",
                 root.display(),
-                within.display()
+                relative.display()
             ));
         }
     }

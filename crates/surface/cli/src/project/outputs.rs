@@ -5,55 +5,56 @@ use std::path::Path;
 
 use prism_spec::{Manifest, ManifestEntry};
 
-fn folder(path: &str) -> ManifestEntry {
+fn dir_entry(path: &str) -> ManifestEntry {
     ManifestEntry {
         path: path.to_owned(),
         ..ManifestEntry::default()
     }
 }
 
-/// A folder with those in it, but for numbered ones such as `checkpoint-500`, which a run has made.
-pub(super) fn folders(root: &Path, path: &str) -> Vec<ManifestEntry> {
+/// Lists a directory and its subdirectories, except numbered ones that a run created, such as `checkpoint-500`.
+pub(super) fn dir_skeleton(root: &Path, path: &str) -> Vec<ManifestEntry> {
     let is_prepared =
-        |at: &Path| at.join(".gitkeep").exists() || prism_fs::entries(at).next().is_none();
-    let whole = root.join(path);
-    let inner = prism_fs::entries(&whole).filter(|(name, at)| {
-        (!name.contains(char::is_numeric) || is_prepared(at)) && !at.is_symlink()
+        |dir: &Path| dir.join(".gitkeep").exists() || prism_fs::entries(dir).next().is_none();
+    let absolute = root.join(path);
+    let children = prism_fs::entries(&absolute).filter(|(name, dir)| {
+        (!name.contains(char::is_numeric) || is_prepared(dir)) && !dir.is_symlink()
     });
-    let inner = inner.flat_map(|(name, _)| folders(root, &format!("{path}/{name}")));
-    whole
+    let children = children.flat_map(|(name, _)| dir_skeleton(root, &format!("{path}/{name}")));
+    absolute
         .is_dir()
-        .then(|| folder(path))
+        .then(|| dir_entry(path))
         .into_iter()
-        .chain(inner)
+        .chain(children)
         .collect()
 }
 
-/// Adds the ignored folders that outputs are written to, and tells of outputs that are sent: they may be inputs too.
+/// Adds the ignored parent directories of outputs. Warns about outputs that are uploaded, which are
+/// kept because they may also be inputs.
 pub(super) fn prepare(root: &Path, outputs: &[String], manifest: &mut Manifest) {
-    let as_in_shells = glob::MatchOptions {
+    let shell_options = glob::MatchOptions {
         require_literal_separator: true,
         ..glob::MatchOptions::new()
     };
     for output in outputs {
-        let above = output.match_indices('/').map(|(at, _)| &output[..at]);
-        for path in above.take_while(|path| root.join(path).is_dir()) {
+        let parents = output.match_indices('/').map(|(index, _)| &output[..index]);
+        for path in parents.take_while(|path| root.join(path).is_dir()) {
             match manifest
                 .entries
                 .binary_search_by(|entry| entry.path.as_str().cmp(path))
             {
-                // What is written through a link out of the project would not be kept.
-                Ok(at)
+                // Files written through a symlink that leaves the project would not be saved.
+                Ok(index)
                     if !root
                         .join(path)
                         .canonicalize()
                         .is_ok_and(|real| real.starts_with(root)) =>
                 {
-                    manifest.entries[at] = folder(path)
+                    manifest.entries[index] = dir_entry(path)
                 }
-                Ok(at) if manifest.entries[at].link.is_some() => break,
+                Ok(index) if manifest.entries[index].link.is_some() => break,
                 Ok(_) => {}
-                Err(at) => manifest.entries.insert(at, folder(path)),
+                Err(index) => manifest.entries.insert(index, dir_entry(path)),
             }
         }
         if prism_fs::entries(&root.join(output)).any(|(name, _)| name.ends_with(".py")) {
@@ -62,12 +63,12 @@ pub(super) fn prepare(root: &Path, outputs: &[String], manifest: &mut Manifest) 
             ));
         }
         let pattern = glob::Pattern::new(output).unwrap_or_default();
-        let is_it = |path: &&String| {
+        let is_output = |path: &&String| {
             Path::new(path)
                 .ancestors()
-                .any(|path| pattern.matches_path_with(path, as_in_shells))
+                .any(|path| pattern.matches_path_with(path, shell_options))
         };
-        if let Some(path) = manifest.files().map(|(_, file)| &file.path).find(is_it) {
+        if let Some(path) = manifest.files().map(|(_, file)| &file.path).find(is_output) {
             super::note(&format!(
                 "{path} matches `outputs`, and each task starts with a copy of it; add it to .prismignore if it is left over from an earlier run"
             ));

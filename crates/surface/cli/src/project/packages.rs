@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-/// What pip, conda, R, npm and Julia write of the packages that they install.
-const RECORDS: &[&str] = &[
+/// Globs for the package metadata that pip, conda, R, npm and Julia write.
+const METADATA_GLOBS: &[&str] = &[
     "lib/*/site-packages/*-info/RECORD",
     "*-info/RECORD",
     "conda-meta/history",
@@ -18,24 +18,26 @@ const RECORDS: &[&str] = &[
     "environments/*/Manifest.toml",
 ];
 
-fn matching(folder: &Path, pattern: &str) -> impl Iterator<Item = PathBuf> + use<> {
-    let folder = glob::Pattern::escape(&folder.to_string_lossy());
-    glob::glob(&format!("{folder}/{pattern}"))
+fn matching(dir: &Path, pattern: &str) -> impl Iterator<Item = PathBuf> + use<> {
+    let dir = glob::Pattern::escape(&dir.to_string_lossy());
+    glob::glob(&format!("{dir}/{pattern}"))
         .into_iter()
         .flatten()
         .flatten()
 }
 
-/// Where the packages of Python lie beneath a prefix.
-pub(super) fn sites(prefix: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+/// Returns the `site-packages` directories under a prefix.
+pub(super) fn site_packages(prefix: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     matching(prefix, "lib/python*/site-packages")
 }
 
-/// Differs once a package was installed, replaced or removed.
-pub(super) fn digest(folders: &[PathBuf]) -> String {
-    let records = folders
-        .iter()
-        .flat_map(|folder| RECORDS.iter().flat_map(|pattern| matching(folder, pattern)));
+/// Returns a hash that changes when a package is installed, replaced or removed.
+pub(super) fn digest(dirs: &[PathBuf]) -> String {
+    let records = dirs.iter().flat_map(|dir| {
+        METADATA_GLOBS
+            .iter()
+            .flat_map(|pattern| matching(dir, pattern))
+    });
     format!(
         "{:x}",
         records
@@ -48,19 +50,19 @@ pub(super) fn digest(folders: &[PathBuf]) -> String {
 /// Source code that an environment imports from elsewhere.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EditablePackage {
-    pub folder: PathBuf,
-    /// The package that the folder itself is, as a path; empty where it is one that packages are looked for in.
+    pub dir: PathBuf,
+    /// The package's import path if the directory is the package itself. Empty if the directory is a search path.
     pub package: String,
 }
 
-/// By path files, and by the finders that setuptools writes.
+/// Finds editable packages through `.pth` files and setuptools finders.
 pub(super) fn editable(prefix: &Path) -> BTreeSet<EditablePackage> {
     let texts = |name: &str| {
         matching(prefix, &format!("lib/*/site-packages/{name}")).flat_map(fs::read_to_string)
     };
     let mut found = Vec::new();
     for text in texts("*.pth") {
-        // Another environment's packages are no source code.
+        // Another environment's `site-packages` is not source code.
         let paths = text
             .lines()
             .filter(|line| line.starts_with('/') && !line.ends_with("-packages"));
@@ -77,29 +79,27 @@ pub(super) fn editable(prefix: &Path) -> BTreeSet<EditablePackage> {
         {
             let package = name.replace('.', "/");
             found.push(match path.strip_suffix(&format!("/{package}")) {
-                Some(above) => (above.into(), String::new()),
+                Some(parent) => (parent.into(), String::new()),
                 None => (path.into(), package),
             });
         }
     }
-    let all = found.into_iter().filter_map(|(folder, package)| {
+    let all = found.into_iter().filter_map(|(dir, package)| {
         Some(EditablePackage {
-            folder: folder.canonicalize().ok()?,
+            dir: dir.canonicalize().ok()?,
             package,
         })
     });
-    all.filter(|it| {
-        it.folder.is_dir() && !it.folder.starts_with(prefix) && !it.folder.starts_with("/usr")
-    })
-    .collect()
+    all.filter(|it| it.dir.is_dir() && !it.dir.starts_with(prefix) && !it.dir.starts_with("/usr"))
+        .collect()
 }
 
-/// The paths by which the first lines of its scripts name an environment; they may lead through links.
-pub(super) fn named_by_scripts(prefix: &Path) -> BTreeSet<PathBuf> {
-    let named = |script: PathBuf| {
-        let mut begin = [0; 512];
-        let length = std::io::Read::read(&mut fs::File::open(script).ok()?, &mut begin).ok()?;
-        let text = String::from_utf8_lossy(begin[..length].strip_prefix(b"#!")?);
+/// Returns the environment prefixes used in the shebangs of its scripts. They may contain symlinks.
+pub(super) fn shebang_prefixes(prefix: &Path) -> BTreeSet<PathBuf> {
+    let prefix_of = |script: PathBuf| {
+        let mut head = [0; 512];
+        let length = std::io::Read::read(&mut fs::File::open(script).ok()?, &mut head).ok()?;
+        let text = String::from_utf8_lossy(head[..length].strip_prefix(b"#!")?);
         Some(PathBuf::from(
             text.split_once("/bin/python")?
                 .0
@@ -108,5 +108,5 @@ pub(super) fn named_by_scripts(prefix: &Path) -> BTreeSet<PathBuf> {
                 .trim(),
         ))
     };
-    matching(prefix, "bin/*").filter_map(named).collect()
+    matching(prefix, "bin/*").filter_map(prefix_of).collect()
 }

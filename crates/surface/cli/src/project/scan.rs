@@ -13,8 +13,8 @@ use prism_types::TimeMs;
 
 use super::{Progress, note};
 
-/// What tools keep in a project for themselves.
-const LEFT_OUT: &[&str] = &[
+/// Tool metadata that is excluded from a project.
+const EXCLUDED_NAMES: &[&str] = &[
     ".git",
     ".hg",
     ".ipynb_checkpoints",
@@ -22,12 +22,12 @@ const LEFT_OUT: &[&str] = &[
     "lost+found",
     "nohup.out",
 ];
-/// Less is read again sooner than it is looked up.
-const REMEMBERED_FROM: u64 = 32 << 20;
+/// Below this total size, hashing again is faster than using the digest cache.
+const CACHE_THRESHOLD_BYTES: u64 = 32 << 20;
 
 type ScannedFiles = BTreeMap<String, Metadata>;
 
-fn about(path: &Path) -> impl Fn(io::Error) -> io::Error {
+fn path_error(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |e| io::Error::other(format!("{}: {e}", path.display()))
 }
 
@@ -49,7 +49,7 @@ fn walk_reporting(
             .strip_prefix(root)
             .ok()
             .and_then(Path::to_str)
-            .ok_or_else(|| about(entry.path())(io::Error::other("its name is not UTF-8")))?;
+            .ok_or_else(|| path_error(entry.path())(io::Error::other("its name is not UTF-8")))?;
         let meta = entry.metadata().map_err(io::Error::other)?;
         if entry.depth() > 0 && (meta.is_file() || meta.is_dir() || meta.is_symlink()) {
             found.insert(path.to_owned(), meta);
@@ -69,21 +69,21 @@ fn walk_reporting(
 fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
     let (mut done, total) = (0, found.values().map(Metadata::len).sum());
     let name = sha256_of(root.canonicalize()?.as_os_str().as_encoded_bytes())?.0;
-    let memory = prism_local::cache::cache_dir()
-        .filter(|_| total >= REMEMBERED_FROM)
+    let cache_file = prism_local::cache::cache_dir()
+        .filter(|_| total >= CACHE_THRESHOLD_BYTES)
         .map(|dir| dir.join("digests").join(name));
-    let before: BTreeMap<String, String> = memory
+    let cached: BTreeMap<String, String> = cache_file
         .as_ref()
         .and_then(|file| serde_json::from_slice(&fs::read(file).ok()?).ok())
         .unwrap_or_default();
-    let (mut known, mut manifest, mut progress, began) = (
+    let (mut digests, mut manifest, mut progress, started) = (
         BTreeMap::new(),
         Manifest::default(),
         Progress::new(),
         crate::server::now().0,
     );
     for (path, meta) in found {
-        let (whole, mut entry) = (
+        let (absolute, mut entry) = (
             root.join(&path),
             ManifestEntry {
                 path,
@@ -91,7 +91,7 @@ fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
             },
         );
         if meta.is_symlink() {
-            entry.link = Some(fs::read_link(&whole)?.display().to_string());
+            entry.link = Some(fs::read_link(&absolute)?.display().to_string());
         } else if meta.is_file() {
             let stamp = format!(
                 "{} {} {}.{} {}",
@@ -101,16 +101,16 @@ fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
                 meta.ctime_nsec(),
                 entry.path
             );
-            let (sha256, size) = before
+            let (sha256, size) = cached
                 .get(&stamp)
                 .map_or_else(
-                    || File::open(&whole).and_then(sha256_of),
+                    || File::open(&absolute).and_then(sha256_of),
                     |sha256| Ok((sha256.clone(), meta.len())),
                 )
-                .map_err(about(&whole))?;
-            // A change within the same tick of the file system's clock would not show.
-            if meta.ctime().unsigned_abs() + 2 < began / 1_000 {
-                known.insert(stamp, sha256.clone());
+                .map_err(path_error(&absolute))?;
+            // Do not cache recently changed files. Another change in the same clock tick would go unnoticed.
+            if meta.ctime().unsigned_abs() + 2 < started / 1_000 {
+                digests.insert(stamp, sha256.clone());
             }
             (entry.sha256, entry.size, entry.executable) =
                 (Some(sha256), size, meta.mode() & 0o100 != 0);
@@ -119,16 +119,17 @@ fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
             );
         }
         done += meta.len();
-        progress.tell(&format!("reading {}", root.display()), done, total);
+        progress.report(&format!("reading {}", root.display()), done, total);
         manifest.entries.push(entry);
     }
-    if let Some(file) = memory.filter(|_| known != before) {
-        let _read_again_next_time = prism_fs::replace(&file, &serde_json::to_vec(&known)?);
+    if let Some(file) = cache_file.filter(|_| digests != cached) {
+        // On failure, the next scan hashes the files again.
+        let _ = prism_fs::replace(&file, &serde_json::to_vec(&digests)?);
     }
     Ok(manifest)
 }
 
-/// Of these files, wherever their links lead.
+/// Builds the manifest of these files, following symlinks.
 pub(super) fn files(root: &Path, paths: &[String]) -> io::Result<Manifest> {
     manifest(
         root,
@@ -163,10 +164,10 @@ pub(crate) fn bind_source(
     Ok(manifest)
 }
 
-/// Of all that is in a folder, but for conda's downloads and other environments.
+/// Builds the manifest of an environment, without `.git` or conda's package cache and nested environments.
 pub(super) fn environment(root: &Path) -> io::Result<Manifest> {
     let is_conda = root.join("conda-meta").is_dir();
-    let is_own = move |entry: &ignore::DirEntry| {
+    let is_included = move |entry: &ignore::DirEntry| {
         entry.depth() > 1
             || !(entry.file_name() == ".git"
                 || is_conda
@@ -180,16 +181,17 @@ pub(super) fn environment(root: &Path) -> io::Result<Manifest> {
             root,
             WalkBuilder::new(root)
                 .standard_filters(false)
-                .filter_entry(is_own),
+                .filter_entry(is_included),
         )?,
     )
 }
 
-/// Of the packages in a folder: what is not ignored, and the modules that a build has put among that.
+/// Builds the manifest of the packages in a source directory: files that are not ignored, plus
+/// built modules among them.
 pub(super) fn sources(root: &Path) -> io::Result<Manifest> {
     let is_repository = ["pyproject.toml", "setup.py", ".git"]
         .iter()
-        .any(|mark| root.join(mark).exists());
+        .any(|marker| root.join(marker).exists());
     let is_code = |name: &str, path: &Path| {
         is_module(name)
             || prism_fs::entries(path)
@@ -198,11 +200,12 @@ pub(super) fn sources(root: &Path) -> io::Result<Manifest> {
     let others =
         prism_fs::entries(root).filter(|(name, path)| is_repository && !is_code(name, path));
     let mut found = unignored(root, others.map(|(_, path)| path).collect())?;
-    add_built(root, &mut found, |_| true);
+    add_built_modules(root, &mut found, |_| true);
     manifest(root, found)
 }
 
-/// Of what `.gitignore` and `.prismignore` leave, without `skipped`, and with `added` in the place of what is there.
+/// Builds the manifest of a project, honouring `.gitignore` and `.prismignore`. Omits `skipped`.
+/// Entries in `added` replace those on disk.
 pub(super) fn project(
     root: &Path,
     mut skipped: Vec<PathBuf>,
@@ -210,11 +213,11 @@ pub(super) fn project(
 ) -> io::Result<Manifest> {
     skipped.extend(added.iter().map(|entry| root.join(&entry.path)));
     let mut found = unignored(root, skipped)?;
-    // Not any: `local_settings.py` is ignored for its passwords.
-    add_built(root, &mut found, |name| {
+    // Add only known generated modules. A file such as `local_settings.py` is ignored because it holds passwords.
+    add_built_modules(root, &mut found, |name| {
         [".so", "_version.py", "_pb2.py", "_pb2_grpc.py"]
             .iter()
-            .any(|ending| name.ends_with(ending))
+            .any(|suffix| name.ends_with(suffix))
     });
     let mut manifest = manifest(root, found)?;
     let mut outside = None;
@@ -227,11 +230,11 @@ pub(super) fn project(
             continue;
         };
         match real.strip_prefix(root) {
-            Ok(within) if link.as_ref().is_some_and(|to| to.starts_with('/')) => {
+            Ok(relative) if link.as_ref().is_some_and(|to| to.starts_with('/')) => {
                 *link = Some(format!(
                     "./{}{}",
                     "../".repeat(path.matches('/').count()),
-                    within.display()
+                    relative.display()
                 ))
             }
             Err(_) if !real.starts_with("/usr") => {
@@ -251,7 +254,7 @@ pub(super) fn project(
 }
 
 fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<ScannedFiles> {
-    // What this very command writes would make each start another run.
+    // Skip files that this command writes, which would make every invocation look like a new run.
     skipped.extend(
         [
             fs::read_link("/proc/self/fd/1").ok(),
@@ -262,26 +265,30 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<ScannedFiles>
         .into_iter()
         .flatten(),
     );
-    let (own_rules, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
+    let (prismignore, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
     let is_in_git = root.ancestors().any(|dir| dir.join(".git").exists());
-    let (rules, left_out) = (own_rules.clone(), skipped.clone());
-    let stays = |(path, _): &(String, Metadata)| {
+    let (rules, excluded) = (prismignore.clone(), skipped.clone());
+    let is_included = |(path, _): &(String, Metadata)| {
         !rules.matched_path_or_any_parents(path, false).is_ignore()
-            && !left_out
+            && !excluded
                 .iter()
-                .any(|above| root.join(path).starts_with(above))
-            && !path.split('/').any(|part| LEFT_OUT.contains(&part))
+                .any(|prefix| root.join(path).starts_with(prefix))
+            && !path.split('/').any(|part| EXCLUDED_NAMES.contains(&part))
     };
     let is_wanted = move |entry: &ignore::DirEntry| {
         let is_environment = || {
             entry.file_type().is_some_and(|kind| kind.is_dir())
-                && ["pyvenv.cfg", "conda-meta", crate::verb::job::files::MARK]
-                    .iter()
-                    .any(|mark| entry.path().join(mark).exists())
+                && [
+                    "pyvenv.cfg",
+                    "conda-meta",
+                    crate::verb::job::files::MARKER_FILE,
+                ]
+                .iter()
+                .any(|marker| entry.path().join(marker).exists())
         };
-        !LEFT_OUT.iter().any(|name| entry.file_name() == *name)
+        !EXCLUDED_NAMES.iter().any(|name| entry.file_name() == *name)
             && !skipped.iter().any(|path| path == entry.path())
-            && (!is_environment() || own_rules.matched(entry.path(), true).is_whitelist())
+            && (!is_environment() || prismignore.matched(entry.path(), true).is_whitelist())
             && !crate::verb::sweep::report::is_report(entry.path())
     };
     let mut walker = WalkBuilder::new(root);
@@ -293,34 +300,33 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<ScannedFiles>
         .add_custom_ignore_filename(".prismignore")
         .filter_entry(is_wanted);
     let mut found = walk(root, &walker)?;
-    let folders = found
+    let dirs = found
         .iter()
         .filter(|(_, meta)| meta.is_dir())
         .map(|(path, _)| root.join(path));
-    folders
-        .chain([root.to_owned()])
-        .try_for_each(|folder| check_rules(&folder))?;
+    dirs.chain([root.to_owned()])
+        .try_for_each(|folder| check_ignore_encoding(&folder))?;
     let inner = found
         .iter()
         .filter(|(path, meta)| meta.is_dir() && root.join(path).join(".git").exists());
-    for above in Vec::from_iter(
+    for prefix in Vec::from_iter(
         inner
             .map(|(path, _)| format!("{path}/"))
             .chain(is_in_git.then(String::new)),
     ) {
-        let tracked = tracked_though_ignored(&root.join(&above))
+        let tracked = tracked_though_ignored(&root.join(&prefix))
             .into_iter()
             .flatten();
         found.extend(
             tracked
-                .map(|(path, meta)| (format!("{above}{path}"), meta))
-                .filter(stays),
+                .map(|(path, meta)| (format!("{prefix}{path}"), meta))
+                .filter(is_included),
         );
     }
     Ok(found)
 }
 
-/// `.gitignore` does not count for what git has: `data/` there is not meant for `src/data/load.py`.
+/// Lists files that git tracks although `.gitignore` matches them, as `data/` matches `src/data/load.py`.
 fn tracked_though_ignored(root: &Path) -> Option<ScannedFiles> {
     let mut git = std::process::Command::new("git");
     git.args([
@@ -332,9 +338,9 @@ fn tracked_though_ignored(root: &Path) -> Option<ScannedFiles> {
     ]);
     let listed = git.current_dir(root).output().ok()?.stdout;
     let file = |path: &str| {
-        let whole = root.join(path);
-        let meta = whole.metadata().ok().filter(Metadata::is_file)?;
-        (whole.canonicalize().ok()? == whole).then(|| (path.to_owned(), meta))
+        let absolute = root.join(path);
+        let meta = absolute.metadata().ok().filter(Metadata::is_file)?;
+        (absolute.canonicalize().ok()? == absolute).then(|| (path.to_owned(), meta))
     };
     Some(
         String::from_utf8_lossy(&listed)
@@ -344,8 +350,8 @@ fn tracked_though_ignored(root: &Path) -> Option<ScannedFiles> {
     )
 }
 
-/// Whether a project in this folder has a path.
-pub fn has(root: &Path, path: &str) -> bool {
+/// Whether the project in `root` includes `path`.
+pub fn includes(root: &Path, path: &str) -> bool {
     root.canonicalize()
         .and_then(|root| unignored(&root, Vec::new()))
         .is_ok_and(|all| all.contains_key(path))
@@ -355,40 +361,41 @@ fn is_module(name: &str) -> bool {
     name.ends_with(".py") || name.ends_with(".so")
 }
 
-/// Adds the ignored modules that lie in folders which are not, if they are wanted.
-fn add_built(root: &Path, found: &mut ScannedFiles, is_wanted: impl Fn(&str) -> bool) {
-    let (own_rules, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
-    let folders = Vec::from_iter(
+/// Adds ignored modules that `is_wanted` accepts, from directories that are not themselves ignored.
+fn add_built_modules(root: &Path, found: &mut ScannedFiles, is_wanted: impl Fn(&str) -> bool) {
+    let (prismignore, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
+    let dirs = Vec::from_iter(
         found
             .iter()
             .filter(|(_, meta)| meta.is_dir())
             .map(|(path, _)| format!("{path}/")),
     );
-    for folder in folders.into_iter().chain([String::new()]) {
-        for (name, path) in prism_fs::entries(&root.join(&folder)).filter(|(name, _)| {
+    for dir in dirs.into_iter().chain([String::new()]) {
+        for (name, path) in prism_fs::entries(&root.join(&dir)).filter(|(name, _)| {
             is_module(name)
                 && is_wanted(name)
-                && !own_rules
-                    .matched(format!("{folder}{name}"), false)
+                && !prismignore
+                    .matched(format!("{dir}{name}"), false)
                     .is_ignore()
         }) {
             found.extend(
                 path.metadata()
                     .ok()
                     .filter(Metadata::is_file)
-                    .map(|meta| (format!("{folder}{name}"), meta)),
+                    .map(|meta| (format!("{dir}{name}"), meta)),
             );
         }
     }
 }
 
-/// Rules in UTF-16, as PowerShell writes and appends them, would match nothing, and what they name would be sent.
-fn check_rules(folder: &Path) -> io::Result<()> {
+/// Rejects ignore files in UTF-16, as PowerShell writes them. Their rules would match nothing, so
+/// ignored files would be uploaded.
+fn check_ignore_encoding(dir: &Path) -> io::Result<()> {
     let mut files = [".gitignore", ".prismignore"]
         .iter()
-        .map(|name| folder.join(name));
+        .map(|name| dir.join(name));
     match files.find(|file| file.is_file() && fs::read(file).is_ok_and(|text| text.contains(&0))) {
-        Some(file) => Err(about(&file)(io::Error::other(
+        Some(file) => Err(path_error(&file)(io::Error::other(
             "it is encoded as UTF-16: save it as UTF-8",
         ))),
         None => Ok(()),

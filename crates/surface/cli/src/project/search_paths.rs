@@ -6,12 +6,17 @@ use prism_spec::{JobSpec, Submission, TASK_DIR, TASK_PATH};
 
 use super::scan;
 
-/// Has the variables that were just set lead to the project and the environments.
+/// Points search paths at the task's project copy, and adds the environments to the variables that `is_new` selects.
 pub fn adapt(Submission { spec, local, .. }: &mut Submission, is_new: impl Fn(&str) -> bool) {
     if let Some(root) = &local.project {
-        lead_into_copy(spec, Path::new(root));
+        rewrite_project_paths(spec, Path::new(root));
     }
-    for (name, first) in local.searched.iter().rev().filter(|(name, _)| is_new(name)) {
+    for (name, first) in local
+        .search_paths
+        .iter()
+        .rev()
+        .filter(|(name, _)| is_new(name))
+    {
         let rest = spec
             .env
             .get(*name)
@@ -25,27 +30,28 @@ pub fn adapt(Submission { spec, local, .. }: &mut Submission, is_new: impl Fn(&s
     }
 }
 
-/// Search paths that lead into the project lead into each task's copy.
-fn lead_into_copy(spec: &mut JobSpec, root: &Path) {
-    const SEARCHED: [&str; 5] = [
+/// Rewrites search path entries inside the project to point to the task's copy.
+fn rewrite_project_paths(spec: &mut JobSpec, root: &Path) {
+    const PATH_VARIABLES: [&str; 5] = [
         "JULIA_LOAD_PATH",
         "LD_LIBRARY_PATH",
         "NODE_PATH",
         "PERL5LIB",
         "PYTHONPATH",
     ];
-    let copied = |entry: &str| {
-        let within = Path::new(entry).strip_prefix(root).ok()?.to_str()?;
-        (within.is_empty() || scan::has(root, within)).then(|| format!("{TASK_DIR}/{within}"))
+    let task_path = |entry: &str| {
+        let relative = Path::new(entry).strip_prefix(root).ok()?.to_str()?;
+        (relative.is_empty() || scan::includes(root, relative))
+            .then(|| format!("{TASK_DIR}/{relative}"))
     };
     for (_, list) in spec
         .env
         .iter_mut()
-        .filter(|(name, _)| SEARCHED.contains(&name.as_str()))
+        .filter(|(name, _)| PATH_VARIABLES.contains(&name.as_str()))
     {
         *list = Vec::from_iter(
             list.split(':')
-                .map(|entry| copied(entry).unwrap_or_else(|| entry.to_owned())),
+                .map(|entry| task_path(entry).unwrap_or_else(|| entry.to_owned())),
         )
         .join(":");
     }

@@ -17,13 +17,13 @@ use crate::exit::Failure;
 use crate::output::human;
 use crate::server::Server;
 
-/// Digests in one question.
-const ASKED: usize = 8_000;
+/// Maximum number of digests in one request.
+const DIGESTS_PER_REQUEST: usize = 8_000;
 /// How long a server may take to check a large file.
-pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(300);
+pub const VERIFY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
 
-/// Of a server that is this machine alone, whether it shows tasks its folders.
-pub async fn shows_own_folders(server: &Server) -> Option<bool> {
+/// If the cluster consists of only this host, returns whether its tasks may mount host directories.
+pub async fn can_mount_local_dirs(server: &Server) -> Option<bool> {
     if server.is_embedded {
         return Some(true);
     }
@@ -32,19 +32,19 @@ pub async fn shows_own_folders(server: &Server) -> Option<bool> {
         return None;
     };
     let facts = node.facts.as_ref()?;
-    let is_here = facts.hostname.as_bytes() == rustix::system::uname().nodename().to_bytes()
+    let is_local = facts.hostname.as_bytes() == rustix::system::uname().nodename().to_bytes()
         && crate::context::is_listening_locally(&server.target().api);
-    if !is_here {
+    if !is_local {
         return None;
     }
     let cluster = server.call(routes::ClusterGet).await.ok()?;
     Some(facts.allow_plain && cluster.allow_plain != Some(false))
 }
 
-/// The body of its request, once the server has all that this names.
+/// Uploads everything that a submission refers to, and returns its request body.
 ///
 /// # Errors
-/// What the server says, or when a file cannot be read or changes meanwhile.
+/// Fails if a request fails, or if a file cannot be read or changes during the upload.
 pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Failure> {
     if submission.local.environments.is_empty() && submission.local.uploads.is_empty() {
         return Ok(submission.to_wire());
@@ -57,23 +57,23 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
 /// Adds the environments to the spec as volumes or trees, and uploads all trees.
 ///
 /// # Errors
-/// As [`body`].
+/// See [`body`].
 pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), Failure> {
     let in_place = !submission.spec.isolation.is_isolated()
         || !submission.local.environments.is_empty()
             && !crate::offload_args::may_leave(&submission.spec)
-            && shows_own_folders(server).await == Some(true);
-    for folder in std::mem::take(&mut submission.local.environments) {
+            && can_mount_local_dirs(server).await == Some(true);
+    for dir in std::mem::take(&mut submission.local.environments) {
         if in_place {
             submission.spec.volumes.push(VolumeSpec {
-                path: folder.clone(),
-                at: folder,
+                path: dir.clone(),
+                at: dir,
                 read_only: true,
             });
         } else {
-            let manifest = scan::environment(Path::new(&folder))
-                .map_err(|e| Failure::file(format!("cannot read the environment {folder}: {e}")))?;
-            add_tree(submission, Path::new(&folder), manifest, &folder);
+            let manifest = scan::environment(Path::new(&dir))
+                .map_err(|e| Failure::file(format!("cannot read the environment {dir}: {e}")))?;
+            add_tree(submission, Path::new(&dir), manifest, &dir);
         }
     }
     for (root, manifest) in &submission.local.uploads {
@@ -95,13 +95,13 @@ async fn missing(
     digests: &[String],
 ) -> Result<Vec<MissingContent>, Failure> {
     let mut all = Vec::new();
-    for some in digests.chunks(ASKED) {
-        let ask = routes::ContentMissing
+    for batch in digests.chunks(DIGESTS_PER_REQUEST) {
+        let request = routes::ContentMissing
             .query("namespace", namespace)
             .json(&ContentsOffer {
-                sha256: some.to_vec(),
+                sha256: batch.to_vec(),
             });
-        all.extend(server.call(ask).await?.items);
+        all.extend(server.call(request).await?.items);
     }
     Ok(all)
 }
@@ -109,7 +109,7 @@ async fn missing(
 /// Uploads a tree. Contents come from `blobs`, by digest, or else from the directory `root`.
 ///
 /// # Errors
-/// As [`body`].
+/// See [`body`].
 pub async fn send(
     server: &Server,
     namespace: &str,
@@ -117,9 +117,14 @@ pub async fn send(
     manifest: &Manifest,
     blobs: &BTreeMap<String, Arc<[u8]>>,
 ) -> Result<(), Failure> {
-    let (listing, own) = (manifest.to_bytes(), manifest.tree_at("").sha256);
+    let (listing, manifest_digest) = (manifest.to_bytes(), manifest.tree_at("").sha256);
     let files: BTreeMap<_, _> = manifest.files().collect();
-    let all = Vec::from_iter(files.keys().map(|sha256| (*sha256).to_owned()).chain([own]));
+    let all = Vec::from_iter(
+        files
+            .keys()
+            .map(|sha256| (*sha256).to_owned())
+            .chain([manifest_digest]),
+    );
     let size = |sha256: &str| {
         files
             .get(sha256)
@@ -133,23 +138,23 @@ pub async fn send(
     );
     let (mut done, total, mut progress) = (
         0,
-        missing.iter().map(|piece| piece.length).sum(),
+        missing.iter().map(|range| range.length).sum(),
         Progress::new(),
     );
     for batch in ContentRange::batches(missing) {
         let mut body = format!("{}\n", serde_json::json!(batch)).into_bytes();
-        for piece in &batch {
-            let (offset, length) = (piece.offset, piece.length);
-            let at = body.len();
-            body.resize(at + length as usize, 0);
-            let blob = blobs.get(piece.sha256.as_str());
-            match files.get(piece.sha256.as_str()).filter(|_| blob.is_none()) {
+        for range in &batch {
+            let (offset, length) = (range.offset, range.length);
+            let start = body.len();
+            body.resize(start + length as usize, 0);
+            let blob = blobs.get(range.sha256.as_str());
+            match files.get(range.sha256.as_str()).filter(|_| blob.is_none()) {
                 Some(file) => File::open(Path::new(root).join(&file.path))
-                    .and_then(|open| open.read_exact_at(&mut body[at..], offset))
+                    .and_then(|handle| handle.read_exact_at(&mut body[start..], offset))
                     .map_err(|e| Failure::file(format!("cannot upload {}: {e}", file.path)))?,
                 None => {
                     let bytes = blob.map_or(&listing[..], |blob| &blob[..]);
-                    body[at..].copy_from_slice(&bytes[offset as usize..][..length as usize]);
+                    body[start..].copy_from_slice(&bytes[offset as usize..][..length as usize]);
                 }
             }
             done += length;
@@ -159,11 +164,11 @@ pub async fn send(
                 routes::ContentWrite
                     .query("namespace", namespace)
                     .bytes(body)
-                    .extra_timeout(PATIENCE),
+                    .extra_timeout(VERIFY_TIMEOUT),
             )
             .await;
         sent.map_err(|e| upload_failure(e, root, manifest, &batch))?;
-        progress.tell(&format!("uploading {root}"), done, total);
+        progress.report(&format!("uploading {root}"), done, total);
     }
     if total >= 1 << 20 && !server.is_embedded {
         note(&format!("uploaded {} from {root}", human::size(total)));
@@ -180,11 +185,11 @@ fn upload_failure(
 ) -> Failure {
     if failure.has_cause(FailureCause::DigestMismatch) {
         let files: BTreeMap<_, _> = manifest.files().collect();
-        let changed = batch.iter().find_map(|piece| {
-            let file = files.get(piece.sha256.as_str())?;
+        let changed = batch.iter().find_map(|range| {
+            let file = files.get(range.sha256.as_str())?;
             let is_intact = File::open(Path::new(root).join(&file.path))
-                .and_then(|open| prism_objects::sha256_of(open.take(file.size)))
-                .is_ok_and(|(sha256, _)| sha256 == piece.sha256);
+                .and_then(|handle| prism_objects::sha256_of(handle.take(file.size)))
+                .is_ok_and(|(sha256, _)| sha256 == range.sha256);
             (!is_intact).then_some(file)
         });
         if let Some(file) = changed {

@@ -47,7 +47,7 @@ fn read_lock(path: &Path) -> Result<UvLock, String> {
 
 fn installed(prefix: &Path) -> Vec<InstalledPackage> {
     let mut found = Vec::new();
-    for site in packages::sites(prefix) {
+    for site in packages::site_packages(prefix) {
         found.extend(prism_fs::entries(&site).filter_map(|(name, path)| {
             let (name, version) = name.strip_suffix(".dist-info")?.rsplit_once('-')?;
             let origin = fs::read(path.join("direct_url.json")).unwrap_or_default();

@@ -4,29 +4,39 @@ use std::path::Path;
 
 use prism_spec::{JobSpec, Manifest, ManifestEntry, Submission};
 
-/// Whether it says what to run or to send, and so is nothing that tasks compute with.
-fn is_about_runs(root: &Path, file: &ManifestEntry) -> bool {
-    let ends = |endings: &[&str]| endings.iter().any(|ending| file.path.ends_with(ending));
+/// Whether a file is a job spec or an ignore file, and therefore not an input to tasks.
+fn is_run_config(root: &Path, file: &ManifestEntry) -> bool {
+    let has_suffix = |suffixes: &[&str]| suffixes.iter().any(|suffix| file.path.ends_with(suffix));
     let is_job = || {
         std::fs::read(root.join(&file.path))
             .is_ok_and(|text| prism_spec::parse_file(&file.path, &text).is_ok())
     };
-    ends(&[".gitignore", ".prismignore"])
-        || ends(&[".yaml", ".yml", ".toml"]) && (1..64 << 10).contains(&file.size) && is_job()
+    has_suffix(&[".gitignore", ".prismignore"])
+        || has_suffix(&[".yaml", ".yml", ".toml"]) && (1..64 << 10).contains(&file.size) && is_job()
 }
 
 /// A tree's `version` and `beam_version`.
-pub(super) fn of(root: &Path, manifest: &Manifest, spec: &JobSpec) -> (String, Option<String>) {
+pub(super) fn compute(
+    root: &Path,
+    manifest: &Manifest,
+    spec: &JobSpec,
+) -> (String, Option<String>) {
     let mut counted = manifest.clone();
-    counted.entries.retain(|file| !is_about_runs(root, file));
-    let whole = counted.version();
-    let apart =
+    counted.entries.retain(|file| !is_run_config(root, file));
+    let version = counted.version();
+    let aggregate_only =
         Vec::from_iter(aggregate_scripts(spec).filter(|script| !is_used(root, &counted, script)));
-    counted.entries.retain(|file| !apart.contains(&&*file.path));
-    (whole, (!apart.is_empty()).then(|| counted.version()))
+    counted
+        .entries
+        .retain(|file| !aggregate_only.contains(&&*file.path));
+    (
+        version,
+        (!aggregate_only.is_empty()).then(|| counted.version()),
+    )
 }
 
-/// Whether another file may load or run a script: it has its name as a word, other than in a call such as `sum(x)`.
+/// Whether another file may import or run `script`: it mentions the script's stem as a word, other
+/// than in a call such as `sum(x)`.
 fn is_used(root: &Path, manifest: &Manifest, script: &str) -> bool {
     let stem = Path::new(script).file_stem().unwrap_or_default();
     let others = manifest.files().filter(|(_, file)| {
@@ -41,9 +51,9 @@ fn is_used(root: &Path, manifest: &Manifest, script: &str) -> bool {
         })
 }
 
-/// What a sweep's aggregate brings and runs, and no beam does.
+/// Returns the scripts that only a sweep's aggregate step uploads and runs.
 fn aggregate_scripts(spec: &JobSpec) -> impl Iterator<Item = &str> {
-    let names = |command: &[String], path: &str| command.iter().any(|word| word.contains(path));
+    let mentions = |command: &[String], path: &str| command.iter().any(|word| word.contains(path));
     let both = spec
         .sweep()
         .and_then(|sweep| Some((&sweep.runners, sweep.aggregate.as_ref()?)));
@@ -55,16 +65,16 @@ fn aggregate_scripts(spec: &JobSpec) -> impl Iterator<Item = &str> {
             .filter(|path| {
                 [".py", ".sh", ".R", ".js", ".jl"]
                     .iter()
-                    .any(|ending| path.ends_with(ending))
+                    .any(|suffix| path.ends_with(suffix))
             });
         scripts.filter(move |path| {
-            names(&aggregate.command, path)
-                && !runners.iter().any(|runner| names(&runner.command, path))
+            mentions(&aggregate.command, path)
+                && !runners.iter().any(|runner| mentions(&runner.command, path))
         })
     })
 }
 
-/// Where it is the project that differs from an earlier one, names its likeliest file.
+/// If the project has changed since an earlier run, names its newest file as the likely cause.
 pub fn note_newest(submission: &Submission, project_changed: bool) {
     let files = submission
         .local
@@ -74,7 +84,7 @@ pub fn note_newest(submission: &Submission, project_changed: bool) {
         .flat_map(|(root, manifest)| {
             manifest
                 .files()
-                .filter(|(_, file)| !is_about_runs(root.as_ref(), file))
+                .filter(|(_, file)| !is_run_config(root.as_ref(), file))
         });
     if let Some((_, file)) = files.max_by_key(|(_, file)| file.modified) {
         super::note(&format!(

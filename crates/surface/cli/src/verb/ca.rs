@@ -93,7 +93,7 @@ pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliRes
             print_status(&response, out)?;
             let uses_vault = ca.issuer.is_some();
             if let Some(rotation) = ca.rotation.filter(|_| !uses_vault) {
-                super::repin::follow(&rotation, server, out).await;
+                super::repin::update_contexts(&rotation, server, out).await;
             }
             out.note(match (finish, uses_vault) {
                 (true, _) => "root rotation finished",

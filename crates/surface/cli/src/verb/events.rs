@@ -184,7 +184,7 @@ fn print(out: &CliOutput, event: &Value) -> Result<(), Failure> {
             let mut columns = Columns::default();
             let cells = CSV_FIELDS.iter().map(|name| (*name, event[*name].clone()));
             let event: Value = cells.collect();
-            columns.see(&event);
+            columns.add_fields(&event);
             out.print(&columns.row(&event))
         }
     }

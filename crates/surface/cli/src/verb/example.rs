@@ -28,13 +28,13 @@ pub struct ExampleArgs {
     name: Option<String>,
 }
 
-/// Does it.
+/// Runs `prismctl example`.
 ///
 /// # Errors
-/// When there is no such example, or it cannot be written; then nothing of it is left.
+/// Fails if the example does not exist or cannot be written. No partial files are left.
 pub fn run(args: &ExampleArgs, out: &CliOutput) -> CliResult {
     let Some(name) = &args.name else {
-        let all: Value = ALL.iter().map(listed).collect();
+        let all: Value = ALL.iter().map(to_json).collect();
         out.doc(&all, table)?;
         if out.format == Format::Table {
             out.note("create one with: prismctl example NAME");
@@ -44,8 +44,8 @@ pub fn run(args: &ExampleArgs, out: &CliOutput) -> CliResult {
     let example = find(name)?;
     write(example, Path::new("."))?;
     let next = match example.prepare {
-        Some(first) => format!(
-            "cd {name} && {first} && prismctl {} {}",
+        Some(setup) => format!(
+            "cd {name} && {setup} && prismctl {} {}",
             example.command, example.run
         ),
         None => format!("prismctl {} {name}/{}", example.command, example.run),
@@ -56,7 +56,7 @@ pub fn run(args: &ExampleArgs, out: &CliOutput) -> CliResult {
             example.name, example.about
         ))?;
     } else {
-        out.doc(&listed(example), table)?;
+        out.doc(&to_json(example), table)?;
     }
     Ok(Exit::Ok)
 }
@@ -64,16 +64,16 @@ pub fn run(args: &ExampleArgs, out: &CliOutput) -> CliResult {
 fn find(name: &str) -> Result<&'static Example, Failure> {
     let names = || ALL.iter().map(|e| e.name);
     ALL.iter().find(|e| e.name == name).ok_or_else(|| {
-        // The first part of a name is what people remember.
-        let near = nearest(name, names()).or_else(|| names().find(|n| n.starts_with(name)));
-        let near = near.map_or(String::new(), |n| format!("; did you mean {n}?"));
-        Failure::usage(format!("there is no example {name:?}{near}")).next("prismctl example")
+        // Also match prefixes, which is what people tend to remember.
+        let suggestion = nearest(name, names()).or_else(|| names().find(|n| n.starts_with(name)));
+        let suggestion = suggestion.map_or(String::new(), |n| format!("; did you mean {n}?"));
+        Failure::usage(format!("there is no example {name:?}{suggestion}")).next("prismctl example")
     })
 }
 
-/// Writes it into a new directory beneath `place`, whole or not at all.
-fn write(example: &Example, place: &Path) -> Result<(), Failure> {
-    let directory = place.join(example.name);
+/// Writes the example into a new directory under `parent`. Leaves nothing behind on failure.
+fn write(example: &Example, parent: &Path) -> Result<(), Failure> {
+    let directory = parent.join(example.name);
     let next = format!(
         "prismctl {} {}/{}",
         example.command, example.name, example.run
@@ -81,18 +81,18 @@ fn write(example: &Example, place: &Path) -> Result<(), Failure> {
     match DirBuilder::new().create(&directory) {
         Ok(()) => {}
         Err(e) if e.kind() == ErrorKind::AlreadyExists => {
-            let why = format!(
+            let message = format!(
                 "{} already exists; nothing was written",
                 directory.display()
             );
             let run = directory.join(example.run).is_file();
-            return Err(Failure::file(why).next(if run {
+            return Err(Failure::file(message).next(if run {
                 next
             } else {
                 "move it, or create the example in another directory".to_owned()
             }));
         }
-        Err(e) => return Err(refused(&directory, &e)),
+        Err(e) => return Err(write_error(&directory, &e)),
     }
     for (name, content) in example.files {
         let path = directory.join(name);
@@ -103,20 +103,20 @@ fn write(example: &Example, place: &Path) -> Result<(), Failure> {
             .mode(mode)
             .open(&path);
         if let Err(e) = file.and_then(|mut f| f.write_all(content)) {
-            // The directory is ours and was made just now; the first error is the one to tell.
+            // This call just created the directory, so it is safe to remove. Report the original error.
             let _ = std::fs::remove_dir_all(&directory);
-            return Err(refused(&path, &e));
+            return Err(write_error(&path, &e));
         }
     }
     Ok(())
 }
 
-fn refused(path: &Path, e: &std::io::Error) -> Failure {
-    let why = format!("cannot write {}: {e}; nothing was written", path.display());
-    Failure::file(why).next("change to a writable directory and try again")
+fn write_error(path: &Path, e: &std::io::Error) -> Failure {
+    let message = format!("cannot write {}: {e}; nothing was written", path.display());
+    Failure::file(message).next("change to a writable directory and try again")
 }
 
-fn listed(example: &Example) -> Value {
+fn to_json(example: &Example) -> Value {
     let Example {
         name, about, run, ..
     } = example;
@@ -136,33 +136,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_example_is_written_whole_and_reads_as_a_run() {
-        let place = tempfile::tempdir().unwrap();
+    fn written_examples_are_valid_submissions() {
+        let parent = tempfile::tempdir().unwrap();
         for example in ALL
             .iter()
             .filter(|it| it.prepare.is_none() && it.command == "run")
         {
-            write(example, place.path()).unwrap();
-            let file = place.path().join(example.name).join(example.run);
+            write(example, parent.path()).unwrap();
+            let file = parent.path().join(example.name).join(example.run);
             let submission = crate::spec_file::submission(&file);
             submission.unwrap_or_else(|e| panic!("{}: {e}", example.name));
         }
     }
 
     #[test]
-    fn what_is_there_is_not_touched() {
-        let place = tempfile::tempdir().unwrap();
-        let own = place.path().join("digits");
-        std::fs::create_dir(&own).unwrap();
-        std::fs::write(own.join("sweep.yaml"), "mine").unwrap();
-        let e = write(&ALL[0], place.path()).unwrap_err();
+    fn an_existing_directory_is_not_modified() {
+        let parent = tempfile::tempdir().unwrap();
+        let existing = parent.path().join("digits");
+        std::fs::create_dir(&existing).unwrap();
+        std::fs::write(existing.join("sweep.yaml"), "mine").unwrap();
+        let e = write(&ALL[0], parent.path()).unwrap_err();
         assert!(e.message().contains("already exists"), "{e}");
-        assert_eq!(std::fs::read(own.join("sweep.yaml")).unwrap(), b"mine");
-        assert_eq!(std::fs::read_dir(&own).unwrap().count(), 1);
+        assert_eq!(std::fs::read(existing.join("sweep.yaml")).unwrap(), b"mine");
+        assert_eq!(std::fs::read_dir(&existing).unwrap().count(), 1);
     }
 
     #[test]
-    fn a_wrong_name_is_told_the_nearest() {
+    fn an_unknown_name_gets_a_suggestion() {
         for (wrong, right) in [("digit", "digits"), ("hello", "hello-job")] {
             let e = find(wrong).unwrap_err();
             assert!(

@@ -6,7 +6,7 @@ use prism_api::{ExplainView, routes};
 use prism_types::{FailureCause, Reason, TimeMs};
 use serde_json::json;
 
-use crate::environment::note_missing;
+use crate::environment::print_failure_hints;
 use crate::error_pages;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
@@ -158,7 +158,7 @@ async fn note_missing_files(job: &str, server: &Server, out: &CliOutput) {
         return;
     };
     if let Some(Ok(spec)) = view.spec.map(serde_json::from_value) {
-        note_missing(server, job, &spec, &Origin::unknown(), out).await;
+        print_failure_hints(server, job, &spec, &Origin::unknown(), out).await;
     }
 }
 

@@ -84,7 +84,7 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
                 .request(
                     routes::ImageRemove
                         .at(&name)
-                        .extra_timeout(crate::project::upload::PATIENCE),
+                        .extra_timeout(crate::project::upload::VERIFY_TIMEOUT),
                 )
                 .await?;
             out.note(&format!("removed image {name}"));
@@ -124,7 +124,7 @@ pub async fn with_progress<T>(
                 } else {
                     "unpacking"
                 };
-                progress.tell(
+                progress.report(
                     &format!("{phase} {} on {}", pull.name, pull.node),
                     pull.done,
                     pull.total,

@@ -136,7 +136,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
 }
 
 async fn watch(key: &str, server: &Server, out: &CliOutput) -> CliResult {
-    let columns = csv::Columns::with(&["key", "version", "value"]);
+    let columns = csv::Columns::with_names(&["key", "version", "value"]);
     if out.format == Format::Csv {
         out.print(&columns.header())?;
     }

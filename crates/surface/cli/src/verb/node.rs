@@ -11,7 +11,7 @@ use prism_api::{
 use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
 
-use super::sandbox::node_storage::note_kept_on;
+use super::sandbox::node_storage::note_data_on_node;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::listing::{ListArgs, WatchArgs, show};
@@ -165,7 +165,7 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
 async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let impact = ImpactReport::of(Op::NodeRemove, node, server).await?;
     if !impact.is_known() {
-        note_kept_on(node, server, out).await;
+        note_data_on_node(node, server, out).await;
     }
     server.request(routes::NodeRemove.at(node)).await?;
     impact.print(out);
@@ -257,7 +257,7 @@ async fn drain(
                 "node {node} is drained and accepts no new work; {advice} undo with: prismctl node uncordon {node}"
             ));
             if !impact.is_known() {
-                note_kept_on(&n.name, server, out).await;
+                note_data_on_node(&n.name, server, out).await;
             }
             return Ok(());
         }

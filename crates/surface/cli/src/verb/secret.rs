@@ -53,24 +53,24 @@ enum SecretCommand {
     },
 }
 
-fn typed_unseen() -> io::Result<Vec<u8>> {
+fn prompt_hidden() -> io::Result<Vec<u8>> {
     use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-    let (before, mut line) = (tcgetattr(io::stdin())?, String::new());
-    let mut silent = before.clone();
-    silent.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(io::stdin(), OptionalActions::Now, &silent)?;
+    let (original, mut line) = (tcgetattr(io::stdin())?, String::new());
+    let mut no_echo = original.clone();
+    no_echo.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(io::stdin(), OptionalActions::Now, &no_echo)?;
     crate::project::note("type the secret's value and press Enter:");
     let read = io::stdin().read_line(&mut line);
-    tcsetattr(io::stdin(), OptionalActions::Flush, &before)?;
+    tcsetattr(io::stdin(), OptionalActions::Flush, &original)?;
     read.map(|_| line.trim_end_matches('\n').into())
 }
 
 pub(super) fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
-    let most = limits::SECRET_MAX as u64;
+    let max_bytes = limits::SECRET_MAX as u64;
     let value = match file {
-        Some(file) => crate::spec_file::read_limited(std::fs::File::open(file)?, most),
-        None if io::stdin().is_terminal() => typed_unseen(),
-        None => crate::spec_file::read_limited(crate::stdio::stdin(), most),
+        Some(file) => crate::spec_file::read_limited(std::fs::File::open(file)?, max_bytes),
+        None if io::stdin().is_terminal() => prompt_hidden(),
+        None => crate::spec_file::read_limited(crate::stdio::stdin(), max_bytes),
     }?;
     match value.trim_ascii() {
         [] => Err(io::Error::other("its value is empty")),
@@ -78,10 +78,7 @@ pub(super) fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Does it, on a server or for runs without one.
-///
-/// # Errors
-/// What the server or the disk says.
+/// Runs a `secret` subcommand on the server, or on the local secret store if `server` is `None`.
 pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
     let (name, file) = match args.command {
         SecretCommand::Set {
@@ -99,7 +96,7 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
                             .await?
                     }
                     None => {
-                        json!({"items": Secrets::here().map(|all| all.list()).unwrap_or_default(), "next": null})
+                        json!({"items": Secrets::for_current_user().map(|all| all.list()).unwrap_or_default(), "next": null})
                     }
                 };
                 crate::listing::rendered(out, &list, table)
@@ -110,7 +107,7 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
     SecretUse::check_name(&name).map_err(Failure::usage)?;
     let failed = |e: io::Error| Failure::file(format!("secret {name}: {e}"));
     let value = file.map(value).transpose().map_err(failed)?;
-    let done = if value.is_some() { "set" } else { "removed" };
+    let action = if value.is_some() { "set" } else { "removed" };
     match (server, value) {
         (Some(server), Some(value)) => drop(
             server
@@ -118,15 +115,15 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
                 .await?,
         ),
         (Some(server), None) => drop(server.request(routes::SecretRemove.at(&name)).await?),
-        (None, Some(value)) => Secrets::here()
+        (None, Some(value)) => Secrets::for_current_user()
             .and_then(|all| all.set(&name, &value))
             .map_err(failed)?,
-        (None, None) => Secrets::here()
+        (None, None) => Secrets::for_current_user()
             .and_then(|all| all.remove(&name))
             .map_err(failed)?,
     }
     out.note(&format!(
-        "secret {name} is {done}; this applies to work that starts from now on"
+        "secret {name} is {action}; this applies to work that starts from now on"
     ));
     Ok(Exit::Ok)
 }

@@ -82,7 +82,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
                     routes::VolumeRemove
                         .maybe("node", node)
                         .at(name.as_str())
-                        .extra_timeout(crate::project::upload::PATIENCE),
+                        .extra_timeout(crate::project::upload::VERIFY_TIMEOUT),
                 )
                 .await?;
             impact.print(out);

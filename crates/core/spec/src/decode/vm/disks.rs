@@ -3,7 +3,7 @@
 use prism_types::{Bytes, Name};
 
 use crate::cursor::Cursor;
-use crate::decode::attachments::each;
+use crate::decode::attachments::one_or_many;
 use crate::error::{FieldLocation, SpecError, quoted};
 use crate::instance::absolute;
 use crate::limits::{PATH_MAX, VM_DISK_GIB_MAX, VM_DISKS_MAX};
@@ -37,7 +37,7 @@ pub(super) fn disks(top: &Cursor<'_>) -> Result<Vec<VmDisk>, SpecError> {
     let pool = top
         .optional("pool", |c| c.name())?
         .unwrap_or_else(|| name(VmDisk::DEFAULT_POOL));
-    let mut drafts = each(top, "disks", |c| draft(c, &pool))?;
+    let mut drafts = one_or_many(top, "disks", |c| draft(c, &pool))?;
     let has_image = top.get("image").is_some();
     let lists_root = drafts
         .iter()

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::cursor::Cursor;
-use crate::decode::attachments::each;
+use crate::decode::attachments::one_or_many;
 use crate::error::{SpecError, quoted};
 use crate::limits::{PATH_MAX, SSH_KEYS_MAX};
 use crate::{SecretUse, VmLogin};
@@ -19,7 +19,7 @@ pub(super) fn login(c: &Cursor<'_>) -> Result<VmLogin, SpecError> {
     )?;
     let login = VmLogin {
         user: c.optional("user", user)?,
-        ssh_keys: each(c, "ssh_keys", ssh_key)?,
+        ssh_keys: one_or_many(c, "ssh_keys", ssh_key)?,
         password_secret: c.optional("password", password_secret)?,
     };
     match login.ssh_keys.len() {

@@ -4,13 +4,13 @@ use core::net::Ipv4Addr;
 
 use crate::VmNetwork;
 use crate::cursor::Cursor;
-use crate::decode::attachments::each;
+use crate::decode::attachments::one_or_many;
 use crate::error::{SpecError, quoted};
 use crate::limits::VM_NETWORKS_MAX;
 
 pub(super) fn networks(top: &Cursor<'_>) -> Result<Vec<VmNetwork>, SpecError> {
     let mut networks = Vec::<VmNetwork>::new();
-    for (new, at) in each(top, "networks", |c| Ok((interface(c)?, c.location())))? {
+    for (new, at) in one_or_many(top, "networks", |c| Ok((interface(c)?, c.location())))? {
         if networks.len() == VM_NETWORKS_MAX {
             return Err(at.error(format!(
                 "a VM can have at most {VM_NETWORKS_MAX} interfaces"

@@ -132,7 +132,7 @@ pub fn reaches_node(
         as_account("a job with `volumes`")
     } else if !attached.paths.is_empty() {
         as_account("a volume mounted by `path`")
-    } else if let Some(rule) = attached.network.iter().find(|rule| rule.opens_private()) {
+    } else if let Some(rule) = attached.network.iter().find(|rule| rule.allows_private()) {
         Some(format!(
             "network: {rule} gives access to the node's private network"
         ))
@@ -250,7 +250,7 @@ pub(crate) fn revoke_tree(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Repl
     revoke(d, id)?;
     // Spare the caller's token: a replacement is usually created with the token that it replaces.
     let caller_token = d.actor.as_ref().map(|actor| actor.token);
-    for descendant in d.state.made_with(id, caller_token) {
+    for descendant in d.state.descendant_tokens(id, caller_token) {
         match d.state.tokens.contains_key(&descendant) {
             true => revoke(d, descendant)?,
             false => crate::cluster::decide::join::revoke_token(d, descendant)?,

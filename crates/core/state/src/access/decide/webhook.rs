@@ -5,10 +5,11 @@ use prism_types::{Id, Name, Reason, Rejection};
 use crate::decide::draft::ChangeBuilder;
 use crate::{AccessChange, Reply, Subject, Visibility, WebhookProgress, WebhookRecord};
 
-/// Most of one namespace.
+/// Maximum number of webhooks per namespace.
 const WEBHOOKS_MAX: usize = 20;
 
-/// A new one begins with the next event. One that is changed keeps its place, and what has failed is tried at once.
+/// Creates or updates a webhook. A new webhook starts at the next event. An updated one keeps its
+/// position and retries failed deliveries immediately.
 pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &WebhookRecord) -> Result<Reply, Rejection> {
     let WebhookRecord {
         namespace, name, ..

@@ -111,7 +111,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
                     "node {name} is drained, but holds data of workload {}",
                     workload.name
                 ),
-                None if state.has_parked(node.record.id) => format!(
+                None if state.has_stopped_sandbox(node.record.id) => format!(
                     "node {name} is drained, but holds the files of stopped or paused sandboxes"
                 ),
                 None => format!("node {name} is drained and can be removed"),

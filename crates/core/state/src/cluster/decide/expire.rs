@@ -18,33 +18,36 @@ use crate::{
     Retention, RetentionRecord, State, Subject, Visibility,
 };
 
-/// So long a job stays in any case, for those who have waited for its end.
-const LEAST: Millis = Millis(5_000);
-/// Of so many removed things a namespace remembers when and why.
-const REMEMBERED: usize = 10_000;
-/// A cluster that is older than this when it gets its first rule has kept everything so far.
-const NEW: Millis = Millis(60_000);
+/// Minimum retention of a finished job, so that waiting clients can read its result.
+const RETENTION_MIN: Millis = Millis(5_000);
+/// Maximum number of tombstones per namespace.
+const TOMBSTONES_MAX: usize = 10_000;
+/// A cluster older than this when it gets its first policy was upgraded from a version that retained everything.
+const NEW_CLUSTER_AGE_MAX: Millis = Millis(60_000);
 
-/// Sets what is said of the cluster's rule; the rest of it stays.
-pub(crate) fn set_default(d: &mut ChangeBuilder<'_>, said: Retention) -> Reply {
+/// Updates the fields of the cluster's retention policy that are set in `update`.
+pub(crate) fn set_default(d: &mut ChangeBuilder<'_>, update: Retention) -> Reply {
     let state = d.state;
     let oldest = state.jobs().next().map(|job| job.record.created);
     let since = oldest.map_or(state.meta.created, |at| at.min(state.meta.created));
-    let first = || RetentionRecord::first(since.after(NEW) < d.now, d.now);
+    let first = || RetentionRecord::initial(since.after(NEW_CLUSTER_AGE_MAX) < d.now, d.now);
     let old = state.retention.unwrap_or_else(first);
-    let rule = said.or(old.rule);
+    let rule = update.or(old.rule);
     let new = RetentionRecord { rule, ..old };
     if state.retention != Some(new) {
         d.push(ClusterChange::Retention(new));
     }
     if rule != old.rule {
-        let message = format!("retention of finished work changed: {}", words(rule));
+        let message = format!(
+            "retention of finished work changed: {}",
+            describe_policy(rule)
+        );
         d.event("cluster.retention", Subject::Cluster, None, message);
     }
     Reply::Ok
 }
 
-/// Replaces a namespace's own rule.
+/// Replaces a namespace's retention policy.
 pub(crate) fn set(
     d: &mut ChangeBuilder<'_>,
     name: &Name,
@@ -54,7 +57,7 @@ pub(crate) fn set(
         .state
         .find_namespace(name.as_str(), &Visibility::everything())?;
     if old.retention != rule {
-        let (new, before) = (words(rule), words(old.retention));
+        let (new, before) = (describe_policy(rule), describe_policy(old.retention));
         let message = format!("retention in namespace {name} changed: {new}; previously: {before}");
         let subject = Subject::Namespace(name.clone());
         d.event("namespace.changed", subject, None, message);
@@ -66,7 +69,7 @@ pub(crate) fn set(
     Ok(Reply::Ok)
 }
 
-fn words(rule: Retention) -> String {
+fn describe_policy(rule: Retention) -> String {
     let parts = [
         rule.age.map(|age| match age {
             Retention::FOREVER => "forever".to_owned(),
@@ -88,8 +91,8 @@ fn words(rule: Retention) -> String {
     }
 }
 
-/// Keeps when and why a node has removed a snapshot.
-pub(crate) fn note(
+/// Records when and why a node removed a snapshot.
+pub(crate) fn record_snapshot_removal(
     d: &mut ChangeBuilder<'_>,
     sandbox: InstanceId,
     record: &RemovedRecord,
@@ -107,35 +110,36 @@ pub(crate) fn note(
     Reply::Ok
 }
 
-/// One bounded step; the next goes on.
+/// Removes one bounded batch of expired data. The next call continues.
 pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     let (state, now) = (d.state, d.now);
-    let footprints = &state.index.cluster.footprints.of;
-    // Who keeps for ever has no part in this, so that it takes nothing from the others.
-    let shares = |name: &Name| state.limits(Some(name), now).age.is_some();
-    let sharing = footprints.iter().filter(|(name, _)| shares(name));
-    let sizes = sharing.map(|(_, footprint)| RemainingJobs::of(state, footprint).size());
+    let footprints = &state.index.cluster.footprints.by_namespace;
+    // Namespaces that retain forever are outside the memory budget, so they do not shrink the others' shares.
+    let is_budgeted = |name: &Name| state.limits(Some(name), now).age.is_some();
+    let budgeted = footprints.iter().filter(|(name, _)| is_budgeted(name));
+    let sizes = budgeted.map(|(_, footprint)| RemainingJobs::of(state, footprint).size());
     let share = fair_limit(sizes.collect(), expiry.budget.0);
-    let needed = LazyCell::new(|| remove::needed(state));
+    let needed = LazyCell::new(|| remove::active_dependencies(state));
     let mut keys = 0;
     for (name, footprint) in footprints {
         let limits = state.limits(Some(name), now);
         let age = limits.age.filter(|_| expiry.by_age);
-        let (mut left, mut failures) = (
+        let (mut remaining, mut failures) = (
             RemainingJobs::of(state, footprint),
             GroupFailures::default(),
         );
         for (ended, id) in &footprint.finished {
-            if keys >= remove::KEYS_AT_ONCE || ended.after(LEAST) > now {
+            if keys >= remove::BATCH_KEYS_MAX || ended.after(RETENTION_MIN) > now {
                 break;
             }
-            let keeps = if let Some(age) = age.filter(|age| state.is_older(*ended, *age, now)) {
+            let limit_text = if let Some(age) = age.filter(|age| state.is_older(*ended, *age, now))
+            {
                 format!("finished work for {}", age.to_exact_string())
-            } else if let Some(most) = limits.jobs.filter(|most| left.jobs() > *most as usize) {
-                format!("{most} finished jobs")
-            } else if let Some(most) = limits.size.filter(|most| left.size() > most.0) {
-                format!("{most} of finished jobs")
-            } else if shares(name) && left.size() > share {
+            } else if let Some(max) = limits.jobs.filter(|max| remaining.jobs() > *max as usize) {
+                format!("{max} finished jobs")
+            } else if let Some(max) = limits.size.filter(|max| remaining.size() > max.0) {
+                format!("{max} of finished jobs")
+            } else if is_budgeted(name) && remaining.size() > share {
                 let share = Bytes::mib(share >> 20);
                 format!("{share} of finished jobs, its share of the server's memory")
             } else {
@@ -144,33 +148,37 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
             let is_in_use = expiry.in_use.contains(id)
                 || needed.contains_key(id)
                 || state.agents.job_step(*id).is_some()
-                || is_held_for_home(state, *id, now) && !(shares(name) && left.size() > share);
+                || is_held_for_home(state, *id, now)
+                    && !(is_budgeted(name) && remaining.size() > share);
             if let Some(job) = state.job(*id).filter(|job| {
-                !is_in_use && !left.hides_older(state, job) && !failures.spare(state, job, now)
+                !is_in_use
+                    && !remaining.shadows_older(state, job)
+                    && !failures.try_exempt(state, job, now)
             }) {
-                keys += remove::told(
+                keys += remove::with_tombstone(
                     d,
                     job,
-                    format!("by the retention policy: namespace {name} keeps {keeps}"),
+                    format!("by the retention policy: namespace {name} keeps {limit_text}"),
                 );
-                left.removed.insert(*id);
+                remaining.removed.insert(*id);
             }
-            // What is spared stays beyond the limits, or newer jobs would go in its place.
+            // Stop counting exempt jobs too, or newer jobs would be removed in their place.
             if let Some(job) = state.job(*id) {
-                left.take(job);
+                remaining.exclude(job);
             }
         }
     }
     for removed in state.index.cluster.removed.values() {
-        let surplus = removed.len().saturating_sub(REMEMBERED);
-        let gone = removed.iter().enumerate().take_while(|(n, (at, _))| {
+        let surplus = removed.len().saturating_sub(TOMBSTONES_MAX);
+        let expired = removed.iter().enumerate().take_while(|(n, (at, _))| {
             *n < surplus || expiry.by_age && at.after(ADMINISTRATION_AGE_MIN) <= now
         });
-        let gone = gone.map(|(_, (_, id))| Change::Cluster(ClusterChange::RemovedForgotten(*id)));
-        d.changes.extend(gone);
+        let expired =
+            expired.map(|(_, (_, id))| Change::Cluster(ClusterChange::RemovedForgotten(*id)));
+        d.changes.extend(expired);
     }
     if expiry.by_age {
-        crate::agents::decide::removal::expire(d, LEAST);
+        crate::agents::decide::removal::expire(d, RETENTION_MIN);
         token::remove_expired(d);
         d.trims_events_by_age = true;
     }
@@ -187,18 +195,19 @@ fn is_held_for_home(state: &State, id: JobId, now: TimeMs) -> bool {
     })
 }
 
-/// The failures of groups that stay, in one namespace: without them what is left of a group would seem to have completed.
+/// Tracks the failed group members retained in one namespace. Without them, the rest of a group
+/// would appear to have completed.
 #[derive(Default)]
 struct GroupFailures<'a> {
     has_others: BTreeMap<&'a Name, bool>,
-    spared: usize,
+    exempted: usize,
 }
 
 impl<'a> GroupFailures<'a> {
-    /// A group that is only a label, and is never mended, must not keep all its failures.
-    const MOST: usize = 1_000;
+    /// Limits retained failures, because a group that is used only as a label may never be rerun.
+    const EXEMPT_MAX: usize = 1_000;
 
-    fn spare(&mut self, state: &'a State, job: &'a Job, now: TimeMs) -> bool {
+    fn try_exempt(&mut self, state: &'a State, job: &'a Job, now: TimeMs) -> bool {
         let has_failed =
             |job: &Job| job.record.state.is_final() && job.record.state != JobState::Completed;
         let spec = &*job.spec;
@@ -207,7 +216,7 @@ impl<'a> GroupFailures<'a> {
         };
         let newest = state.jobs_named(&spec.namespace, &spec.name).next_back();
         if newest.is_some_and(|other| other.id() != job.id() && other.spec.group == spec.group) {
-            // It was submitted anew.
+            // The job was resubmitted.
             return false;
         }
         let has_others = *self.has_others.entry(group).or_insert_with(|| {
@@ -216,19 +225,19 @@ impl<'a> GroupFailures<'a> {
                 .filter_map(|id| state.job(id))
                 .any(|other| !has_failed(other))
         });
-        let stays = has_others
-            && self.spared < Self::MOST
+        let is_exempt = has_others
+            && self.exempted < Self::EXEMPT_MAX
             && job.record.created.after(ADMINISTRATION_AGE_MIN) > now;
-        self.spared += usize::from(stays);
-        stays
+        self.exempted += usize::from(is_exempt);
+        is_exempt
     }
 }
 
-/// What a namespace keeps without the jobs that this decision has removed or spared.
+/// A namespace's finished jobs, excluding those that this command has removed or exempted.
 struct RemainingJobs<'a> {
     all: &'a Footprints,
     footprint: &'a Footprint,
-    taken: BTreeSet<JobId>,
+    excluded: BTreeSet<JobId>,
     removed: BTreeSet<JobId>,
     released: BTreeMap<&'a str, u32>,
     bytes: u64,
@@ -240,41 +249,46 @@ impl<'a> RemainingJobs<'a> {
         Self {
             all: &state.index.cluster.footprints,
             footprint,
-            taken: BTreeSet::new(),
+            excluded: BTreeSet::new(),
             removed: BTreeSet::new(),
             released: BTreeMap::new(),
-            bytes: footprint.kept,
+            bytes: footprint.finished_bytes,
             by_size: footprint.by_size.iter().rev().peekable(),
         }
     }
 
     fn jobs(&self) -> usize {
-        self.footprint.finished.len() - self.taken.len()
+        self.footprint.finished.len() - self.excluded.len()
     }
 
-    /// Without the largest job: one that is larger than the limit would push out all others, and then itself.
+    /// Returns the total size without the largest job. Otherwise one oversized job would evict all
+    /// others and then itself.
     fn size(&mut self) -> u64 {
-        let taken = &self.taken;
-        while self.by_size.next_if(|(_, id)| taken.contains(id)).is_some() {}
+        let excluded = &self.excluded;
+        while self
+            .by_size
+            .next_if(|(_, id)| excluded.contains(id))
+            .is_some()
+        {}
         let largest = self.by_size.peek().map_or(0, |(size, _)| *size);
         self.bytes.saturating_sub(largest)
     }
 
-    /// Whether it is the newest of its name and an older one stays, which would pass for it.
-    fn hides_older(&self, state: &State, job: &Job) -> bool {
+    /// Whether removing this job would make its name resolve to an older retained job.
+    fn shadows_older(&self, state: &State, job: &Job) -> bool {
         let mut named = state
             .jobs_named(&job.spec.namespace, &job.spec.name)
             .map(Job::id);
         named.next_back() == Some(job.id()) && named.any(|id| !self.removed.contains(&id))
     }
 
-    fn take(&mut self, job: &'a Job) {
-        self.taken.insert(job.id());
+    fn exclude(&mut self, job: &'a Job) {
+        self.excluded.insert(job.id());
         let mut freed = self.all.size(job.id());
         for (sha, size) in Footprints::contents(&job.spec) {
             let released = self.released.entry(sha).or_default();
             *released += 1;
-            freed += size * u64::from(self.footprint.kept_files.get(sha) == Some(released));
+            freed += size * u64::from(self.footprint.finished_files.get(sha) == Some(released));
         }
         self.bytes = self.bytes.saturating_sub(freed);
     }

@@ -7,15 +7,19 @@ use super::node;
 use crate::decide::draft::ChangeBuilder;
 use crate::{ClusterChange, InstanceRecord, MemberRecord, MemberRole, Reply, State, Subject};
 
-/// How long the node of a server that was taken out with work on it is still listed.
-const OF_REMOVED_SERVER: Millis = Millis(600_000);
-/// Most that one command forgets.
-const AT_ONCE: usize = 500;
+/// How long a server that was removed while it had work stays in the node list.
+const REMOVED_SERVER_TTL: Millis = Millis(600_000);
+/// Maximum number of nodes that one command removes.
+const BATCH_MAX: usize = 500;
 
 impl State {
-    /// Workers that are away for longer than `after`, and nodes of servers that were taken out; not those with the files of a stopped sandbox
-    /// or the data of a workload, or with a persistent volume.
-    pub fn long_gone(&self, after: Option<Millis>, now: TimeMs) -> impl Iterator<Item = NodeId> {
+    /// Returns the workers that have been offline for longer than `after`, and the nodes of removed
+    /// servers. Skips nodes with a stopped sandbox's files, workload data or a persistent volume.
+    pub fn prunable_nodes(
+        &self,
+        after: Option<Millis>,
+        now: TimeMs,
+    ) -> impl Iterator<Item = NodeId> {
         let workers = self.members().filter(|m| m.role == MemberRole::Worker);
         // A sandbox that was lost with its node keeps its files until they expire.
         let workers = workers.filter(move |m| {
@@ -23,10 +27,10 @@ impl State {
                 .all(|id| self.sandbox(id).is_none())
         });
         let workers = workers.filter_map(move |m| Some((m.id, after?)));
-        let servers = self.removed_servers().map(|s| (s.id, OF_REMOVED_SERVER));
+        let servers = self.removed_servers().map(|s| (s.id, REMOVED_SERVER_TTL));
         workers.chain(servers).filter_map(move |(id, limit)| {
-            let is_due = self.away_since(id)?.after(limit) <= now;
-            (is_due && !self.has_parked(id) && !self.has_workload_data(id)).then_some(id)
+            let is_due = self.offline_since(id)?.after(limit) <= now;
+            (is_due && !self.has_stopped_sandbox(id) && !self.has_workload_data(id)).then_some(id)
         })
     }
 
@@ -37,42 +41,46 @@ impl State {
                 .any(|it| it.is_available() && it.owner().is_none())
     }
 
-    fn away_since(&self, id: NodeId) -> Option<TimeMs> {
+    fn offline_since(&self, id: NodeId) -> Option<TimeMs> {
         match self.nodes.get(&id) {
             Some(node) => (node.record.state == NodeState::Offline).then_some(node.record.since),
-            // It has joined, and never come for work.
+            // The member joined but never registered as a node.
             None => Some(self.members.get(&id)?.joined.after(LEASE)),
         }
     }
 
-    /// Whether a node has the files of a sandbox that is to be started again.
-    pub fn has_parked(&self, id: NodeId) -> bool {
+    /// Whether a node holds the files of a stopped sandbox that can be restarted.
+    pub fn has_stopped_sandbox(&self, id: NodeId) -> bool {
         let mut kept = self.instances_kept(id).filter_map(|id| self.sandbox(id));
         kept.any(InstanceRecord::awaits_restart)
     }
 }
 
-pub(crate) fn long_gone(
+pub(crate) fn prune_offline_nodes(
     d: &mut ChangeBuilder<'_>,
     after: Option<Millis>,
 ) -> Result<Reply, Rejection> {
     let state = d.state;
-    for id in state.long_gone(after, d.now).take(AT_ONCE) {
+    for id in state.prunable_nodes(after, d.now).take(BATCH_MAX) {
         forget(d, id, "it was offline for too long")?;
     }
     Ok(Reply::Ok)
 }
 
-/// Frees the name of a worker that is away for a machine that joins, or says what does.
-pub(crate) fn give_way(d: &mut ChangeBuilder<'_>, other: &MemberRecord) -> Result<(), Rejection> {
+/// Removes an offline worker so that a joining node can take its name. Otherwise, the rejection
+/// explains how to free the name.
+pub(crate) fn release_name(
+    d: &mut ChangeBuilder<'_>,
+    other: &MemberRecord,
+) -> Result<(), Rejection> {
     let MemberRecord { id, name, .. } = other;
-    let is_away = d.state.away_since(*id).is_some_and(|at| at <= d.now);
-    let way = match other.role {
+    let is_offline = d.state.offline_since(*id).is_some_and(|at| at <= d.now);
+    let remedy = match other.role {
         MemberRole::Server => {
             format!("if it replaces that server, run: prismctl peer rm {name}")
         }
-        MemberRole::Worker if !is_away => "try again when that node is OFFLINE".to_owned(),
-        MemberRole::Worker if d.state.has_parked(*id) => {
+        MemberRole::Worker if !is_offline => "try again when that node is OFFLINE".to_owned(),
+        MemberRole::Worker if d.state.has_stopped_sandbox(*id) => {
             format!("remove that node and its stopped sandboxes: prismctl node rm {name}")
         }
         MemberRole::Worker if d.state.has_workload_data(*id) => {
@@ -81,7 +89,7 @@ pub(crate) fn give_way(d: &mut ChangeBuilder<'_>, other: &MemberRecord) -> Resul
         MemberRole::Worker => return forget(d, *id, "another node joined with the same name"),
     };
     let why = format!(
-        "the name {name} belongs to node {id}; start this one with another --name, or {way}"
+        "the name {name} belongs to node {id}; start this one with another --name, or {remedy}"
     );
     Err(Rejection::new(Reason::Conflict, why))
 }

@@ -217,7 +217,7 @@ pub(crate) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
     let taken = d.state.index.cluster.member_by_name.get(&join.name);
     let other = taken.filter(|other| **other != join.node);
     if let Some(other) = other.and_then(|id| d.state.members.get(id)) {
-        super::forget::give_way(d, other)?;
+        super::forget::release_name(d, other)?;
     }
     if token.uses == 0 {
         return Err(Rejection::new(

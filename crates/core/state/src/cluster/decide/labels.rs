@@ -27,12 +27,11 @@ pub(crate) fn change(
         );
         return Err(Rejection::new(Reason::WrongState, why));
     };
-    let fits =
+    let is_valid =
         |text: &str| text.len() <= TEXT_MAX && !text.contains(|c: char| c.is_control() || c == ',');
-    if !set
-        .iter()
-        .all(|(key, value)| !key.is_empty() && !key.contains('=') && fits(key) && fits(value))
-    {
+    if !set.iter().all(|(key, value)| {
+        !key.is_empty() && !key.contains('=') && is_valid(key) && is_valid(value)
+    }) {
         return invalid(format!(
             "a label must be KEY=VALUE, where each part has at most {TEXT_MAX} bytes and no comma"
         ));
@@ -45,8 +44,8 @@ pub(crate) fn change(
     }
     let offered = node.offers.all_labels(&Labels::new());
     for key in remove {
-        let (was_given, had) = (member.labels.remove(key), node.labels.remove(key));
-        if was_given.is_none() && (had.is_some() || offered.contains_key(key)) {
+        let (assigned, previous) = (member.labels.remove(key), node.labels.remove(key));
+        if assigned.is_none() && (previous.is_some() || offered.contains_key(key)) {
             return invalid(format!(
                 "node {name} sets the label {key} with its own --labels; restart it without that label"
             ));

@@ -296,7 +296,7 @@ pub(crate) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rej
             ),
         ));
     }
-    crate::instances::decide::sandbox::leave_with(d, &node.record)?;
+    crate::instances::decide::sandbox::release_node_files(d, &node.record)?;
     crate::instances::decide::disconnect::node_removed(d, node);
     crate::jobs::decide::job::cancel_for_lost_volumes(d, &node.record);
     let message = format!("node {} removed", node.record.name);

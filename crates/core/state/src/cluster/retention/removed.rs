@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{State, Visibility};
 
-/// What it was.
+/// The type of a removed resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RemovedKind {
-    /// A job or sweep, and how it had ended.
+    /// A job or sweep, with its final state.
     Job(JobState),
     /// A sandbox whose files were kept.
     Sandbox,
@@ -26,59 +26,59 @@ impl RemovedKind {
     }
 }
 
-/// `removed/ID`.
+/// `removed/ID`: the tombstone of a removed resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedRecord {
-    /// Its id.
+    /// Resource ID.
     pub id: Id,
-    /// What it was.
+    /// Resource type.
     pub kind: RemovedKind,
-    /// Its name.
+    /// Resource name, if it had one.
     pub name: Option<Name>,
     /// The group of a job.
     pub group: Option<Name>,
-    /// Whose it was.
+    /// Owning namespace.
     pub namespace: Name,
     /// When it was removed.
     pub at: TimeMs,
-    /// Why, for people, as it follows "was removed".
+    /// Human-readable reason, phrased to follow "was removed".
     pub why: String,
 }
 
 impl RemovedRecord {
-    /// The answer to whoever asks for it.
+    /// Returns the not-found error for a lookup of this resource.
     pub fn rejection(&self) -> Rejection {
-        let called = match &self.name {
+        let label = match &self.name {
             Some(name) => format!("{name} ({})", self.id),
             None => self.id.to_string(),
         };
-        let ended = match self.kind {
+        let final_state = match self.kind {
             RemovedKind::Job(state) => format!("; it had ended as {state}"),
             RemovedKind::Sandbox | RemovedKind::Snapshot => String::new(),
         };
         let (noun, at, why) = (self.kind.noun(), self.at.utc(), &self.why);
-        let message = format!("{noun} {called} was removed at {at} {why}{ended}");
+        let message = format!("{noun} {label} was removed at {at} {why}{final_state}");
         Rejection::new(Reason::NotFound, message)
     }
 }
 
 impl State {
-    /// A removed `job`, `sandbox` or `snapshot` by id, or the newest of a name.
+    /// Finds the tombstone of a `job`, `sandbox` or `snapshot` by ID, or the newest one with that name.
     pub fn find_removed(
         &self,
         noun: &str,
         text: &str,
         visibility: &Visibility,
     ) -> Option<&RemovedRecord> {
-        let is_one =
+        let is_candidate =
             |r: &&RemovedRecord| r.kind.noun() == noun && visibility.can_access(&r.namespace);
         if let Ok(id) = text.parse() {
-            return self.removed.get(&id).filter(is_one);
+            return self.removed.get(&id).filter(is_candidate);
         }
-        let is_called = |r: &&RemovedRecord| r.name.as_ref().is_some_and(|n| n.as_str() == text);
-        let named = self.removed.values().rev().filter(is_called);
+        let has_name = |r: &&RemovedRecord| r.name.as_ref().is_some_and(|n| n.as_str() == text);
+        let named = self.removed.values().rev().filter(has_name);
         named
-            .filter(is_one)
+            .filter(is_candidate)
             .find(|r| visibility.searches(&r.namespace))
     }
 
@@ -101,8 +101,8 @@ impl State {
 
     pub(crate) fn put_removed(&mut self, record: &RemovedRecord) {
         self.take_removed(record.id);
-        let of_namespace = self.index.cluster.removed.entry(record.namespace.clone());
-        of_namespace.or_default().insert((record.at, record.id));
+        let entry = self.index.cluster.removed.entry(record.namespace.clone());
+        entry.or_default().insert((record.at, record.id));
         self.removed.insert(record.id, record.clone());
     }
 

@@ -9,14 +9,14 @@ const DEFAULT_AGE: Millis = Millis(30 * Millis::DAY.0);
 const DEFAULT_JOBS: u32 = 200_000;
 const DEFAULT_SIZE: Bytes = Bytes(4 << 30);
 
-/// What was said of keeping; `None` is not said, and the largest number is no limit.
+/// A configured retention policy. `None` inherits the default, and a type's maximum value means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// How long after its end.
+    /// How long to retain work after it finishes.
     pub age: Option<Millis>,
-    /// How many finished jobs.
+    /// Maximum number of finished jobs.
     pub jobs: Option<u32>,
-    /// How much of their specs, results and files.
+    /// Maximum total size of finished jobs' specs, results and files.
     pub size: Option<Bytes>,
 }
 
@@ -24,7 +24,7 @@ impl Retention {
     /// The age that also lifts the default count and size.
     pub const FOREVER: Millis = Millis(u64::MAX);
 
-    /// This, and `other` where this says nothing.
+    /// Fills unset fields from `other`.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         Self {
@@ -34,15 +34,15 @@ impl Retention {
         }
     }
 
-    /// Reads an age as people write it: a time, or `forever`.
+    /// Parses a duration or `forever`.
     ///
     /// # Errors
-    /// What was expected.
+    /// Fails if the duration is invalid, has no unit or is under one second.
     pub fn parse_age(text: &str) -> Result<Millis, String> {
         if text == "forever" {
             return Ok(Self::FOREVER);
         }
-        // Elsewhere that is seconds; here it is meant as days, and what is removed is gone.
+        // A bare number means seconds elsewhere, but here the user probably means days, and deletion is permanent.
         if text.trim().parse::<f64>().is_ok() {
             return Err(format!(
                 "expected a duration with a unit, such as {}d, or `forever`",
@@ -56,10 +56,10 @@ impl Retention {
         }
     }
 
-    /// Reads a count or size; `none` gives `unlimited`.
+    /// Parses a count or size, mapping `none` to `unlimited`.
     ///
     /// # Errors
-    /// What was expected.
+    /// Fails if the text is neither `none` nor a valid `T`.
     pub fn parse_limit<T>(text: &str, unlimited: T) -> Result<T, String>
     where
         T: std::str::FromStr<Err: std::fmt::Display>,
@@ -73,20 +73,21 @@ impl Retention {
     }
 }
 
-/// `retention`: the cluster's rule.
+/// `retention`: the cluster's retention policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionRecord {
-    /// What its servers were told.
+    /// The configured policy.
     pub rule: Retention,
-    /// A cluster that kept everything until its upgrade goes on so until then, unless it is told an age.
+    /// When the defaults take effect. An upgraded cluster retains everything until then, unless an age is configured.
     pub defaults_from: TimeMs,
-    /// When it was restored from a backup, which is taken for what is in it: no age counts from before.
+    /// When the cluster was restored from a backup. Ages count from no earlier than this, so
+    /// restored data does not expire immediately.
     pub restored: TimeMs,
 }
 
 impl RetentionRecord {
-    /// The first one of a cluster.
-    pub(crate) fn first(is_upgraded: bool, now: TimeMs) -> Self {
+    /// Creates a cluster's initial record.
+    pub(crate) fn initial(is_upgraded: bool, now: TimeMs) -> Self {
         Self {
             rule: Retention::default(),
             restored: TimeMs(0),
@@ -95,35 +96,35 @@ impl RetentionRecord {
     }
 }
 
-/// What holds for a namespace; `None` is no limit.
+/// A namespace's effective retention limits. `None` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// How long after its end.
+    /// How long to retain work after it finishes.
     pub age: Option<Millis>,
-    /// How many finished jobs.
+    /// Maximum number of finished jobs.
     pub jobs: Option<u32>,
-    /// How much of their specs, results and files.
+    /// Maximum total size of finished jobs' specs, results and files.
     pub size: Option<Bytes>,
 }
 
 impl State {
-    /// The cluster's rule, once a leader has set it.
+    /// Returns the cluster's retention policy, once a leader has set it.
     pub fn retention(&self) -> Option<&RetentionRecord> {
         self.retention.as_ref()
     }
 
-    /// Whether what happened `at` is older than `age`.
+    /// Whether `age` has passed since both `at` and the last restore.
     pub(crate) fn is_older(&self, at: TimeMs, age: Millis, now: TimeMs) -> bool {
         at.max(self.retention.unwrap_or_default().restored)
             .after(age)
             <= now
     }
 
-    /// What holds in a namespace, or for what belongs to none.
+    /// Returns the effective limits for a namespace, or the cluster-wide limits for `None`.
     pub fn limits(&self, namespace: Option<&Name>, now: TimeMs) -> Limits {
-        let own = namespace.and_then(|name| self.namespace(name));
-        let own = own.map(|record| record.retention).unwrap_or_default();
-        let rule = own.or(self.retention.unwrap_or_default().rule);
+        let overrides = namespace.and_then(|name| self.namespace(name));
+        let overrides = overrides.map(|record| record.retention).unwrap_or_default();
+        let rule = overrides.or(self.retention.unwrap_or_default().rule);
         let has_defaults = self.retention.is_some_and(|r| r.defaults_from <= now);
         let age = rule.age.or(has_defaults.then_some(DEFAULT_AGE));
         let age = age.filter(|age| *age != Retention::FOREVER);

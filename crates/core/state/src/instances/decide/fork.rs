@@ -2,7 +2,7 @@
 
 use prism_types::{InstanceId, Millis, Reason, Rejection};
 
-use super::sandbox::{check_count_quota, check_record_limit, create, known, wrong_state};
+use super::sandbox::{check_count_quota, check_record_limit, create, require_sandbox, wrong_state};
 use crate::Reply;
 use crate::decide::draft::ChangeBuilder;
 
@@ -13,7 +13,7 @@ pub(crate) fn fork(
     copies: &[InstanceId],
     timeout: Option<Millis>,
 ) -> Result<Reply, Rejection> {
-    let source = known(d, id)?;
+    let source = require_sandbox(d, id)?;
     let (Some(mut spec), Some(node)) = (source.spec.to_sandbox(), source.node) else {
         return Err(wrong_state(source, "only a running sandbox can be forked"));
     };

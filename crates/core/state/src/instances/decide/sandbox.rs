@@ -21,7 +21,7 @@ pub(crate) fn create(
     d: &mut ChangeBuilder<'_>,
     id: InstanceId,
     spec: &SandboxSpec,
-    on: Option<NodeId>,
+    pinned_node: Option<NodeId>,
 ) -> Result<Reply, Rejection> {
     if d.state.instances.contains_key(&id) {
         let message = format!("sandbox {id} already exists");
@@ -37,14 +37,17 @@ pub(crate) fn create(
     check_record_limit(d, 1)?;
     let record = instance::pending(d, id, Parent::Sandbox, spec);
     instance::accept(d, record.clone());
-    if let Some(node) = on {
-        place_by_files(d, &record, node)?;
+    if let Some(node) = pinned_node {
+        schedule_on_files_node(d, &record, node)?;
     }
     Ok(Reply::SandboxCreated { id })
 }
 
-pub(crate) fn check_record_limit(d: &ChangeBuilder<'_>, more: usize) -> Result<(), Rejection> {
-    if d.state.index.instances.sandbox_count + more > INSTANCES_MAX {
+pub(crate) fn check_record_limit(
+    d: &ChangeBuilder<'_>,
+    additional: usize,
+) -> Result<(), Rejection> {
+    if d.state.index.instances.sandbox_count + additional > INSTANCES_MAX {
         return Err(Rejection::retryable(
             Reason::Overloaded,
             format!(
@@ -55,7 +58,7 @@ pub(crate) fn check_record_limit(d: &ChangeBuilder<'_>, more: usize) -> Result<(
     Ok(())
 }
 
-/// Whether its namespace takes one more, of that name.
+/// Checks that the namespace's quota allows another sandbox and that the name is free.
 fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
     crate::access::decide::namespace::admit_instance(d.state, spec)?;
     let named = spec
@@ -63,14 +66,14 @@ fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
         .as_ref()
         .and_then(|n| d.state.index.instances.sandbox_by_name.get(n));
     if let Some(other) = named.and_then(|by| by.get(&spec.namespace)) {
-        let how = if known(d, *other)?.is_parked() {
+        let status = if require_sandbox(d, *other)?.is_parked() {
             "stopped"
         } else {
             "active"
         };
         return Err(Rejection::new(
             Reason::Conflict,
-            format!("the name is taken by the {how} sandbox {other}; delete it or use another"),
+            format!("the name is taken by the {status} sandbox {other}; delete it or use another"),
         ));
     }
     check_count_quota(d, spec, 1)
@@ -79,19 +82,19 @@ fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
 pub(crate) fn check_count_quota(
     d: &ChangeBuilder<'_>,
     spec: &InstanceSpec,
-    more: usize,
+    additional: usize,
 ) -> Result<(), Rejection> {
     let limit = d
         .state
         .namespace(&spec.namespace)
         .and_then(|namespace| namespace.quota.sandboxes);
-    let living = d.state.usage(&spec.namespace).sandboxes;
-    if let Some(most) = limit.filter(|most| living as usize + more > *most as usize) {
+    let active = d.state.usage(&spec.namespace).sandboxes;
+    if let Some(max) = limit.filter(|max| active as usize + additional > *max as usize) {
         // Released clients match the start of this message.
         return Err(Rejection::retryable(
             Reason::Overloaded,
             format!(
-                "quota of namespace {}: sandboxes {living} of {most} in use; delete some or try again later",
+                "quota of namespace {}: sandboxes {active} of {max} in use; delete some or try again later",
                 spec.namespace,
             ),
         ).with_cause(FailureCause::QuotaExceeded));
@@ -99,7 +102,7 @@ pub(crate) fn check_count_quota(
     Ok(())
 }
 
-fn place_by_files(
+fn schedule_on_files_node(
     d: &mut ChangeBuilder<'_>,
     sandbox: &InstanceRecord,
     node: NodeId,
@@ -111,7 +114,7 @@ fn place_by_files(
                 .nodes
                 .get(&node)
                 .map_or(node.to_string(), |n| n.record.name.to_string());
-            // Nodes come back, and room and quota come free.
+            // Retryable, because nodes reconnect and capacity and quota are released.
             Rejection::retryable(
                 Reason::WrongState,
                 format!("its files are on node {name}, which {why}; nothing was started"),
@@ -119,9 +122,9 @@ fn place_by_files(
         })
 }
 
-/// Ends its programs and keeps its files.
-pub(crate) fn park(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
-    let sandbox = known(d, id)?;
+/// Stops a sandbox's processes and retains its files.
+pub(crate) fn stop(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+    let sandbox = require_sandbox(d, id)?;
     match sandbox.state {
         InstanceState::Running => instance::stop(d, sandbox, None, "stopped by request"),
         InstanceState::Pending | InstanceState::Starting => {
@@ -135,9 +138,9 @@ pub(crate) fn park(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, R
     Ok(Reply::Ok)
 }
 
-/// Starts one again whose files were kept. If its time is over it gets as much as at first.
+/// Restarts a sandbox from its retained files. An expired sandbox gets its initial lifetime again.
 pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
-    let sandbox = known(d, id)?;
+    let sandbox = require_sandbox(d, id)?;
     let node = match (sandbox.state, sandbox.node) {
         (InstanceState::Stopping, _) => {
             return Err(wrong_state(sandbox, "start it after it has stopped"));
@@ -154,8 +157,8 @@ pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
     }
     let expired =
         sandbox.reason == Some(Reason::Expired) || sandbox.expires.is_some_and(|at| at <= d.now);
-    let mut again = InstanceRecord {
-        // `finished` stays until it runs: it says that there are files to keep if this start fails.
+    let mut restarted = InstanceRecord {
+        // Keep `finished` until the sandbox runs: it marks that there are files to retain if this start fails.
         started: None,
         expires: if expired {
             sandbox.spec.timeout.map(|t| d.now.after(t))
@@ -169,21 +172,25 @@ pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
     // A pause that determines how long the files last ends only when the start has succeeded.
     // An older leader would not end it then.
     if sandbox.due() != sandbox.paused_until() || d.meta.data_format < DataFormat::Volumes {
-        super::pause::restart_lifetime(&mut again, d.now);
+        super::pause::restart_lifetime(&mut restarted, d.now);
     }
-    place_by_files(d, &again, node)?;
+    schedule_on_files_node(d, &restarted, node)?;
     Ok(Reply::Ok)
 }
 
-pub(crate) fn wrong_state(sandbox: &InstanceRecord, then: &str) -> Rejection {
+pub(crate) fn wrong_state(sandbox: &InstanceRecord, hint: &str) -> Rejection {
     Rejection::new(
         Reason::WrongState,
-        format!("sandbox {} is {}; {then}", sandbox.id, sandbox.state),
+        format!("sandbox {} is {}; {hint}", sandbox.id, sandbox.state),
     )
 }
 
-/// The files that a node keeps go out of reach with it. Refused for those that their owners stopped, while they can still be had.
-pub(crate) fn leave_with(d: &mut ChangeBuilder<'_>, node: &NodeRecord) -> Result<(), Rejection> {
+/// Marks the retained sandbox files on a removed node as lost. Rejects the removal if the node is
+/// not offline and holds a sandbox that its owner stopped.
+pub(crate) fn release_node_files(
+    d: &mut ChangeBuilder<'_>,
+    node: &NodeRecord,
+) -> Result<(), Rejection> {
     let (state, name) = (d.state, &node.name);
     for sandbox in state
         .instances_kept(node.id)
@@ -226,7 +233,7 @@ pub(crate) fn emit_deleted(d: &mut ChangeBuilder<'_>, id: InstanceId) {
 }
 
 pub(crate) fn delete(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
-    let sandbox = known(d, id)?;
+    let sandbox = require_sandbox(d, id)?;
     if sandbox.is_kept() {
         let reason = sandbox.reason.or(Some(Reason::Cancelled));
         emit_deleted(d, id);
@@ -250,7 +257,7 @@ pub(crate) fn set_timeout(
     id: InstanceId,
     until: Option<TimeMs>,
 ) -> Result<Reply, Rejection> {
-    let sandbox = known(d, id)?;
+    let sandbox = require_sandbox(d, id)?;
     if !is_changeable(sandbox) {
         return Err(wrong_state(sandbox, "its lifetime cannot be extended"));
     }
@@ -274,7 +281,7 @@ pub(crate) fn extend(
     lifetime: Millis,
     renew: bool,
 ) -> Result<Reply, Rejection> {
-    let sandbox = known(d, id)?;
+    let sandbox = require_sandbox(d, id)?;
     if sandbox.pausing {
         // The node has its order, so an extension could not keep the sandbox running.
         let message = format!("sandbox {id} is pausing because its lifetime expired; try again");
@@ -299,7 +306,7 @@ pub(crate) fn update(
     network: Option<&[EgressRule]>,
     pause_retention: Option<Millis>,
 ) -> Result<Reply, Rejection> {
-    let mut record = known(d, id)?.clone();
+    let mut record = require_sandbox(d, id)?.clone();
     d.state.require_named_format("changes to a sandbox")?;
     if !is_changeable(&record) {
         return Err(wrong_state(&record, "its settings cannot be changed"));
@@ -318,7 +325,7 @@ pub(crate) fn update(
     Ok(Reply::Ok)
 }
 
-pub(crate) fn known<'a>(
+pub(crate) fn require_sandbox<'a>(
     d: &ChangeBuilder<'a>,
     id: InstanceId,
 ) -> Result<&'a InstanceRecord, Rejection> {

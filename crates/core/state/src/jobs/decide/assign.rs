@@ -66,7 +66,7 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
         return 0;
     }
     let before = job.slots_on(no);
-    let extra_slots = p.lanes.saturating_sub(before).min(job.slots_left());
+    let extra_slots = p.slots.saturating_sub(before).min(job.slots_left());
     let extra_slots = per_task.times_in(&free, extra_slots);
     let spec = Arc::clone(spec);
     if d.state

@@ -11,40 +11,46 @@ use super::settle;
 use crate::decide::draft::ChangeBuilder;
 use crate::{Change, Job, JobChange, State};
 
-/// The sweep that a placeholder of a job means: the one of that name which it waits for, else what the name means now.
-fn meant<'a>(state: &'a State, spec: &JobSpec, job: JobId, of: &BestRef) -> Option<&'a Job> {
+/// Resolves a placeholder's sweep: the job's dependency with that name, or else the job that currently has the name.
+fn resolve_sweep<'a>(
+    state: &'a State,
+    spec: &JobSpec,
+    job: JobId,
+    reference: &BestRef,
+) -> Option<&'a Job> {
     let record = state.jobs.get(&job).map(Job::record);
-    let is_it = |id: JobId| {
+    let is_dependency = |id: JobId| {
         record.is_some_and(|r| r.after.contains(&id) || r.waiting_for.contains(&id))
             || runs_after(spec, &id.to_string())
     };
     let awaited = state
-        .jobs_named(&spec.namespace, &of.sweep.parse().ok()?)
-        .rfind(|sweep| is_it(sweep.id()));
-    awaited.or_else(|| state.job_in(&spec.namespace, &of.sweep))
+        .jobs_named(&spec.namespace, &reference.sweep.parse().ok()?)
+        .rfind(|sweep| is_dependency(sweep.id()));
+    awaited.or_else(|| state.job_in(&spec.namespace, &reference.sweep))
 }
 
 fn runs_after(spec: &JobSpec, text: &str) -> bool {
     spec.after.iter().any(|after| after_target(after) == text)
 }
 
-/// Refuses what can never have a value. Braces that name no job belong to the program, unless the job runs after a sweep.
+/// Rejects placeholders that can never be resolved. One that names no job is left as literal text,
+/// unless the job depends on a sweep.
 pub(crate) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rejection> {
     let invalid = |why: String| Rejection::new(Reason::Invalid, why);
-    if let Some(of) = spec.best_ref_in_space().filter(|_| !spec.after.is_empty()) {
+    if let Some(reference) = spec.best_ref_in_space().filter(|_| !spec.after.is_empty()) {
         return Err(invalid(format!(
-            "{of} is not substituted in the space; use it in the command or in env"
+            "{reference} is not substituted in the space; use it in the command or in env"
         )));
     }
-    for of in spec.best_refs() {
-        let Some(sweep) = meant(state, spec, job, &of) else {
+    for reference in spec.best_refs() {
+        let Some(sweep) = resolve_sweep(state, spec, job, &reference) else {
             let after = spec.after.iter().map(|after| after_target(after));
-            let mut before = after.filter_map(|after| state.job_in(&spec.namespace, after));
-            match before.find(|before| before.sweep.is_some()) {
+            let mut upstream = after.filter_map(|after| state.job_in(&spec.namespace, after));
+            match upstream.find(|upstream| upstream.sweep.is_some()) {
                 Some(other) => {
                     return Err(invalid(format!(
-                        "{of}: there is no sweep {}; did you mean {}?",
-                        of.sweep, other.spec.name
+                        "{reference}: there is no sweep {}; did you mean {}?",
+                        reference.sweep, other.spec.name
                     )));
                 }
                 None => continue,
@@ -55,16 +61,22 @@ pub(crate) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rej
             .group
             .as_ref()
             .is_some_and(|g| runs_after(spec, g.as_str()));
-        if !(runs_after(spec, &of.sweep) || runs_after(spec, &sweep.id().to_string()) || in_group) {
-            return Err(invalid(format!("{of} needs `after: [{}]`", of.sweep)));
+        if !(runs_after(spec, &reference.sweep)
+            || runs_after(spec, &sweep.id().to_string())
+            || in_group)
+        {
+            return Err(invalid(format!(
+                "{reference} needs `after: [{}]`",
+                reference.sweep
+            )));
         }
-        of.check(&sweep.spec).map_err(invalid)?;
+        reference.check(&sweep.spec).map_err(invalid)?;
     }
     Ok(())
 }
 
-/// The spec with the values in it, if it wants any.
-pub(crate) fn filled(
+/// Returns the spec with the best values substituted, or `None` if there is nothing to substitute.
+pub(crate) fn substitute(
     d: &mut ChangeBuilder<'_>,
     spec: &JobSpec,
     job: JobId,
@@ -73,11 +85,11 @@ pub(crate) fn filled(
         return Ok(None);
     }
     let mut values = BTreeMap::new();
-    for of in spec.best_refs() {
-        let Some(sweep) = meant(d.state, spec, job, &of) else {
+    for reference in spec.best_refs() {
+        let Some(sweep) = resolve_sweep(d.state, spec, job, &reference) else {
             continue;
         };
-        // Its best beam may have ended in this very decision.
+        // Read the draft, because the best beam may have finished in this same command.
         let best = d
             .job(sweep.id())
             .and_then(|sweep| sweep.sweep()?.best.clone());
@@ -94,8 +106,8 @@ pub(crate) fn filled(
         let checkpoint = row
             .as_ref()
             .and_then(|row| sweep.spec.checkpoint(sweep.id(), row.index));
-        let value = of.value(row.as_ref(), checkpoint)?;
-        values.insert(of, value);
+        let value = reference.value(row.as_ref(), checkpoint)?;
+        values.insert(reference, value);
     }
     Ok((!values.is_empty()).then(|| {
         let mut spec = spec.clone();
@@ -105,22 +117,26 @@ pub(crate) fn filled(
 }
 
 impl State {
-    /// A spec with what is best now of the sweeps that it runs after, if it wants any and there is.
+    /// Returns the spec with the current best values of its sweeps, or `None` if it uses none or they are unavailable.
     pub fn with_best(&self, spec: &JobSpec) -> Option<Arc<JobSpec>> {
         let mut unused = ChangeBuilder::new(self, prism_types::TimeMs(0));
-        filled(&mut unused, spec, JobId::default()).ok()?
+        substitute(&mut unused, spec, JobId::default()).ok()?
     }
 }
 
-/// Does so for a job that this decision lets go.
-pub(crate) fn when_released(d: &mut ChangeBuilder<'_>, id: JobId) {
+/// Substitutes the best values if this command unblocks the job. Cancels the job if a value is missing.
+pub(crate) fn substitute_on_unblock(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
-    let (known, is) = (job.job, job.record());
-    let was_held = !known.record.waiting_for.is_empty() || known.record.state.is_final();
-    if !was_held || !is.waiting_for.is_empty() || is.cancel.is_some() || is.state.is_final() {
+    let (stored, record) = (job.job, job.record());
+    let was_blocked = !stored.record.waiting_for.is_empty() || stored.record.state.is_final();
+    if !was_blocked
+        || !record.waiting_for.is_empty()
+        || record.cancel.is_some()
+        || record.state.is_final()
+    {
         return;
     }
-    match filled(d, &known.spec, id) {
+    match substitute(d, &stored.spec, id) {
         Ok(spec) => d
             .changes
             .extend(spec.map(|spec| Change::Job(JobChange::Spec(id, spec)))),

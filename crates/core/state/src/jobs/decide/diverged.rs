@@ -9,14 +9,16 @@ use super::job_draft::JobDraft;
 use crate::jobs::sweep::compare;
 use crate::{BestTrial, Cell, ResultRecord};
 
-/// Keeps the result of a beam with a value at hand, as it may come to be best later. Of a long one that value alone.
-pub(crate) fn keep(job: &mut JobDraft<'_>, record: &ResultRecord) {
+/// Stores a beam's result, because the beam may become the best later. For a long result, only the
+/// objective value is retained.
+pub(crate) fn store_result(job: &mut JobDraft<'_>, record: &ResultRecord) {
     let short = record.result.clone().filter(|r| r.len() <= METRIC_LINE_MAX);
     job.beam_mut(record.index).line = short.unwrap_or_default();
 }
 
-/// Chooses the best anew after a beam has ended that went on from another: well, after it had failed before, or without a value.
-pub(crate) fn withdraw(
+/// Recomputes the best beam after a resumed beam finishes, either without a value or successfully
+/// after an earlier failure.
+pub(crate) fn recompute_best(
     job: &mut JobDraft<'_>,
     sweep: &SweepWork,
     objective: &Objective,
@@ -34,9 +36,12 @@ pub(crate) fn withdraw(
     let chosen: BTreeMap<u32, &ChosenPoint> = beams
         .filter_map(|(index, beam)| Some((*index, beam.chosen.as_ref()?)))
         .collect();
-    let out = sweep.withdrawn(&chosen, |index| job.cell(index).is_some_and(Cell::has_run));
-    let left = chosen.iter().filter(|(index, _)| !out.contains(index));
-    let next = left
+    let disqualified =
+        sweep.disqualified(&chosen, |index| job.cell(index).is_some_and(Cell::has_run));
+    let eligible = chosen
+        .iter()
+        .filter(|(index, _)| !disqualified.contains(index));
+    let next = eligible
         .filter_map(|(index, beam)| Some((*index, beam.value?)))
         .min_by(|a, b| compare(objective.direction, a.1, b.1));
     let best = job.sweep().and_then(|sweep| sweep.best.as_ref());
@@ -45,8 +50,10 @@ pub(crate) fn withdraw(
     }
     let best = next.map(|(index, value)| {
         let line = job.beam(index).map(|beam| beam.line.clone());
-        let alone = || json!({ &objective.metric: value }).to_string().into();
-        let result = line.filter(|line| !line.is_empty()).unwrap_or_else(alone);
+        let metric_only = || json!({ &objective.metric: value }).to_string().into();
+        let result = line
+            .filter(|line| !line.is_empty())
+            .unwrap_or_else(metric_only);
         BestTrial {
             index,
             value,

@@ -17,38 +17,38 @@ pub(crate) fn extend(
     incomplete: &IncompleteBeams,
 ) -> Result<Reply, Rejection> {
     let id = to.id;
-    let known = d.require_job(id)?;
-    crate::access::decide::token::check_job_host_access(d, &known.spec)?;
-    crate::federation::decide::check_extension(known)?;
-    check(known, &to.spec)?;
+    let stored = d.require_job(id)?;
+    crate::access::decide::token::check_job_host_access(d, &stored.spec)?;
+    crate::federation::decide::check_extension(stored)?;
+    check_revision(stored, &to.spec)?;
     submit::check_spec(d.state, to)?;
-    if known.record.cancel == Some(Reason::DependencyFailed) {
+    if stored.record.cancel == Some(Reason::DependencyFailed) {
         let why = format!("{id} has not run yet; retry it first");
         return Err(Rejection::new(Reason::DependencyFailed, why));
     }
-    let waiting_for = job::pending_dependencies(d, known)?;
+    let waiting_for = job::pending_dependencies(d, stored)?;
     submit::store_blobs(d, to);
-    // The rest is decided on the job as the new spec leaves it.
-    let mut grown = known.clone();
-    grown.revise(Arc::clone(&to.spec));
+    // The remaining steps operate on the job with its new spec applied.
+    let mut extended = stored.clone();
+    extended.revise(Arc::clone(&to.spec));
     d.push(JobChange::Spec(id, Arc::clone(&to.spec)));
-    let (number, _) = locate(known.record.tasks);
-    if let Some(block) = grown.blocks.get(&number).cloned() {
+    let (number, _) = locate(stored.record.tasks);
+    if let Some(block) = extended.blocks.get(&number).cloned() {
         d.push(JobChange::Block {
             job: id,
             number,
             block,
         });
     }
-    let mut draft = JobDraft::new(&grown);
-    let mut again = again(&draft, &known.spec, incomplete)?;
-    // Of a search that learns only the state knows the points.
+    let mut draft = JobDraft::new(&extended);
+    let mut requeued = requeued(&draft, &stored.spec, incomplete)?;
+    // The points of an adaptive search are stored in the state rather than in the spec.
     let is_outside = |index: &u32| {
-        known
+        stored
             .chosen(*index)
-            .is_some_and(|chosen| !to.spec.can_have(&chosen.point))
+            .is_some_and(|chosen| !to.spec.contains_point(&chosen.point))
     };
-    again.retain(|index| !is_outside(index));
+    requeued.retain(|index| !is_outside(index));
     let outside = draft
         .tasks_in(&[TaskState::Failed])
         .into_iter()
@@ -62,19 +62,19 @@ pub(crate) fn extend(
             draft.set(*index, cell.ended(TaskState::Cancelled, cell.reason));
         }
     }
-    job::reopen(d.state, &mut draft, &again, d.now);
+    job::reopen(d.state, &mut draft, &requeued, d.now);
     if draft.counts.of(TaskState::Cancelled) > 0 {
-        // It goes on without these, so they are not missed.
+        // The sweep continues without the cancelled beams, so they do not count as incomplete.
         draft.sweep_mut().finish = EarlyFinish::Earlier;
     }
-    if known.record.state.is_final() {
+    if stored.record.state.is_final() {
         draft.record_mut().waiting_for = waiting_for;
     }
-    // Stored also where nothing of it changes but the number of tasks.
+    // Store the record even if only the task count changed.
     d.push(JobChange::Put(draft.record().clone()));
     draft.into_changes(id, &mut d.changes);
-    let added = grown.record.tasks - known.record.tasks;
-    let message = format!("{added} tasks added, {} requeued", again.len());
+    let added = extended.record.tasks - stored.record.tasks;
+    let message = format!("{added} tasks added, {} requeued", requeued.len());
     d.event("sweep.extended", Subject::Job(id), None, message);
     Ok(Reply::Ok)
 }
@@ -85,29 +85,31 @@ pub(crate) fn retry_with(
     spec: &Arc<JobSpec>,
     only: Option<&[u32]>,
 ) -> Result<Reply, Rejection> {
-    let known = d.require_job(id)?;
-    crate::access::decide::token::check_job_host_access(d, &known.spec)?;
-    if !known.record.state.is_final() {
+    let stored = d.require_job(id)?;
+    crate::access::decide::token::check_job_host_access(d, &stored.spec)?;
+    if !stored.record.state.is_final() {
         let why = format!(
             "job {id} is still active, so its limits cannot change; wait for it, or cancel it first"
         );
         return Err(Rejection::new(Reason::WrongState, why));
     }
-    check(known, spec)?;
+    check_revision(stored, spec)?;
     d.push(JobChange::Spec(id, Arc::clone(spec)));
     job::retry(d, id, only, Some(spec))
 }
 
-fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
-    let (id, old) = (known.id(), &*known.spec);
-    if new.revision() != old.revision() + 1 || new.task_count() < known.record.tasks {
+fn check_revision(stored: &Job, new: &JobSpec) -> Result<(), Rejection> {
+    let (id, old) = (stored.id(), &*stored.spec);
+    if new.revision() != old.revision() + 1 || new.task_count() < stored.record.tasks {
         let why =
             format!("{id} was extended by another request at the same time; nothing was changed");
         return Err(Rejection::new(Reason::WrongState, why));
     }
-    job::check_retryable(known, aggregate_of(old))?;
-    let fewer_at_once = new.concurrency.is_some_and(|most| most < known.slots_total);
-    if known.counts.placed() > 0 && new.resources != old.resources || fewer_at_once {
+    job::check_retryable(stored, aggregate_of(old))?;
+    let exceeds_concurrency = new
+        .concurrency
+        .is_some_and(|limit| limit < stored.slots_total);
+    if stored.counts.placed() > 0 && new.resources != old.resources || exceeds_concurrency {
         let why = format!(
             "running beams of {id} use different `resources` or exceed the new `concurrency`; extend the sweep after it finishes, or cancel it first"
         );
@@ -116,8 +118,8 @@ fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Which of the tasks that it had run again.
-fn again(
+/// Selects the existing tasks to run again.
+fn requeued(
     draft: &JobDraft<'_>,
     old: &JobSpec,
     incomplete: &IncompleteBeams,
@@ -131,20 +133,20 @@ fn again(
         )
     };
     let beams = |spec: &JobSpec| spec.sweep().map(|s| s.beam_count());
-    let (has_more, sums_anew) = (beams(new) > beams(old), aggregate(old) != aggregate(new));
-    let is_mended = sums_anew || draft.counts.of(TaskState::Failed) > 0;
+    let (has_more, aggregate_changed) = (beams(new) > beams(old), aggregate(old) != aggregate(new));
+    let is_repair = aggregate_changed || draft.counts.of(TaskState::Failed) > 0;
     let has_stages = new.sweep().is_some_and(|s| s.has_stages());
-    let mut again = job::incomplete(draft, has_more || new.budget != old.budget || !is_mended);
-    again.retain(|index| match draft.cell(*index).map(|cell| cell.state) {
+    let mut requeued = job::incomplete(draft, has_more || new.budget != old.budget || !is_repair);
+    requeued.retain(|index| match draft.cell(*index).map(|cell| cell.state) {
         Some(TaskState::Failed) => retry,
-        // New stages go on from those that were left out.
+        // New stages resume from the beams that were skipped.
         _ => {
             has_stages
                 || wanted.binary_search(index).is_ok()
                 || retry && draft.record().cancel.is_some()
         }
     });
-    if again.is_empty() && !has_more && !sums_anew && draft.record().state.is_final() {
+    if requeued.is_empty() && !has_more && !aggregate_changed && draft.record().state.is_final() {
         let why = match old.sweep().filter(|sweep| sweep.is_adaptive()) {
             Some(sweep) => format!(
                 "the search size includes the {} beams that {} already has: ask for more than that",
@@ -156,8 +158,8 @@ fn again(
                 old.name
             ),
         };
-        // Who has added a point to its list wants that, and not all of them anew.
-        let given = |spec: &JobSpec| {
+        // A user who added a point to the list wants that point, rather than a rerun of the whole sweep.
+        let listed_count = |spec: &JobSpec| {
             Some(
                 spec.sweep()
                     .filter(|s| s.is_adaptive())?
@@ -166,11 +168,11 @@ fn again(
                     .len(),
             )
         };
-        let reason = match given(new) > given(old) {
+        let reason = match listed_count(new) > listed_count(old) {
             true => Reason::WrongState,
             false => Reason::Conflict,
         };
         return Err(Rejection::new(reason, why));
     }
-    Ok(again)
+    Ok(requeued)
 }

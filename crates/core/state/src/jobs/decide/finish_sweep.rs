@@ -8,17 +8,17 @@ use crate::jobs::job::aggregate_of;
 use crate::{EarlyFinish, Reply, Subject};
 
 pub(crate) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
-    let known = d.require_job(id)?;
-    crate::federation::decide::require_local(known, "finish")?;
-    let refuse = |why: &str| Err(Rejection::new(Reason::WrongState, format!("{id} {why}")));
-    if known.spec.sweep().is_none() {
-        return refuse("is not a sweep");
+    let job = d.require_job(id)?;
+    crate::federation::decide::require_local(job, "finish")?;
+    let reject = |why: &str| Err(Rejection::new(Reason::WrongState, format!("{id} {why}")));
+    if job.spec.sweep().is_none() {
+        return reject("is not a sweep");
     }
-    if known.record.state.is_final() || known.record.cancel.is_some() {
-        return refuse("has finished or is being cancelled; nothing was changed");
+    if job.record.state.is_final() || job.record.cancel.is_some() {
+        return reject("has finished or is being cancelled; nothing was changed");
     }
-    if known.early_finish() != EarlyFinish::Now && !known.beams_finished() {
-        end_beams(d, id, "finished on request");
+    if job.early_finish() != EarlyFinish::Now && !job.beams_finished() {
+        stop_beams(d, id, "finished on request");
     }
     Ok(Reply::Ok)
 }
@@ -34,7 +34,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
         .take_while(|(at, _)| *at <= now)
     {
         if let Some(budget) = state.jobs.get(id).and_then(|job| job.spec.budget) {
-            end_beams(
+            stop_beams(
                 d,
                 *id,
                 &format!(
@@ -45,7 +45,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
     }
 }
 
-fn end_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
+fn stop_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
     let Some(job) = d.job(id) else { return };
     let aggregate = aggregate_of(&job.job.spec);
     let is_beam = |index: &u32| Some(*index) != aggregate;
@@ -53,10 +53,10 @@ fn end_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
     let mut placed = job.tasks_in(&[TaskState::Assigned, TaskState::Running]);
     waiting.retain(is_beam);
     placed.retain(is_beam);
-    // These were interrupted after they had reached something.
-    let has_line = |index: &mut u32| job.beam(*index).is_some_and(|beam| !beam.line.is_empty());
-    let reached = waiting.extract_if(.., has_line);
-    let reached: Vec<_> = reached
+    // These beams were interrupted after they had reported a metric.
+    let has_metric = |index: &mut u32| job.beam(*index).is_some_and(|beam| !beam.line.is_empty());
+    let interrupted = waiting.extract_if(.., has_metric);
+    let interrupted: Vec<_> = interrupted
         .filter_map(|index| Some((index, job.cell(index)?)))
         .collect();
     for index in &waiting {
@@ -71,10 +71,10 @@ fn end_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
     job.sweep_mut().finish = EarlyFinish::Now;
     let message = format!("{why}; beams that have no result yet are skipped");
     let record = job.record_mut();
-    // The aggregate is to run.
+    // Unpause so that the aggregate can run.
     record.paused = false;
     record.prepend_message(&message);
-    for (index, cell) in reached {
+    for (index, cell) in interrupted {
         let record = task::without_report(index, cell, NodeNo(0), d.now, "it was interrupted");
         task::stopped_early(d, id, cell, record);
     }

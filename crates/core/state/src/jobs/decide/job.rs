@@ -6,7 +6,7 @@ use prism_spec::{AfterCondition, JobSpec};
 use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState, TimeMs};
 
 use super::job_draft::JobDraft;
-use super::{settle, single, some_tasks, submit};
+use super::{cancel_tasks, settle, single, submit};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::job::aggregate_of;
 use crate::{Action, Change, EarlyFinish, Job, JobChange, RemovedKind, Reply, State, Subject};
@@ -133,7 +133,7 @@ pub(crate) fn retry(
             ),
         ));
     }
-    some_tasks::known(stored, only.unwrap_or_default())?;
+    cancel_tasks::check_indices(stored, only.unwrap_or_default())?;
     let mut waiting_for = pending_dependencies(d, stored)?;
     let dependents = transitive_dependents(d.state, id);
     waiting_for.extend(
@@ -265,8 +265,8 @@ fn reset_later_points(job: &mut JobDraft<'_>, retried: &[u32]) -> Option<String>
     let (first, _) = retried
         .iter()
         .filter_map(|index| sweep.beam(*index))
-        .find(|(beam, _)| !plan.is_at_top(*beam))?;
-    let next_stage = sweep.task_of(plan.open_beams(first)?);
+        .find(|(beam, _)| !plan.is_final_rung(*beam))?;
+    let next_stage = sweep.task_of(plan.runnable_beams(first)?);
     for index in retried.iter().filter(|index| **index >= next_stage) {
         if job.beam(*index).is_some_and(|beam| beam.step == 0) {
             job.beam_mut(*index).chosen = None;

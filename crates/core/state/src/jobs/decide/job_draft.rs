@@ -157,7 +157,7 @@ impl<'a> JobDraft<'a> {
 
     pub fn slots_on(&self, no: NodeNo) -> u32 {
         let drafted = self.slots.get(&no).copied();
-        drafted.unwrap_or_else(|| self.job.lanes_on(no))
+        drafted.unwrap_or_else(|| self.job.slots_on(no))
     }
 
     pub fn set_slots(&mut self, no: NodeNo, slots: u32) {
@@ -312,7 +312,7 @@ impl<'a> JobDraft<'a> {
             out.push(Change::Job(JobChange::Verification(id, index, run)));
         }
         for (node, slots) in self.slots {
-            if self.job.lanes_on(node) != slots {
+            if self.job.slots_on(node) != slots {
                 out.push(Change::Job(JobChange::Slots {
                     job: id,
                     node,

@@ -3,6 +3,7 @@
 pub(crate) mod assign;
 mod attempts;
 mod best_of;
+pub(crate) mod cancel_tasks;
 mod diverged;
 pub(crate) mod extend;
 pub(crate) mod finish;
@@ -16,7 +17,6 @@ pub(crate) mod progress;
 pub(crate) mod remove;
 pub(crate) mod settle;
 pub(crate) mod single;
-pub(crate) mod some_tasks;
 pub(crate) mod submit;
 pub(crate) mod task;
 mod verify;

@@ -24,7 +24,7 @@ pub(crate) fn task_finished(d: &mut ChangeBuilder<'_>, id: JobId, record: &Resul
         && let Some(sweep) = job.job.spec.sweep().filter(|s| s.has_stages())
         && let Some(objective) = &sweep.objective
     {
-        diverged::withdraw(job, sweep, objective, record.index);
+        diverged::recompute_best(job, sweep, objective, record.index);
     }
 }
 
@@ -56,10 +56,10 @@ fn record_value(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
             chosen.value = Some(value);
         }
         if sweep.has_stages() {
-            diverged::keep(job, record);
+            diverged::store_result(job, record);
         }
         if sweep.seeds() > 1 {
-            diverged::keep(job, record);
+            diverged::store_result(job, record);
             job.beam_mut(index).rungs = vec![value];
             if let Some(best) = best_across_seeds(job, sweep, objective, index) {
                 update_best(job, objective, best);
@@ -104,7 +104,7 @@ fn best_across_seeds(
     let line = Some(job.beam(index)?.line.clone()).filter(|line| !line.is_empty());
     Some(BestTrial {
         index,
-        value: prism_spec::mean_and_spread(&values).0,
+        value: prism_spec::mean_and_std_dev(&values).0,
         result: line.unwrap_or_else(|| {
             serde_json::json!({ &objective.metric: seed_value })
                 .to_string()

@@ -12,21 +12,21 @@ use crate::{
     ScheduleRecordChange, State, StoredJob, Subject,
 };
 
-/// Keys after which one decision takes no more jobs, so that no commit is long.
-pub(crate) const KEYS_AT_ONCE: u64 = 20_000;
+/// A command stops removing jobs after this many keys, to keep commits short.
+pub(crate) const BATCH_KEYS_MAX: u64 = 20_000;
 
-pub(crate) fn by_hand(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
+pub(crate) fn on_request(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.require_job(id)?;
     let name = &job.spec.name;
-    let refuse = |why: String| Err(Rejection::new(Reason::WrongState, why));
+    let reject = |why: String| Err(Rejection::new(Reason::WrongState, why));
     if !job.record.state.is_final() {
-        return refuse(format!(
+        return reject(format!(
             "job {name} is {}; wait for it, or cancel it first: prismctl job cancel {id}",
             job.record.state
         ));
     }
-    if let Some(other) = needed(d.state).get(&id) {
-        return refuse(format!(
+    if let Some(other) = active_dependencies(d.state).get(&id) {
+        return reject(format!(
             "job {} ({}) depends on {name} and is still active; wait for it, or cancel it",
             other.spec.name,
             other.id()
@@ -34,24 +34,24 @@ pub(crate) fn by_hand(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rej
     }
     crate::agents::decide::jobs::check_unlinked(d.state, id, "rm")?;
     let why = d.by_caller();
-    told(d, job, why);
+    with_tombstone(d, job, why);
     Ok(Reply::Ok)
 }
 
-/// The jobs that one which is not over runs after, each with such a one.
-pub(crate) fn needed(state: &State) -> BTreeMap<JobId, &Job> {
+/// Maps each job that an active job depends on to one such dependent.
+pub(crate) fn active_dependencies(state: &State) -> BTreeMap<JobId, &Job> {
     let mut found = BTreeMap::new();
-    let followers = state.jobs.values().filter(|job| !job.spec.after.is_empty());
-    for job in followers.filter(|job| !job.record.state.is_final()) {
+    let dependents = state.jobs.values().filter(|job| !job.spec.after.is_empty());
+    for job in dependents.filter(|job| !job.record.state.is_final()) {
         let any = submit::named_by_any(state, job).map(Job::id);
-        let before = job.record.after.iter().copied().chain(any);
-        found.extend(before.map(|id| (id, job)));
+        let dependencies = job.record.after.iter().copied().chain(any);
+        found.extend(dependencies.map(|id| (id, job)));
     }
     found
 }
 
-/// Removes a job, and keeps when and why. Answers how many keys that changes.
-pub(crate) fn told(d: &mut ChangeBuilder<'_>, job: &Job, why: String) -> u64 {
+/// Removes a job and records an event and a tombstone. Returns the number of changed keys.
+pub(crate) fn with_tombstone(d: &mut ChangeBuilder<'_>, job: &Job, why: String) -> u64 {
     let message = format!("{} was removed {why}", job.spec.name);
     d.event("job.removed", Subject::Job(job.id()), None, message);
     d.push(ClusterChange::Removed(RemovedRecord {
@@ -63,11 +63,11 @@ pub(crate) fn told(d: &mut ChangeBuilder<'_>, job: &Job, why: String) -> u64 {
         at: d.now,
         why,
     }));
-    untold(d, job) + 2
+    without_tombstone(d, job) + 2
 }
 
-/// The same without a trace.
-pub(crate) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
+/// Removes a job without an event or tombstone. Returns the number of changed keys.
+pub(crate) fn without_tombstone(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
     let beams = job.sweep().map(|sweep| sweep.beams().keys().copied());
     let stored = StoredJob {
         id: job.id(),
@@ -93,19 +93,19 @@ pub(crate) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
     keys
 }
 
-/// Removes the contents of files that no job or schedule has after these changes.
+/// Returns changes that delete the blobs that no job or schedule references after `changes`.
 pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
-    let (mut released, mut wanted) = (BTreeMap::<&str, u32>::new(), BTreeSet::new());
+    let (mut released, mut referenced) = (BTreeMap::<&str, u32>::new(), BTreeSet::new());
     for change in changes {
         let old = match change {
             Change::Job(JobChange::Removed(job)) => state.job(job.id).map(|job| &job.spec),
             Change::Job(JobChange::Spec(id, spec)) => {
-                wanted.extend(Footprints::contents(spec).into_keys());
+                referenced.extend(Footprints::contents(spec).into_keys());
                 state.job(*id).map(|job| &job.spec)
             }
             Change::Schedule(ScheduleRecordChange::Removed(id)) => state.scheduled_spec(*id),
             Change::Schedule(ScheduleRecordChange::Spec(id, spec)) => {
-                wanted.extend(Footprints::contents(spec).into_keys());
+                referenced.extend(Footprints::contents(spec).into_keys());
                 state.scheduled_spec(*id)
             }
             _ => continue,
@@ -115,7 +115,7 @@ pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
             *released.entry(sha).or_default() += 1;
         }
     }
-    released.retain(|sha, times| !wanted.contains(sha) && *times >= state.blob_users(sha));
+    released.retain(|sha, times| !referenced.contains(sha) && *times >= state.blob_users(sha));
     let unused = released.into_keys();
     unused
         .map(|sha| Change::Job(JobChange::BlobRemoved(sha.into())))

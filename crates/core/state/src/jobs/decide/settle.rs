@@ -14,7 +14,7 @@ use crate::{Action, EarlyFinish, JobRecord, Subject};
 pub(crate) fn settle(d: &mut ChangeBuilder<'_>) {
     let mut todo = d.touched_jobs();
     while let Some(id) = todo.pop() {
-        best_of::when_released(d, id);
+        best_of::substitute_on_unblock(d, id);
         limit_failures(d, id);
         drop_aggregate(d, id);
         release_idle_slots(d, id);

@@ -50,9 +50,8 @@ pub(crate) fn submit_behind(
     waiting_for.extend(ahead);
     waiting_for.retain(|id| !ending.contains(id));
     let filled = match waiting_for.is_empty() {
-        true => {
-            best_of::filled(d, &s.spec, s.id).map_err(|why| Rejection::new(Reason::Invalid, why))?
-        }
+        true => best_of::substitute(d, &s.spec, s.id)
+            .map_err(|why| Rejection::new(Reason::Invalid, why))?,
         false => None,
     };
     let spec = filled.unwrap_or_else(|| Arc::clone(&s.spec));
@@ -288,9 +287,9 @@ pub(crate) fn named_by_any<'a>(state: &'a State, job: &'a Job) -> impl Iterator<
         let group = group
             .filter_map(|id| state.jobs.get(&id))
             .filter(is_earlier);
-        matched
-            .into_iter()
-            .chain(group.filter(move |other| !spec.is_own_in(text, other.spec.name.as_str())))
+        matched.into_iter().chain(
+            group.filter(move |other| !spec.has_group_and_name(text, other.spec.name.as_str())),
+        )
     })
 }
 
@@ -316,7 +315,7 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> 
             }
         }
         ids.extend(
-            group::of_group(state, spec, text)
+            group::group_dependencies(state, spec, text)
                 .into_iter()
                 .take(AFTER_MAX + 1),
         );

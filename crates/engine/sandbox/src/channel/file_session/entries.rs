@@ -12,7 +12,7 @@ use rustix::fs::{XattrFlags, getxattr, listxattr, removexattr, setxattr};
 
 use super::frames::FrameStream;
 use super::is_missing;
-use crate::child::user::table;
+use crate::child::user::read_table;
 
 const LIST_MAX: usize = 100_000;
 /// The kernel's limit for one attribute value or list of names, and ours for all values of a file.
@@ -27,7 +27,7 @@ pub(super) struct OwnerNames {
 impl OwnerNames {
     pub(super) fn load() -> Self {
         let names = |path, columns| {
-            let rows = table(path, columns).into_iter().rev();
+            let rows = read_table(path, columns).into_iter().rev();
             rows.filter_map(|row| Some((row[2].parse().ok()?, format!("{:.256}", row[0]))))
                 .collect()
         };

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Component, Path, PathBuf};
 
 use crate::child::login;
-use crate::child::user::table;
+use crate::child::user::read_table;
 
 pub(super) struct FileUser {
     pub(super) uid: u32,
@@ -29,7 +29,7 @@ impl FileUser {
             })
         })?;
         if !group.is_empty() {
-            let groups = table("/etc/group", 4);
+            let groups = read_table("/etc/group", 4);
             account.gid = number(
                 groups
                     .iter()

@@ -16,17 +16,18 @@ use rustix::fs::{AtFlags, CWD, Dir, FileType, OFlags, StatxFlags, Timespec, Time
 
 use crate::child::hosts;
 
-/// With more entries than these, looking takes longer than building anew: in the upper layer at first, added by a task, and in one folder.
-const WRITTEN_MAX: usize = 24;
+/// Above these entry counts, checking is slower than rebuilding the sandbox. They limit the initial
+/// upper layer, a task's additions, and one directory.
+const INITIAL_ENTRIES_MAX: usize = 24;
 const ADDED_MAX: u64 = 64;
 const NAMES_MAX: usize = 1_000;
 
 const HOSTS: &str = "/etc/hosts";
 
-/// All that a task may change outside of the overlay and its volumes.
+/// The only paths that a task can modify outside the overlay and its volumes.
 const TERMINALS: [&str; 2] = ["/dev/pts", "/dev/pts/ptmx"];
 
-/// What is to stay the same of an entry.
+/// The metadata of an entry that must not change.
 #[derive(PartialEq, Eq)]
 struct Status {
     inode: (u32, u32, u64),
@@ -38,38 +39,38 @@ struct Status {
 /// An entry of the upper layer, seen through the overlay.
 struct UpperEntry {
     path: PathBuf,
-    /// Open, it keeps its inode and that one's number.
+    /// Held open to pin the inode and its number.
     file: File,
     status: Status,
-    /// The length of the list of its extended attributes.
+    /// Length in bytes of the entry's extended attribute list.
     attributes: usize,
     modified: (i64, u32),
-    /// Of a folder from which additions are removed.
+    /// The initial names, for a directory from which added entries are removed.
     names: Option<BTreeSet<OsString>>,
 }
 
-/// The files before the first task.
+/// The state of the files before the first task.
 pub struct Baseline {
     root: File,
-    written: Vec<UpperEntry>,
+    entries: Vec<UpperEntry>,
     terminals: Vec<Status>,
-    /// Blocks and inodes.
+    /// Free blocks and free inodes.
     free: (u64, u64),
 }
 
-/// The paths of all that is in an upper layer, itself first.
-pub fn names_beneath(upper: BorrowedFd<'_>) -> io::Result<Vec<PathBuf>> {
-    let (mut found, mut folders) = (Vec::new(), vec![PathBuf::from(".")]);
-    while let Some(folder) = folders.pop() {
-        let open = open_beneath_same_mount(upper, folder.as_os_str(), OFlags::DIRECTORY)?;
+/// Lists all paths in an upper layer, starting with its root.
+pub fn list_upper_paths(upper: BorrowedFd<'_>) -> io::Result<Vec<PathBuf>> {
+    let (mut found, mut dirs) = (Vec::new(), vec![PathBuf::from(".")]);
+    while let Some(dir) = dirs.pop() {
+        let open = open_beneath_same_mount(upper, dir.as_os_str(), OFlags::DIRECTORY)?;
         for (name, kind) in list(&open)? {
             match kind.is_dir() {
-                true => folders.push(folder.join(name)),
-                false => found.push(folder.join(name)),
+                true => dirs.push(dir.join(name)),
+                false => found.push(dir.join(name)),
             }
         }
-        found.push(folder);
-        if found.len() > WRITTEN_MAX {
+        found.push(dir);
+        if found.len() > INITIAL_ENTRIES_MAX {
             return Err(io::ErrorKind::QuotaExceeded.into());
         }
     }
@@ -78,33 +79,34 @@ pub fn names_beneath(upper: BorrowedFd<'_>) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Baseline {
-    /// Taken in the working directory; `written` is of [`names_beneath`].
-    pub fn take(written: &[PathBuf]) -> io::Result<Self> {
-        let (root, here) = (File::open("/")?, std::env::current_dir()?);
-        let mut seen = Vec::new();
-        for name in written {
+    /// Records the baseline. Call it from the working directory, with the result of [`list_upper_paths`].
+    pub fn take(paths: &[PathBuf]) -> io::Result<Self> {
+        let (root, cwd) = (File::open("/")?, std::env::current_dir()?);
+        let mut entries = Vec::new();
+        for name in paths {
             let path: PathBuf = Path::new("/").join(name).components().collect();
-            let way = match path == Path::new(HOSTS) {
+            let flags = match path == Path::new(HOSTS) {
                 true => OFlags::WRONLY,
                 false => OFlags::DIRECTORY,
             };
-            match open_beneath_same_mount(&root, name.as_os_str(), way) {
-                // Covered by a mount it cannot change; and what is seen there, as a volume's files, is not ours to touch.
+            match open_beneath_same_mount(&root, name.as_os_str(), flags) {
+                // An entry hidden by a mount cannot change, and the mounted files, such as a
+                // volume's, must not be touched.
                 Err(e) if e.kind() == io::ErrorKind::CrossesDevices => {}
-                file => seen.push(UpperEntry::of(path, file?, &here)?),
+                file => entries.push(UpperEntry::of(path, file?, &cwd)?),
             }
         }
         Ok(Self {
             free: free(&root)?,
             terminals: terminals()?,
-            written: seen,
+            entries,
             root,
         })
     }
 
-    /// Writes `/etc/hosts` for the next task, whatever the last one has made of it.
-    pub fn name_host(&self, name: &str) -> io::Result<()> {
-        let Some(hosts) = self.written.iter().find(|it| it.path == Path::new(HOSTS)) else {
+    /// Rewrites `/etc/hosts` for the next task, discarding the previous task's changes.
+    pub fn write_hosts(&self, name: &str) -> io::Result<()> {
+        let Some(hosts) = self.entries.iter().find(|it| it.path == Path::new(HOSTS)) else {
             return Ok(());
         };
         let text = hosts::render(name, None, None);
@@ -112,16 +114,16 @@ impl Baseline {
         hosts.file.set_len(text.len() as u64)
     }
 
-    /// Removes what was added, and says whether all is as it was then.
+    /// Removes added entries and returns whether the files then match the baseline.
     pub fn restore(&mut self) -> io::Result<bool> {
-        for entry in &mut self.written {
+        for entry in &mut self.entries {
             if !entry.restore()? {
                 return Ok(false);
             }
         }
         let mut now = free(&self.root)?;
         if now != self.free && self.free.1.saturating_sub(now.1) <= ADDED_MAX {
-            self.written.iter().try_for_each(UpperEntry::remove_added)?;
+            self.entries.iter().try_for_each(UpperEntry::remove_added)?;
             now = free(&self.root)?;
         }
         Ok(now == self.free && terminals()? == self.terminals)
@@ -129,9 +131,9 @@ impl Baseline {
 }
 
 impl UpperEntry {
-    fn of(path: PathBuf, file: OwnedFd, here: &Path) -> io::Result<Self> {
-        let is_usual = [here, Path::new("/tmp"), Path::new("/work")].contains(&&*path);
-        let names = is_usual.then(|| list(&file)).transpose()?;
+    fn of(path: PathBuf, file: OwnedFd, cwd: &Path) -> io::Result<Self> {
+        let is_cleanable = [cwd, Path::new("/tmp"), Path::new("/work")].contains(&&*path);
+        let names = is_cleanable.then(|| list(&file)).transpose()?;
         let (status, modified) = status(&path)?;
         Ok(Self {
             attributes: attributes(&file)?,
@@ -143,7 +145,8 @@ impl UpperEntry {
         })
     }
 
-    /// Whether it is what it was. Its time becomes the present if it has changed: a task can set any.
+    /// Returns whether the entry is unchanged. A changed modification time is reset to now, because
+    /// a task can set any value.
     fn restore(&mut self) -> io::Result<bool> {
         let (now, modified) = status(&self.path)?;
         if now != self.status || attributes(&self.file)? != self.attributes {
@@ -175,25 +178,25 @@ impl UpperEntry {
     }
 }
 
-/// With when it was modified.
+/// Returns a path's metadata and its modification time.
 fn status(path: &Path) -> io::Result<(Status, (i64, u32))> {
-    let it = rustix::fs::statx(
+    let stat = rustix::fs::statx(
         CWD,
         path,
         AtFlags::SYMLINK_NOFOLLOW,
         StatxFlags::BASIC_STATS,
     )?;
     let status = Status {
-        inode: (it.stx_dev_major, it.stx_dev_minor, it.stx_ino),
-        mode: it.stx_mode,
-        owner: (it.stx_uid, it.stx_gid),
-        flags: it.stx_attributes.bits(),
+        inode: (stat.stx_dev_major, stat.stx_dev_minor, stat.stx_ino),
+        mode: stat.stx_mode,
+        owner: (stat.stx_uid, stat.stx_gid),
+        flags: stat.stx_attributes.bits(),
     };
-    Ok((status, (it.stx_mtime.tv_sec, it.stx_mtime.tv_nsec)))
+    Ok((status, (stat.stx_mtime.tv_sec, stat.stx_mtime.tv_nsec)))
 }
 
 fn attributes(file: impl AsFd) -> io::Result<usize> {
-    // Asked for the length alone, an overlay counts its own too.
+    // Pass a buffer: a size-only query also counts the private attributes of overlayfs.
     Ok(rustix::fs::flistxattr(file, &mut [0u8; 256][..])?)
 }
 
@@ -205,13 +208,13 @@ fn terminals() -> io::Result<Vec<Status>> {
 }
 
 fn free(root: &File) -> io::Result<(u64, u64)> {
-    let room = rustix::fs::fstatvfs(root)?;
-    Ok((room.f_bfree, room.f_ffree))
+    let stats = rustix::fs::fstatvfs(root)?;
+    Ok((stats.f_bfree, stats.f_ffree))
 }
 
-fn list(folder: impl AsFd) -> io::Result<Vec<(OsString, FileType)>> {
+fn list(dir: impl AsFd) -> io::Result<Vec<(OsString, FileType)>> {
     let mut names = Vec::new();
-    for entry in Dir::read_from(folder)? {
+    for entry in Dir::read_from(dir)? {
         let entry = entry?;
         let name = OsStr::from_bytes(entry.file_name().to_bytes());
         if name != "." && name != ".." {

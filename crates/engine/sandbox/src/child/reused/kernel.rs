@@ -13,35 +13,35 @@ use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags};
 use crate::child::network::SocketCounter;
 use crate::child::pids;
 
-/// Each reads the same as long as nothing was left, and is shorter than [`TEXT`] then.
-const LISTS: [&str; 4] = [
+/// Files whose contents stay the same unless a task leaks state. When clean, each is shorter than [`READ_BYTES_MAX`].
+const STATE_FILES: [&str; 4] = [
     "/proc/sysvipc/msg",
     "/proc/sysvipc/sem",
     "/proc/sysvipc/shm",
     "/proc/self/limits",
 ];
-const TEXT: usize = 2_048;
+const READ_BYTES_MAX: usize = 2_048;
 
-/// All of it before the first task.
+/// The kernel state before the first task.
 pub struct Baseline {
-    lists: Vec<(File, Vec<u8>)>,
-    /// The directory of message queues, and its size, which grows with each.
+    state_files: Vec<(File, Vec<u8>)>,
+    /// The message queue directory and its size, which grows with each queue.
     queues: (OwnedFd, i64),
     sockets: SocketCounter,
     scheduling: ([u64; 7], libc::c_long),
-    /// Tells the last process number that was given; and those of the sandbox's own from there on.
-    numbers: (File, Range<u32>),
+    /// The `ns_last_pid` file, and the unused part of the sandbox's PID block.
+    pid_state: (File, Range<u32>),
 }
 
-/// The directory of this namespace's message queues, mounted nowhere. Takes the powers that build a sandbox.
+/// Opens this namespace's message queue directory as a detached mount. Needs the privileges used to build a sandbox.
 pub fn message_queues() -> io::Result<OwnedFd> {
-    let system = rustix::mount::fsopen("mqueue", FsOpenFlags::FSOPEN_CLOEXEC)?;
-    rustix::mount::fsconfig_create(system.as_fd())?;
-    let (flags, way) = (
+    let fs_context = rustix::mount::fsopen("mqueue", FsOpenFlags::FSOPEN_CLOEXEC)?;
+    rustix::mount::fsconfig_create(fs_context.as_fd())?;
+    let (flags, attributes) = (
         FsMountFlags::FSMOUNT_CLOEXEC,
         MountAttrFlags::MOUNT_ATTR_RDONLY,
     );
-    let directory = rustix::mount::fsmount(system.as_fd(), flags, way)?;
+    let directory = rustix::mount::fsmount(fs_context.as_fd(), flags, attributes)?;
     prism_sys::stdio::copy_above(directory.as_fd(), 10)
 }
 
@@ -52,41 +52,42 @@ impl Baseline {
             read(&file).map(|text| (file, text))
         };
         let size = rustix::fs::fstat(&queues)?.st_size;
-        let last = File::open(pids::LAST)?;
-        let given = number(&last).ok_or(io::ErrorKind::InvalidData)?;
+        let pid_file = File::open(pids::LAST_PID_PATH)?;
+        let last_pid = read_number(&pid_file).ok_or(io::ErrorKind::InvalidData)?;
         Ok(Self {
-            lists: LISTS.iter().map(list).collect::<io::Result<_>>()?,
+            state_files: STATE_FILES.iter().map(list).collect::<io::Result<_>>()?,
             queues: (queues, size),
-            sockets: SocketCounter::here()?,
+            sockets: SocketCounter::open()?,
             scheduling: processors::scheduling()?,
-            numbers: (last, given..given + pids::BLOCK),
+            pid_state: (pid_file, last_pid..last_pid + pids::BLOCK_SIZE),
         })
     }
 
-    /// Whether all is as it was, and as many process numbers are left as the last task took.
-    pub fn holds(&mut self) -> bool {
-        let ((queues, size), (last, own)) = (&self.queues, &mut self.numbers);
-        let Some(given) = number(last).filter(|given| own.contains(given)) else {
+    /// Whether the state matches the baseline, and at least as many PIDs remain as the last task used.
+    pub fn is_reusable(&mut self) -> bool {
+        let ((queues, size), (pid_file, pid_range)) = (&self.queues, &mut self.pid_state);
+        let Some(last_pid) = read_number(pid_file).filter(|last_pid| pid_range.contains(last_pid))
+        else {
             return false;
         };
-        let taken = given - std::mem::replace(&mut own.start, given);
+        let used = last_pid - std::mem::replace(&mut pid_range.start, last_pid);
         let is_same = |(file, text): &(File, Vec<u8>)| read(file).is_ok_and(|now| now == *text);
-        given + taken <= own.end
-            && !self.sockets.linger()
-            && self.lists.iter().all(is_same)
+        last_pid + used <= pid_range.end
+            && !self.sockets.has_tcp_sockets()
+            && self.state_files.iter().all(is_same)
             && rustix::fs::fstat(queues).is_ok_and(|now| now.st_size == *size)
             && processors::scheduling().is_ok_and(|now| now == self.scheduling)
     }
 }
 
 fn read(file: &File) -> io::Result<Vec<u8>> {
-    let mut text = [0; TEXT];
+    let mut text = [0; READ_BYTES_MAX];
     match file.read_at(&mut text, 0)? {
-        TEXT => Err(io::ErrorKind::FileTooLarge.into()),
+        READ_BYTES_MAX => Err(io::ErrorKind::FileTooLarge.into()),
         length => Ok(text[..length].to_vec()),
     }
 }
 
-fn number(file: &File) -> Option<u32> {
+fn read_number(file: &File) -> Option<u32> {
     str::from_utf8(&read(file).ok()?).ok()?.trim().parse().ok()
 }

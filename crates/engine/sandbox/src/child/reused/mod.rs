@@ -57,14 +57,14 @@ pub fn init(
         let ctx = Context { entry, ..*ctx };
         let reusable = super::run_or_exit(entry, || {
             if let Some(baseline) = &baseline {
-                let hosts_written = baseline.files.name_host(&launch.hostname);
+                let hosts_written = baseline.files.write_hosts(&launch.hostname);
                 hosts_written.step("write /etc/hosts")?;
             }
             let pid = start(&ctx, &launch, streams, null.as_fd())?;
             super::wait_for_program(&ctx, &launch, pid, || {
                 entry.start_cleanup();
                 baseline.as_mut().is_some_and(|baseline| {
-                    baseline.kernel.holds() && baseline.files.restore().unwrap_or(false)
+                    baseline.kernel.is_reusable() && baseline.files.restore().unwrap_or(false)
                 })
             })
         });
@@ -84,12 +84,12 @@ fn build(
     socket: BorrowedFd<'_>,
 ) -> SetupResult<(File, Option<Baseline>)> {
     super::prepare_init(ctx, slot)?;
-    let has_pid_block = launch.id.as_task().is_some_and(pids::begin_block);
+    let has_pid_block = launch.id.as_task().is_some_and(pids::select_pid_block);
     super::enter_namespaces(ctx, slot, launch)?;
     let upper = File::open(root::UPPER);
     let queues = kernel::message_queues();
     let rlimits = super::switch_root(ctx, slot, launch, &[])?;
-    let written = upper.and_then(|upper| files::names_beneath(upper.as_fd()));
+    let written = upper.and_then(|upper| files::list_upper_paths(upper.as_fd()));
     // Send the UTS namespace to the supervisor, which sets each task's host name. No process in the
     // sandbox is allowed to.
     let uts_sent =
@@ -104,7 +104,7 @@ fn build(
     // The name only affects `ps` output.
     let _ = rustix::thread::set_name(c"prism-init");
     rlimits.set_open_files()?;
-    harden::lock(ctx, ProcessRole::task(ctx, launch))?;
+    harden::harden(ctx, ProcessRole::task(ctx, launch))?;
     let baseline = || {
         uts_sent?;
         io::Result::Ok(Baseline {

@@ -153,8 +153,8 @@ mod tests {
         };
         assert_eq!(stale_notice(&cx, &node), None);
         node.state = NodeState::Suspect;
-        let heard = cx.time(node.last_heartbeat.unwrap());
-        assert!(stale_notice(&cx, &node).unwrap().contains(&heard));
+        let last_heartbeat = cx.time(node.last_heartbeat.unwrap());
+        assert!(stale_notice(&cx, &node).unwrap().contains(&last_heartbeat));
         assert!(
             work_table(&cx, &node, Page::sample())
                 .to_string()

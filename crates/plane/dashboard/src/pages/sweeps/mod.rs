@@ -70,7 +70,7 @@ fn best_value(best: &BestBeam, objective: &ObjectiveView) -> Option<String> {
     let Some(seeds) = &best.seeds else {
         return prism_spec::number(&best.result, &objective.metric).map(format::number);
     };
-    let (mean, spread) = prism_spec::mean_and_spread(seeds);
+    let (mean, spread) = prism_spec::mean_and_std_dev(seeds);
     Some(format!(
         "{} ± {}",
         format::number(mean),

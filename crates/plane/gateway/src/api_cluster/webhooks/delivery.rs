@@ -17,56 +17,56 @@ use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::listener::leader_router::{LeaderRouter, RouteTarget};
 
-/// Messages that are tried side by side; later ones wait in the log.
+/// Maximum pending deliveries per webhook. Later events wait in the log.
 const PENDING_MAX: usize = 100;
 /// Delays after failed deliveries.
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(1_000, 300_000);
-/// The longest `Retry-After` that is kept to.
-const ASKED_MAX: Millis = Millis(3_600_000);
-/// A message is given up when its event is so old, and it has failed so often.
-const GIVE_UP: (Millis, u32) = (Millis(3 * Millis::DAY.0), 10);
-/// Commits come by the thousand; the log is not read for each.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often it is stored that events were only passed over.
-const STORE_EVERY: Duration = Duration::from_secs(60);
+/// The longest `Retry-After` that is honored.
+const RETRY_AFTER_MAX: Millis = Millis(3_600_000);
+/// A message is dropped once it reaches both this event age and this number of failures.
+const DROP_AFTER: (Millis, u32) = (Millis(3 * Millis::DAY.0), 10);
+/// Minimum time between reads of the event log, so that it is not read after every commit.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often progress is saved when events were only skipped.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Whenever this server leads, resumes received pushes and delivers outgoing webhooks.
 pub(crate) async fn deliver(router: Arc<LeaderRouter>) {
-    let mut seats = router.deps.leader_watch.clone();
+    let mut leader = router.deps.leader_watch.clone();
     loop {
-        if matches!(seats.observe(), prism_control::LeaderState::Local(_))
+        if matches!(leader.observe(), prism_control::LeaderState::Local(_))
             && let Ok(RouteTarget::Local(app)) = router.target().await
         {
             crate::api_instances::stacks::resume_pushes(&app).await;
             app.stop.run_until_cancelled(supervise(&app)).await;
         }
-        seats.changed().await;
+        leader.changed().await;
     }
 }
 
-/// Keeps a task for each webhook.
+/// Keeps one delivery task running for each webhook.
 async fn supervise(app: &Arc<App>) {
     let (mut changed, mut tasks, mut known) =
         (app.control.changed(), JoinSet::new(), BTreeSet::new());
     loop {
-        let all: BTreeSet<Id> = app
+        let current: BTreeSet<Id> = app
             .control
             .read(|s| s.webhooks().map(|hook| hook.id).collect())
             .await;
-        for id in all.difference(&known) {
+        for id in current.difference(&known) {
             tasks.spawn(serve(app.clone(), *id));
         }
-        known = all;
+        known = current;
         while tasks.try_join_next().is_some() {}
         if changed.changed().await.is_err() {
             return;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 async fn serve(app: Arc<App>, id: Id) {
-    let (mut changed, mut next, mut stored) = (app.control.changed(), 0, Instant::now());
+    let (mut changed, mut next, mut last_checkpoint) = (app.control.changed(), 0, Instant::now());
     loop {
         changed.mark_unchanged();
         let Some(hook) = app
@@ -82,11 +82,11 @@ async fn serve(app: Arc<App>, id: Id) {
         };
         let step = async {
             let mut progress = before.clone();
-            take_new(&app, &hook, &mut progress).await?;
-            let has_tried = attempt(&app, &hook, &mut progress).await?;
+            enqueue_new_events(&app, &hook, &mut progress).await?;
+            let has_tried = deliver_next(&app, &hook, &mut progress).await?;
             if has_tried
                 || progress.pending != before.pending
-                || progress != hook.progress && stored.elapsed() >= STORE_EVERY
+                || progress != hook.progress && last_checkpoint.elapsed() >= CHECKPOINT_INTERVAL
             {
                 app.control
                     .propose_for(
@@ -95,35 +95,36 @@ async fn serve(app: Arc<App>, id: Id) {
                         None,
                     )
                     .await?;
-                stored = Instant::now();
+                last_checkpoint = Instant::now();
             }
             next = progress.next;
             ApiResult::Ok(progress.pending.iter().map(|delivery| delivery.due).min())
         };
         match step.await.map(|due| {
-            due.map_or(STORE_EVERY, |at| {
+            due.map_or(CHECKPOINT_INTERVAL, |at| {
                 Duration::from_millis(at.since(app.control.now()).0)
             })
         }) {
             Ok(Duration::ZERO) => {}
             Ok(wait) => {
-                let _or_due = timeout(wait, changed.changed()).await;
-                sleep(LOOK_EVERY).await;
+                // A timeout means that the next step is due.
+                let _ = timeout(wait, changed.changed()).await;
+                sleep(POLL_INTERVAL).await;
             }
-            Err(why) => {
-                tracing::warn!(webhook = %hook.name, why = why.rejection.message, "webhook delivery is stalled; retrying");
-                sleep(50 * LOOK_EVERY).await;
+            Err(error) => {
+                tracing::warn!(webhook = %hook.name, why = error.rejection.message, "webhook delivery is stalled; retrying");
+                sleep(50 * POLL_INTERVAL).await;
             }
         }
     }
 }
 
-/// `None` of work that is forgotten by now.
+/// Whether the event's subject has the webhook's labels. Returns `None` if the subject is no longer known.
 fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView) -> Option<bool> {
     let Some(id) = message::subject_of(event).filter(|_| !hook.labels.is_empty()) else {
         return Some(true);
     };
-    let of = |id| {
+    let labels_of = |id| {
         state
             .job(JobId(id))
             .map(|job| &job.spec().labels)
@@ -135,31 +136,31 @@ fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView)
             })
             .or_else(|| Some(&state.scheduled_spec(prism_types::ScheduleId(id))?.labels))
     };
-    let own = of(id)
+    let labels = labels_of(id)
         .cloned()
         .or_else(|| Some(app.removed_jobs.get(id)?.labels))
         .or_else(|| Some(app.removed_workloads.get(id)?.labels));
-    let has_all = own.map(|own| {
+    let has_all = labels.map(|labels| {
         hook.labels
             .iter()
-            .all(|(key, value)| own.get(key) == Some(value))
+            .all(|(key, value)| labels.get(key) == Some(value))
     });
     has_all.or(event.kind.ends_with("removed").then_some(false))
 }
 
-async fn take_new(
+async fn enqueue_new_events(
     app: &App,
     hook: &WebhookRecord,
     progress: &mut WebhookProgress,
 ) -> ApiResult<()> {
-    let wanted = EventSelector::in_namespace(&hook.namespace, hook.events.clone());
+    let selector = EventSelector::in_namespace(&hook.namespace, hook.events.clone());
     let due = app.control.now().max(progress.quiet_until);
-    while let room @ 1.. = PENDING_MAX.saturating_sub(progress.pending.len()) {
-        let read = events::read(app, &wanted, progress.next, room).await?;
-        let gap = events::gap(app, &wanted, progress.next.max(progress.gap + 1))
+    while let capacity @ 1.. = PENDING_MAX.saturating_sub(progress.pending.len()) {
+        let read = events::read(app, &selector, progress.next, capacity).await?;
+        let gap = events::gap(app, &selector, progress.next.max(progress.gap + 1))
             .await
             .map(|removed| removed.last);
-        let judged: Vec<_> = app
+        let label_matches: Vec<_> = app
             .control
             .read(|s| {
                 read.matching
@@ -168,17 +169,17 @@ async fn take_new(
                     .collect()
             })
             .await;
-        let with = |verdict| {
-            judged
+        let seqs_with = |verdict| {
+            label_matches
                 .iter()
                 .filter(move |(_, has)| *has == verdict)
                 .map(|(seq, _)| *seq)
         };
         let new = gap
-            .max(with(None).max())
+            .max(seqs_with(None).max())
             .map(|seq| (seq, true))
             .into_iter()
-            .chain(with(Some(true)).map(|seq| (seq, false)));
+            .chain(seqs_with(Some(true)).map(|seq| (seq, false)));
         progress.pending.extend(new.map(|(seq, is_gap)| Delivery {
             seq,
             is_gap,
@@ -194,8 +195,8 @@ async fn take_new(
     Ok(())
 }
 
-/// Sends one message, if one is due.
-async fn attempt(
+/// Sends the next message that is due. Returns whether there was one.
+async fn deliver_next(
     app: &App,
     hook: &WebhookRecord,
     progress: &mut WebhookProgress,
@@ -227,20 +228,20 @@ async fn attempt(
     let event = found
         .filter(|event| event.seq == seq && !is_gap)
         .unwrap_or_else(|| events::removed_event(seq, seq, since));
-    let is_old = app.control.now().since(event.at) >= GIVE_UP.0;
+    let is_old = app.control.now().since(event.at) >= DROP_AFTER.0;
     let Err(failure) = message::send(app, hook, event).await else {
         progress.pending.remove(at);
         progress.delivered += 1;
         progress.last_error.take_if(|_| progress.pending.is_empty());
         return Ok(true);
     };
-    // It was set anew meanwhile, and this was the old receiver's answer.
-    let set_anew = |s: &State| {
+    // If the webhook was updated meanwhile, the failure came from the old endpoint. Retry immediately.
+    let updated_at = |s: &State| {
         s.webhook(&hook.namespace, &hook.name)
             .filter(|now| now.updated != hook.updated)
             .map(|now| now.updated)
     };
-    if let Some(at) = app.control.read(set_anew).await {
+    if let Some(at) = app.control.read(updated_at).await {
         progress
             .pending
             .iter_mut()
@@ -248,32 +249,32 @@ async fn attempt(
         return Ok(true);
     }
     let now = app.control.now();
-    note_failure(progress, at, &failure, is_old, now);
+    record_failure(progress, at, &failure, is_old, now);
     Ok(true)
 }
 
-/// Puts the message at a place of `pending` off, or gives it up.
-fn note_failure(
+/// Reschedules or drops the failed delivery at `index` in `pending`.
+fn record_failure(
     progress: &mut WebhookProgress,
-    at: usize,
+    index: usize,
     failure: &message::Failure,
     is_old: bool,
     now: prism_types::TimeMs,
 ) {
-    let Delivery { seq, failures, .. } = progress.pending[at];
+    let Delivery { seq, failures, .. } = progress.pending[index];
     progress.last_error = Some(format!("event {seq}: {:.300}", failure.why));
-    let pause = RETRY_BACKOFF.delay_ms(failures);
-    progress.pending[at] = Delivery {
+    let backoff = RETRY_BACKOFF.delay_ms(failures);
+    progress.pending[index] = Delivery {
         failures: failures + 1,
-        due: now.after(pause),
-        ..progress.pending[at]
+        due: now.after(backoff),
+        ..progress.pending[index]
     };
-    if failure.is_final || is_old && failures >= GIVE_UP.1 {
-        progress.pending.remove(at);
+    if failure.is_permanent || is_old && failures >= DROP_AFTER.1 {
+        progress.pending.remove(index);
         progress.dropped += 1;
     }
-    if let Some(asked) = failure.pause {
-        progress.quiet_until = now.after(asked.min(ASKED_MAX));
+    if let Some(retry_after) = failure.retry_after {
+        progress.quiet_until = now.after(retry_after.min(RETRY_AFTER_MAX));
         progress
             .pending
             .iter_mut()

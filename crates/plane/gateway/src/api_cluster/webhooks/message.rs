@@ -11,46 +11,46 @@ use prism_types::{JobId, Millis, Name};
 
 use crate::app::App;
 
-const PREFIX: &str = "whsec_";
+const SECRET_PREFIX: &str = "whsec_";
 
-pub(super) fn secret_of(key: &[u8]) -> String {
-    format!("{PREFIX}{}", STANDARD.encode(key))
+pub(super) fn encode_secret(key: &[u8]) -> String {
+    format!("{SECRET_PREFIX}{}", STANDARD.encode(key))
 }
 
-pub(super) fn key_of(secret: &str) -> Option<Vec<u8>> {
+pub(super) fn decode_secret(secret: &str) -> Option<Vec<u8>> {
     STANDARD
-        .decode(secret.strip_prefix(PREFIX)?)
+        .decode(secret.strip_prefix(SECRET_PREFIX)?)
         .ok()
         .filter(|key| (24..=64).contains(&key.len()))
 }
 
-/// No secret of a job can have such a name.
-pub(super) fn sealed_as(name: &Name) -> String {
+/// Returns the secret name under which a webhook's key is encrypted. It cannot collide with a user's secret.
+pub(super) fn secret_name(name: &Name) -> String {
     format!("of webhook {name}")
 }
 
-/// Why a message has not arrived.
+/// A failed delivery.
 pub(super) struct Failure {
     pub(super) why: String,
-    /// How long the receiver wants to be left alone.
-    pub(super) pause: Option<Millis>,
-    /// Whether it wants this message never.
-    pub(super) is_final: bool,
+    /// The delay that the endpoint requested with `Retry-After`.
+    pub(super) retry_after: Option<Millis>,
+    /// Whether the endpoint rejected the message permanently (410 Gone).
+    pub(super) is_permanent: bool,
 }
 
 impl From<String> for Failure {
-    fn from(why: String) -> Self {
+    fn from(message: String) -> Self {
         Self {
-            why,
-            pause: None,
-            is_final: false,
+            why: message,
+            retry_after: None,
+            is_permanent: false,
         }
     }
 }
 
 pub(super) async fn destination(url: &str, allow_private: bool) -> Result<Destination, String> {
     let url = url::Url::parse(url).map_err(|e| e.to_string())?;
-    prism_spawn::blocking(move || Destination::find(url, allow_private))
+    prism_spawn::blocking(move || Destination::lookup(url, allow_private))
         .await
         .map_err(|e| e.to_string())?
 }
@@ -63,7 +63,7 @@ pub(super) fn subject_of(event: &EventView) -> Option<prism_types::Id> {
 pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> Result<(), Failure> {
     let key = app
         .control
-        .unseal(&hook.namespace, &sealed_as(&hook.name), &hook.sealed)
+        .unseal(&hook.namespace, &secret_name(&hook.name), &hook.sealed)
         .await?;
     let (id, body) = compose(app, hook, event).await?;
     let time = (crate::listener::leader_router::now().0 / 1000).to_string();
@@ -78,31 +78,31 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
         ("webhook-timestamp", time),
         ("webhook-signature", format!("v1,{signature}")),
     ];
-    let to = destination(&hook.url, hook.allow_private).await?;
-    // Not one of the runtime's threads, for which a server that stops would wait.
-    let (tell, posted) = tokio::sync::oneshot::channel();
+    let endpoint = destination(&hook.url, hook.allow_private).await?;
+    // Use a dedicated thread, because shutdown would wait for the runtime's blocking threads.
+    let (sender, receiver) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
-        .spawn(move || tell.send(to.post(&headers, &body)))
+        .spawn(move || sender.send(endpoint.post(&headers, &body)))
         .map_err(|e| e.to_string())?;
     let PostResponse {
         status,
         retry_after,
-    } = posted.await.map_err(|e| e.to_string())??;
-    let why = match status {
+    } = receiver.await.map_err(|e| e.to_string())??;
+    let message = match status {
         200..300 => return Ok(()),
         300..400 => format!("the endpoint returned {status}, and redirects are not followed"),
         _ => format!("the endpoint returned {status}"),
     };
-    let pause =
-        retry_after.and_then(|said| prism_api::retry_after(&said, std::time::SystemTime::now()));
+    let pause = retry_after
+        .and_then(|header| prism_api::retry_after(&header, std::time::SystemTime::now()));
     Err(Failure {
-        why,
-        pause: pause.map(|pause| Millis(pause.as_secs().saturating_mul(1000))),
-        is_final: status == 410,
+        why: message,
+        retry_after: pause.map(|pause| Millis(pause.as_secs().saturating_mul(1000))),
+        is_permanent: status == 410,
     })
 }
 
-/// The id and the body of the message of an event.
+/// Returns the message ID and body for an event.
 async fn compose(
     app: &App,
     hook: &WebhookRecord,
@@ -141,9 +141,9 @@ async fn compose(
         .map(|job| &job.name)
         .or_else(|| sandbox.as_ref()?.name.as_ref())
         .or(workload.as_ref().map(|workload| &workload.name));
-    // With its time, since a restore gives numbers out again.
+    // Include the time, because sequence numbers are reused after a restore.
     let id = format!("msg_{}_{}_{}", hook.id, event.seq, event.at.0);
-    // Chat services show it, and read markup in it; so it has nothing that a task has printed.
+    // Chat services render this text as markup, so it must not contain task output.
     let text = format!("{}: {}", name.unwrap_or(&event.subject), event.kind);
     let body = serde_json::to_vec(&WebhookMessage {
         event,

@@ -16,15 +16,15 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
 
-const USUAL_EVENTS: [&str; 5] = [
+const DEFAULT_EVENTS: [&str; 5] = [
     "job.completed",
     "job.partially_completed",
     "job.failed",
     "job.cancelled",
     "sandbox.failed",
 ];
-/// Those that happen in a namespace.
-const FAMILIES: [&str; 8] = [
+/// The event families that belong to a namespace.
+const NAMESPACED_FAMILIES: [&str; 8] = [
     "job",
     "task",
     "sweep",
@@ -34,7 +34,7 @@ const FAMILIES: [&str; 8] = [
     "secret",
     "namespace",
 ];
-const ONLY_IN_ANSWERS: &[&str] = &[
+const READ_ONLY_FIELDS: &[&str] = &[
     "name",
     "namespace",
     "owner",
@@ -44,7 +44,7 @@ const ONLY_IN_ANSWERS: &[&str] = &[
     "dropped",
     "last_error",
 ];
-/// The record is written again with each message.
+/// Maximum size of a definition, in bytes. It is small because the record is rewritten after each delivery.
 const BODY_MAX: usize = 8 << 10;
 
 fn view(hook: &WebhookRecord) -> WebhookView {
@@ -75,22 +75,22 @@ fn view(hook: &WebhookRecord) -> WebhookView {
     }
 }
 
-fn wrong(field: &str, why: impl std::fmt::Display) -> ApiError {
+fn invalid_field(field: &str, why: impl std::fmt::Display) -> ApiError {
     ApiError::invalid(format!("{field}: {why}")).detail("field", field)
 }
 
-async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, Name)> {
+async fn namespace_and_name(app: &App, request: &ApiRequest) -> ApiResult<(Name, Name)> {
     Ok((
         app.namespace(request).await?,
         request
             .param("name")?
             .parse()
-            .map_err(|why| wrong("name", why))?,
+            .map_err(|why| invalid_field("name", why))?,
     ))
 }
 
 async fn find(app: &App, request: &ApiRequest) -> ApiResult<WebhookRecord> {
-    let (namespace, name) = named(app, request).await?;
+    let (namespace, name) = namespace_and_name(app, request).await?;
     let found = app
         .control
         .read(|s| s.webhook(&namespace, &name).cloned())
@@ -104,7 +104,7 @@ async fn find(app: &App, request: &ApiRequest) -> ApiResult<WebhookRecord> {
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let filter = list::Filter::from_request(request)?;
-    let mut all: Vec<_> = app
+    let mut hooks: Vec<_> = app
         .control
         .read(|s| {
             s.webhooks()
@@ -114,22 +114,22 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         })
         .await;
     let key = |hook: &WebhookView| format!("{}.{}", hook.namespace, hook.name);
-    all.sort_by_key(key);
-    response::json(&list::paginate(request, all, "w", key)?)
+    hooks.sort_by_key(key);
+    response::json(&list::paginate(request, hooks, "w", key)?)
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     response::json(&view(&find(app, request).await?))
 }
 
-fn kinds(said: Option<Vec<String>>) -> ApiResult<Vec<String>> {
-    let said = said.unwrap_or_else(|| USUAL_EVENTS.map(str::to_owned).into());
-    let kinds: Vec<_> = said
+fn kinds(requested: Option<Vec<String>>) -> ApiResult<Vec<String>> {
+    let requested = requested.unwrap_or_else(|| DEFAULT_EVENTS.map(str::to_owned).into());
+    let kinds: Vec<_> = requested
         .iter()
         .map(|kind| events::check_kind(kind).map_err(|why| why.detail("field", "events")))
         .collect::<ApiResult<_>>()?;
     if kinds == ["sweep"] {
-        return Err(wrong(
+        return Err(invalid_field(
             "events",
             "sweeps report completion as job events: use job, job.completed, or a specific kind such as sweep.extended",
         ));
@@ -137,27 +137,27 @@ fn kinds(said: Option<Vec<String>>) -> ApiResult<Vec<String>> {
     match !kinds.is_empty()
         && kinds
             .iter()
-            .all(|kind| FAMILIES.contains(&kind.split('.').next().unwrap_or_default()))
+            .all(|kind| NAMESPACED_FAMILIES.contains(&kind.split('.').next().unwrap_or_default()))
     {
         true => Ok(kinds),
-        false => Err(wrong(
+        false => Err(invalid_field(
             "events",
             format!(
                 "expected one or more namespaced event kinds: {}",
-                FAMILIES.join(", ")
+                NAMESPACED_FAMILIES.join(", ")
             ),
         )),
     }
 }
 
-/// Checks that whoever asks may have the server call there; answers whether at private addresses too.
-async fn admit(app: &App, request: &ApiRequest, url: &str) -> ApiResult<bool> {
-    let reads = |by: &&crate::middleware::auth::Caller| {
+/// Checks that the caller may send events to `url`. Returns whether private addresses are allowed.
+async fn authorize_destination(app: &App, request: &ApiRequest, url: &str) -> ApiResult<bool> {
+    let can_read = |by: &&crate::middleware::auth::Caller| {
         [Noun::Events, Noun::Jobs]
             .iter()
             .all(|noun| by.scope.allows(*noun, Verb::Read))
     };
-    let caller = request.caller.as_ref().filter(reads);
+    let caller = request.caller.as_ref().filter(can_read);
     let caller = caller.ok_or_else(|| {
         ApiError::new(
             Reason::Forbidden,
@@ -165,7 +165,7 @@ async fn admit(app: &App, request: &ApiRequest, url: &str) -> ApiResult<bool> {
         )
     })?;
     if !url::Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
-        return Err(wrong(
+        return Err(invalid_field(
             "url",
             "expected a URL that starts with https:// or http://",
         ));
@@ -188,36 +188,39 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         )));
     }
     let ((namespace, name), body) = (
-        named(app, request).await?,
-        request.json_without::<WebhookBody>(ONLY_IN_ANSWERS)?,
+        namespace_and_name(app, request).await?,
+        request.json_without::<WebhookBody>(READ_ONLY_FIELDS)?,
     );
-    if let Some(said) = request.json::<serde_json::Value>()?["namespace"].as_str()
-        && said != namespace.as_str()
+    if let Some(requested) = request.json::<serde_json::Value>()?["namespace"].as_str()
+        && requested != namespace.as_str()
         && request.query.text("namespace").is_none()
     {
-        return Err(wrong(
+        return Err(invalid_field(
             "namespace",
             "pass it in the query string, as ?namespace=NAME",
         ));
     }
-    // One that no work can have would hide all.
+    // Validate the labels, because an invalid one would filter out every event.
     prism_spec::parse_sandbox_wire(&response::line(&serde_json::json!({"labels": body.labels})))?;
-    let (events, allow_private) = (kinds(body.events)?, admit(app, request, &body.url).await?);
+    let (events, allow_private) = (
+        kinds(body.events)?,
+        authorize_destination(app, request, &body.url).await?,
+    );
 
-    let sealed_as = message::sealed_as(&name);
+    let secret_name = message::secret_name(&name);
     let key = match (&body.secret, find(app, request).await) {
-        (Some(secret), _) => message::key_of(secret).ok_or_else(|| {
-            wrong(
+        (Some(secret), _) => message::decode_secret(secret).ok_or_else(|| {
+            invalid_field(
                 "secret",
                 "expected whsec_ followed by 24 to 64 bytes in base64; omit it to generate a secret",
             )
         })?,
         (None, Ok(old)) => app
             .control
-            .unseal(&namespace, &sealed_as, &old.sealed)
+            .unseal(&namespace, &secret_name, &old.sealed)
             .await
             .map_err(|why| {
-                wrong(
+                invalid_field(
                     "secret",
                     format!("{why}, in this field or with --secret-file"),
                 )
@@ -226,7 +229,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             .map(|()| app.control.new_id_parts().1.to_le_bytes())
             .concat(),
     };
-    let sealed = app.control.seal(&namespace, &sealed_as, &key).await?;
+    let sealed = app.control.seal(&namespace, &secret_name, &key).await?;
     let (ms, entropy) = app.control.new_id_parts();
     let record = WebhookRecord {
         namespace,
@@ -249,13 +252,13 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     let command = Command::Access(AccessCommand::SetWebhook(Box::new(record)));
     app.propose(request, command).await?;
     response::json(&WebhookView {
-        secret: Some(message::secret_of(&key)),
+        secret: Some(message::encode_secret(&key)),
         ..view(&find(app, request).await?)
     })
 }
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, name) = named(app, request).await?;
+    let (namespace, name) = namespace_and_name(app, request).await?;
     app.propose(
         request,
         Command::Access(AccessCommand::RemoveWebhook(namespace, name)),
@@ -266,8 +269,8 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
 
 pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let hook = find(app, request).await?;
-    // Each holds a thread.
-    let _turn = app.locks.turn(format!("test {}", hook.id)).await;
+    // Run one test per webhook at a time, because each holds a thread.
+    let _guard = app.locks.turn(format!("test {}", hook.id)).await;
     let event = EventView {
         seq: 0,
         at: app.control.now(),

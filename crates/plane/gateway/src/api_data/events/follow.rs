@@ -8,7 +8,7 @@ use prism_api::EventView;
 use prism_state::RemovedEvents;
 use prism_types::{Reason, TimeMs};
 
-use super::{EventSelector, RANGE_ITEMS, named, read};
+use super::{EventSelector, RANGE_ITEMS, read, subject_lookup};
 use crate::app::App;
 use crate::handler::accept::EVENTS;
 use crate::handler::api_request::ApiRequest;
@@ -52,7 +52,7 @@ pub(super) async fn respond(
     selector: EventSelector,
     from: u64,
 ) -> Response<Body> {
-    let client = sse::Client::of(&request.headers);
+    let client = sse::Client::detect(&request.headers);
     let names = request
         .query
         .text("names")
@@ -77,7 +77,9 @@ pub(super) async fn respond(
     let position = if has_start {
         "\n".into()
     } else {
-        follower.position(named::position(app, &follower.selector, from.saturating_sub(1)).await)
+        follower.position(
+            subject_lookup::resume_position(app, &follower.selector, from.saturating_sub(1)).await,
+        )
     };
     let hello = [b": events follow\n", &*position].concat();
     stream::response(app, EVENTS, move |sink| follower.send(hello, from, sink))
@@ -136,14 +138,19 @@ impl EventFollower {
             }
             if from > last_sent.saturating_add(SKIPPED_MAX) {
                 last_sent = from - 1;
-                if named::holds_at(app, &self.selector, last_sent).await {
+                if subject_lookup::same_subject_at(app, &self.selector, last_sent).await {
                     text.extend(self.position(last_sent));
                 }
             }
             if !events.is_full && std::mem::take(&mut self.owes_position) {
                 text.extend(
                     self.position(
-                        named::position(app, &self.selector, from.saturating_sub(1)).await,
+                        subject_lookup::resume_position(
+                            app,
+                            &self.selector,
+                            from.saturating_sub(1),
+                        )
+                        .await,
                     ),
                 );
             }

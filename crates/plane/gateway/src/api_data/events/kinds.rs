@@ -5,9 +5,9 @@ use prism_types::{EVENT_KINDS, nearest};
 
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// A kind or family as events have it; `job.*` is `job`.
-pub(crate) fn check_kind(said: &str) -> ApiResult<String> {
-    let kind = said.trim_end_matches(".*").to_ascii_lowercase();
+/// Validates and normalizes an event kind or family. For example, `job.*` becomes `job`.
+pub(crate) fn check_kind(input: &str) -> ApiResult<String> {
+    let kind = input.trim_end_matches(".*").to_ascii_lowercase();
     let audits = ROUTES
         .iter()
         .filter(|route| route.is_mutating())
@@ -26,28 +26,29 @@ pub(crate) fn check_kind(said: &str) -> ApiResult<String> {
     if known.clone().any(|known| known == kind) {
         return Ok(kind);
     }
-    // A sweep ends as the job that it is.
-    let near =
+    // Sweeps report completion as job events.
+    let suggestion =
         nearest(&kind.replace("sweep.", "job."), known.clone()).or_else(|| nearest(&kind, known));
     let family = kind.split('.').next().unwrap_or_default();
     let others: Vec<&str> = EVENT_KINDS
         .iter()
         .copied()
-        .filter(|kind| near.is_none() && super::within(kind, family))
+        .filter(|kind| suggestion.is_none() && super::within(kind, family))
         .collect();
     let others = if others.is_empty() {
-        near.map_or(
-            "; valid kinds include job, task, sandbox, node and audit",
-            |_| "",
-        )
-        .to_owned()
+        suggestion
+            .map_or(
+                "; valid kinds include job, task, sandbox, node and audit",
+                |_| "",
+            )
+            .to_owned()
     } else {
         format!("; valid kinds are {}", others.join(", "))
     };
-    let shown: String = said.chars().take(60).collect();
+    let truncated: String = input.chars().take(60).collect();
     Err(
-        ApiError::invalid(format!("there are no events of kind {shown:?}{others}"))
+        ApiError::invalid(format!("there are no events of kind {truncated:?}{others}"))
             .detail("field", "kind")
-            .nearest(near),
+            .nearest(suggestion),
     )
 }

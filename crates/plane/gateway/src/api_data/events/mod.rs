@@ -2,7 +2,7 @@
 
 mod follow;
 mod kinds;
-mod named;
+mod subject_lookup;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -112,7 +112,7 @@ impl EventSelector {
         let caller = request.caller.as_ref();
         let selector = Self {
             subject: text("subject").map(|id| id.to_ascii_lowercase()),
-            name: text("subject").filter(|text| !named::is_id(text)),
+            name: text("subject").filter(|text| !subject_lookup::is_id(text)),
             kinds: request
                 .query
                 .words("kind")
@@ -280,9 +280,10 @@ pub(crate) async fn last_of_kind(app: &App, kind: &str) -> ApiResult<Option<Even
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let last = request
-        .last_event_id()
-        .map(|id| id.parse().map_err(|_| crate::handler::sse::foreign_id()));
+    let last = request.last_event_id().map(|id| {
+        id.parse()
+            .map_err(|_| crate::handler::sse::invalid_event_id())
+    });
     let last = last.transpose()?;
     let since = last.or(request.query.number("since"));
     let tag = list::tag(request, "v", "desc");
@@ -290,7 +291,8 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let mut selector = EventSelector::from_request(request)?;
     if let Some(name) = &selector.name {
         // Ignore `since` here: clients note a sequence number, submit, and then query by name.
-        selector.subject = Some(named::resolve(app, &selector, name, cursor.or(last)).await?);
+        selector.subject =
+            Some(subject_lookup::resolve(app, &selector, name, cursor.or(last)).await?);
     }
     if let Some(since) = since {
         check_resume_position(app, since).await?;

@@ -5,14 +5,14 @@ use axum::http::Response;
 use prism_state::{Command, State, Subject, VolumeCommand, VolumeRecord};
 use prism_types::Reason;
 
-use super::{change, named, select};
+use super::{change, namespace_and_key, select};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, key) = named(app, request).await?;
+    let (namespace, key) = namespace_and_key(app, request).await?;
     let _turn = app.volumes.lock().await;
     let volume = app.control.read(|s| removable(s, request, &key)).await?;
     if volume.is_lost() {

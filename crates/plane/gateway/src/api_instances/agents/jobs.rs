@@ -33,7 +33,11 @@ impl JobAdmission for App {
         refusal: Option<&'a Rejection>,
     ) -> BoxFuture<'a, ()> {
         match refusal {
-            Some(refusal) => Box::pin(admission::undo(self, &job.spec.attached, refusal)),
+            Some(refusal) => Box::pin(admission::roll_back_volumes(
+                self,
+                &job.spec.attached,
+                refusal,
+            )),
             None => Box::pin(contents::keep(self, &job.spec, job.id)),
         }
     }

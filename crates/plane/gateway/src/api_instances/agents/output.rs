@@ -87,7 +87,7 @@ pub(crate) async fn pin(
     let node = node_of(app, request, &agent).await?;
     let source = format!("{}_{node}", agent.id);
     match resumed
-        .map(|text| text.split_once('_').ok_or_else(sse::foreign_id))
+        .map(|text| text.split_once('_').ok_or_else(sse::invalid_event_id))
         .transpose()?
     {
         Some((id, _)) if id != agent.id.to_string() => {

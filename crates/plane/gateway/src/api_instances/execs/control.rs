@@ -8,14 +8,14 @@ use prism_api::{SignalBody, TtySize};
 use prism_protocol::rpc;
 use prism_types::Reason;
 
-use super::{legacy, place};
+use super::{legacy, locate_instance};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
 pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
-    let place = place(app, &api_request, false).await?;
+    let place = locate_instance(app, &api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
     let eof = api_request.query.flag("eof");
     place
@@ -67,7 +67,7 @@ fn signal_number(api_request: &ApiRequest) -> ApiResult<i32> {
 
 pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
     let number = signal_number(api_request)?;
-    let place = place(app, api_request, false).await?;
+    let place = locate_instance(app, api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
     let work = async {
         place
@@ -90,7 +90,7 @@ pub(crate) async fn signal_all(
     api_request: &ApiRequest,
 ) -> ApiResult<Response<Body>> {
     let number = signal_number(api_request)?;
-    let place = place(app, api_request, false).await?;
+    let place = locate_instance(app, api_request, false).await?;
     let running = place.node.call(rpc::Execs { sandbox: place.id }).await?;
     for exec in running.into_iter().filter(|e| e.report.is_none()) {
         let work = place.node.call(rpc::ExecSignal {
@@ -115,7 +115,7 @@ pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> ApiResul
             "a terminal must have at least one row and one column",
         ));
     }
-    let place = place(app, api_request, false).await?;
+    let place = locate_instance(app, api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
     let (rows, columns) = (size.rows, size.columns);
     place

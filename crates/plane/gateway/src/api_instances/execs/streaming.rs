@@ -100,7 +100,7 @@ impl StreamedExec {
             ] {
                 let source = LogSource {
                     node: self.instance.node.clone(),
-                    of: of.clone(),
+                    owner: of.clone(),
                     stream: output::link_stream(stream),
                 };
                 *offset = source.tail_offset(*offset, bytes).await?;

@@ -9,7 +9,7 @@ use prism_protocol::rpc;
 use prism_state::{Command, DataFormat, InstanceCommand, State};
 use prism_types::{InstanceId, InstanceState, Millis, Reason};
 
-use super::{by_id, id_of, place_of};
+use super::{by_id, id_of, locate_by_id};
 use crate::api_instances::sandbox_start::wait_while;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -20,7 +20,7 @@ use crate::handler::workload_lookup::LocatedInstance;
 pub(crate) async fn set_paused(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let paused = request.route.op == Op::SandboxPause;
     let id = id_of(&app, &request).await?;
-    let LocatedInstance { node, subject, .. } = place_of(&app, id, false).await?;
+    let LocatedInstance { node, subject, .. } = locate_by_id(&app, id, false).await?;
     if app.control.read(State::data_format).await == DataFormat::Legacy {
         let message = "older servers cannot record a pause; upgrade all servers first";
         return Err(ApiError::new(Reason::WrongState, message).retryable());

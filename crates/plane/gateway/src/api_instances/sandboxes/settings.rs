@@ -9,7 +9,7 @@ use prism_protocol::rpc;
 use prism_state::{Command, InstanceCommand, State};
 use prism_types::{EgressRule, InstanceId, Outcome, parse_duration};
 
-use super::{by_id, id_of, place_of};
+use super::{by_id, id_of, locate_by_id};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -64,7 +64,7 @@ async fn send_rules(app: &App, id: InstanceId) -> ApiResult<()> {
         Some(active.spec.attached.network.clone())
     };
     if let Some(rules) = app.control.read(stored).await {
-        let node = place_of(app, id, false).await?.node;
+        let node = locate_by_id(app, id, false).await?.node;
         node.call(rpc::SetNetwork(id, rules)).await?;
     }
     Ok(())

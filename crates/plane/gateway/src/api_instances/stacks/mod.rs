@@ -145,7 +145,7 @@ async fn detailed_view(app: &App, key: &StackKey) -> ApiResult<StackView> {
 }
 
 fn tagged_json(body: &impl serde::Serialize, version: u64) -> ApiResult<Response<Body>> {
-    Ok(conditions::tagged(
+    Ok(conditions::with_etag(
         response::json(body)?,
         Some(&request::etag(version)),
     ))

@@ -9,7 +9,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::middleware::conditions::failed;
+use crate::middleware::conditions::precondition_failed;
 
 /// Identifies a stack.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -164,11 +164,15 @@ pub(super) fn check_conditions(request: &ApiRequest, stack: Option<&StackRecord>
             }))
         };
     if request.route.is_mutating() && holds("if-none-match") == Some(true) {
-        return Err(failed("If-None-Match failed: the stack already exists"));
+        return Err(precondition_failed(
+            "If-None-Match failed: the stack already exists",
+        ));
     }
     match (holds("if-match"), stack.map(|stack| etag(stack.version))) {
-        (Some(false), None) => Err(failed("If-Match failed: the stack does not exist")),
-        (Some(false), Some(tag)) => Err(failed(&format!(
+        (Some(false), None) => Err(precondition_failed(
+            "If-Match failed: the stack does not exist",
+        )),
+        (Some(false), Some(tag)) => Err(precondition_failed(&format!(
             "If-Match failed: the stack has the ETag {tag}, so get it again"
         ))
         .detail("etag", tag)),

@@ -74,7 +74,7 @@ pub(super) async fn replay(app: &App, request: &ApiRequest) -> ApiResult<Option<
     let first = |s: &State| {
         (
             prism_state::stored_reply(s, key, now),
-            s.key_used(&key.key, now),
+            s.key_used_at(&key.key, now),
         )
     };
     let (reply, key_used) = app.control.read(first).await;

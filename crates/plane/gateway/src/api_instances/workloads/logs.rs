@@ -34,9 +34,9 @@ pub(crate) async fn pin(
     resumed: Option<&str>,
 ) -> ApiResult<InstanceId> {
     if let Some(resumed) = resumed {
-        let resumed: InstanceId = resumed.parse().map_err(|_| sse::foreign_id())?;
+        let resumed: InstanceId = resumed.parse().map_err(|_| sse::invalid_event_id())?;
         if matches!(InstanceSelector::of(request)?, InstanceSelector::Id(id) if id != resumed) {
-            return Err(sse::foreign_id());
+            return Err(sse::invalid_event_id());
         }
         request.query.set("instance", resumed);
     }

@@ -95,7 +95,7 @@ fn may_read_spec(request: &ApiRequest) -> bool {
 }
 
 fn tagged_json(body: &impl serde::Serialize, workload: &WorkloadView) -> ApiResult<Response<Body>> {
-    Ok(conditions::tagged(
+    Ok(conditions::with_etag(
         response::json(body)?,
         Some(&workload.tag().to_string()),
     ))

@@ -9,7 +9,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::middleware::conditions::failed;
+use crate::middleware::conditions::precondition_failed;
 
 /// Serialises the changes to one name. Commands carry no condition for creating or deleting, so
 /// this lock makes those checks atomic. It is never held during a pull.
@@ -40,7 +40,7 @@ pub(super) fn check(
         && request.route.is_mutating()
         && (header == "*" || matching_tag(&header, workload).is_some())
     {
-        return Err(failed(&format!(
+        return Err(precondition_failed(&format!(
             "If-None-Match failed: workload {} already exists",
             workload.name
         )));
@@ -48,8 +48,8 @@ pub(super) fn check(
     let Some(header) = request.header("if-match") else {
         return Ok(None);
     };
-    let workload =
-        workload.ok_or_else(|| failed("If-Match failed: the workload does not exist"))?;
+    let workload = workload
+        .ok_or_else(|| precondition_failed("If-Match failed: the workload does not exist"))?;
     match matching_tag(&header, workload) {
         Some(WorkloadTag { revision, version }) => Ok(Some(ExpectedVersion { revision, version })),
         None if header == "*" => Ok(None),
@@ -58,7 +58,7 @@ pub(super) fn check(
             let problem = format!(
                 "If-Match failed: workload {name} has the ETag {tag}, not {header:.60}, so get it again"
             );
-            Err(failed(&problem).detail("etag", tag.to_string()))
+            Err(precondition_failed(&problem).detail("etag", tag.to_string()))
         }
     }
 }

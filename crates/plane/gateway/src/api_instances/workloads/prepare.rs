@@ -346,7 +346,7 @@ fn host_access_field(workload: &WorkloadSpec) -> &'static str {
             .attached
             .network
             .iter()
-            .any(|rule| rule.opens_private()) =>
+            .any(|rule| rule.allows_private()) =>
         {
             "network"
         }

@@ -2,7 +2,7 @@
 //! in memory.
 
 mod position;
-mod told;
+mod reported_tasks;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use prism_api::JobView;
 use prism_spec::JobSpec;
 use prism_state::{BLOCK, ResultRecord, State};
 use prism_types::TaskState;
-use told::ReportedTasks;
+use reported_tasks::ReportedTasks;
 
 use crate::api_jobs::{jobs, tasks};
 use crate::app::App;
@@ -58,18 +58,25 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         .map(|id| {
             Position::parse(&id)
                 .filter(|_| kind == EVENTS)
-                .ok_or_else(sse::foreign_id)
+                .ok_or_else(sse::invalid_event_id)
         })
         .transpose()?;
-    let id = jobs::streamed_job(app, request, resumed.map(|at| at.job)).await?;
+    let id = jobs::streamed_job(app, request, resumed.map(|position| position.job)).await?;
     let hold = app.control.hold(id);
-    let (now, spec, job) = read_position(app, id).await?;
+    let (current, spec, job) = read_position(app, id).await?;
     match resumed {
-        Some(at) if at.restored != now.restored || at.until > now.until => {
+        Some(position)
+            if position.restored != current.restored
+                || position.pass_revision > current.pass_revision =>
+        {
             return Err(sse::expired("the cluster has been restored from a backup"));
         }
         // Only an empty response (204) stops an EventSource from reconnecting.
-        Some(at) if at.next == Position::END && at.finished == now.finished && now.finished > 0 => {
+        Some(position)
+            if position.next == Position::END
+                && position.finished == current.finished
+                && current.finished > 0 =>
+        {
             return Ok(response::no_content());
         }
         _ => {}
@@ -82,7 +89,7 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
     };
     let reader = Reader {
         app: app.clone(),
-        position: resumed.unwrap_or(now),
+        position: resumed.unwrap_or(current),
         _hold: hold,
         job,
         spec,
@@ -109,12 +116,15 @@ async fn read_position(
 ) -> ApiResult<(Position, Arc<JobSpec>, JobView)> {
     let read_position = |s: &State| {
         let job = jobs::by_id_in(s, id)?;
-        let ended = job.record().finished.map_or(1, |at| at.0.max(1));
-        let at = Position {
+        let ended = job
+            .record()
+            .finished
+            .map_or(1, |position| position.0.max(1));
+        let position = Position {
             job: id,
             restored: s.retention().map_or(0, |record| record.restored.0),
-            told: 0,
-            until: app.control.store().status().revision.0,
+            sent_revision: 0,
+            pass_revision: app.control.store().status().revision.0,
             next: 0,
             finished: if job.record().state.is_final() {
                 ended
@@ -122,7 +132,7 @@ async fn read_position(
                 0
             },
         };
-        Ok((at, job.spec().clone(), jobs::view(s, job, false)))
+        Ok((position, job.spec().clone(), jobs::view(s, job, false)))
     };
     app.control.read(read_position).await
 }
@@ -187,12 +197,12 @@ impl Reader {
             }
             changed.mark_unchanged();
             self.has_next_pass = self.follow;
-            let (now, spec, job) = read_position(&self.app, self.position.job).await?;
+            let (current, spec, job) = read_position(&self.app, self.position.job).await?;
             self.job = job;
             (self.position, self.spec) = (
                 Position {
-                    told: self.position.until,
-                    ..now
+                    sent_revision: self.position.pass_revision,
+                    ..current
                 },
                 spec,
             );
@@ -233,7 +243,7 @@ impl Reader {
     /// Sends every finished task that has not been reported yet.
     async fn pass(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
         for block in self.blocks().await? {
-            if self.reported.is_whole(block) {
+            if self.reported.is_closed(block) {
                 continue;
             }
             let count = (self.spec.task_count() - block * BLOCK).min(BLOCK);
@@ -252,7 +262,7 @@ impl Reader {
             };
             let is_done = |row: &tasks::TaskRow| {
                 row.task.state == TaskState::Completed
-                    && self.reported.has(&row.task)
+                    && self.reported.contains(&row.task)
                     && !is_aggregate(row.task.index)
             };
             if !self.has_next_pass || count == BLOCK && rows.iter().all(is_done) {
@@ -270,12 +280,12 @@ impl Reader {
             let is_requested = self.states.contains(&state);
             if index < self.from.max(self.position.next)
                 || !state.is_final() && !is_requested
-                || self.reported.has(&row.task)
+                || self.reported.contains(&row.task)
             {
                 continue;
             }
             if !is_requested && !self.states.is_empty() {
-                self.reported.add(&row.task);
+                self.reported.insert(&row.task);
                 continue;
             }
             if index >= records.until {
@@ -291,9 +301,9 @@ impl Reader {
                 .get(&index)
                 .copied()
                 .filter(|_| has_revision);
-            if revision > Some(self.position.until)
-                || !self.reported.add(&row.task)
-                || revision.is_some_and(|revision| revision <= self.position.told)
+            if revision > Some(self.position.pass_revision)
+                || !self.reported.insert(&row.task)
+                || revision.is_some_and(|revision| revision <= self.position.sent_revision)
             {
                 continue;
             }
@@ -318,13 +328,13 @@ impl Reader {
         let mut view = tasks::view((self.position.job, &self.spec), row, record);
         if row.task.state == TaskState::Retrying
             && row.task.failures > 0
-            && self.reported.looked_up < ERROR_LOOKUP_BUDGET
+            && self.reported.error_lookup_time < ERROR_LOOKUP_BUDGET
         {
             let started = Instant::now();
             view.message =
                 crate::api_jobs::history::last_failure(&self.app, self.position.job, &row.task)
                     .await?;
-            self.reported.looked_up += started.elapsed();
+            self.reported.error_lookup_time += started.elapsed();
         }
         let line = tasks::line(view, result, row.beam(&self.spec).map(|beam| beam.point));
         let line =
@@ -335,7 +345,7 @@ impl Reader {
                 std::mem::replace(&mut self.sent_first_item, true),
             ) {
                 (JSON, true) => [b",", &line[..]].concat(),
-                (EVENTS, _) => sse::of_line(
+                (EVENTS, _) => sse::raw_event(
                     &Position {
                         next: row.task.index + 1,
                         ..self.position

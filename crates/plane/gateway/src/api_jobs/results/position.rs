@@ -9,29 +9,29 @@ use prism_types::JobId;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     pub(super) job: JobId,
-    /// When the cluster was restored, which begins its revisions anew.
+    /// When the cluster was last restored. A restore restarts the revisions.
     pub(super) restored: u64,
-    /// All was told that is recorded up to this revision.
-    pub(super) told: u64,
-    /// The same up to this one, of the tasks before `next`.
-    pub(super) until: u64,
+    /// All results recorded up to this revision have been sent.
+    pub(super) sent_revision: u64,
+    /// For tasks before `next`, results up to this revision have been sent too.
+    pub(super) pass_revision: u64,
     pub(super) next: u32,
-    /// When the job ended, if that was before this pass began; else 0.
+    /// When the job finished, if that was before this pass started. Otherwise 0.
     pub(super) finished: u64,
 }
 
 impl Position {
-    /// `next` of the last event.
+    /// The value of `next` in the final event.
     pub(super) const END: u32 = u32::MAX;
 
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let [job, restored, told, until, next, finished] =
+        let [job, restored, sent_revision, pass_revision, next, finished] =
             Vec::from_iter(text.split('.')).try_into().ok()?;
         Some(Self {
             job: job.parse().ok()?,
             restored: restored.parse().ok()?,
-            told: told.parse().ok()?,
-            until: until.parse().ok()?,
+            sent_revision: sent_revision.parse().ok()?,
+            pass_revision: pass_revision.parse().ok()?,
             next: next.parse().ok()?,
             finished: finished.parse().ok()?,
         })
@@ -43,11 +43,14 @@ impl fmt::Display for Position {
         let Self {
             job,
             restored,
-            told,
-            until,
+            sent_revision,
+            pass_revision,
             next,
             finished,
         } = self;
-        write!(f, "{job}.{restored}.{told}.{until}.{next}.{finished}")
+        write!(
+            f,
+            "{job}.{restored}.{sent_revision}.{pass_revision}.{next}.{finished}"
+        )
     }
 }

@@ -10,7 +10,7 @@ use prism_state::{BLOCK, Cell, Job};
 use prism_types::TaskState;
 use serde_json::Value;
 
-use super::whole::{BeamEntry, BeamReader};
+use super::streaming::{BeamEntry, BeamReader};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 
@@ -81,7 +81,7 @@ pub(super) struct SweepSnapshot {
 impl SweepSnapshot {
     pub(super) fn of(app: &Arc<App>, job: &Job) -> Self {
         Self {
-            reader: BeamReader::of(app, job),
+            reader: BeamReader::new(app, job),
             cells: job.cells(0).map(|(_, cell)| cell).collect(),
         }
     }

@@ -22,8 +22,8 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
         let why = "expected either ?points=N or a sweep as the body";
         return Err(ApiError::invalid(why));
     }
-    let _turn = app.submission_lock.lock().await;
-    // A repeat would be worked out from what the first has made of the sweep.
+    let _guard = app.submission_lock.lock().await;
+    // Return early for a repeat, which would otherwise be computed from the already extended sweep.
     if crate::middleware::idempotency::is_repeat(app, request).await? {
         return Ok(id);
     }
@@ -32,7 +32,7 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
         Some(_) => (None, Vec::new()),
         None => {
             let sent = submit::read(WireKind::Sweep, request.body.clone()).await?;
-            // The sweep has the best of those before it put in, once it has begun.
+            // Once a sweep has started, its spec has the best results of earlier sweeps substituted in.
             let filled = app.control.read(|s| {
                 s.job(id)
                     .filter(|job| job.record().waiting_for.is_empty())
@@ -58,17 +58,17 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
     });
     let (old, seed, chosen) = old.await.ok_or_else(|| super::removed_error(id))?;
     let next = prism_spawn::blocking(move || {
-        let moved = file
+        let adjusted = file
             .as_ref()
             .filter(|_| !retry)
-            .and_then(|file| file.counted_within(&chosen));
-        let next = revised(
+            .and_then(|file| file.with_replacement_points(&chosen));
+        let next = extended_spec(
             &old,
-            moved.as_ref().or(file.as_deref()),
+            adjusted.as_ref().or(file.as_deref()),
             points.unwrap_or_default(),
             retry,
         );
-        next.map_err(|why| refused(&old, &why, has_best))
+        next.map_err(|why| extend_error(&old, &why, has_best))
     });
     let next = next
         .await
@@ -85,8 +85,8 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
     Ok(id)
 }
 
-/// The next spec, by a file or with so many more points.
-fn revised(
+/// Builds the extended spec, either from a new sweep file or by adding `points`.
+fn extended_spec(
     old: &JobSpec,
     file: Option<&JobSpec>,
     points: u32,
@@ -98,15 +98,15 @@ fn revised(
                 retry,
                 ..IncompleteBeams::default()
             },
-            old.with_more(points)?,
+            old.with_more_points(points)?,
         ));
     };
-    let keep = if retry {
-        ExtendPolicy::OnlyItsOwn
+    let policy = if retry {
+        ExtendPolicy::RequireSuperset
     } else {
-        ExtendPolicy::Others
+        ExtendPolicy::KeepOmitted
     };
-    let next = old.extended(file, keep)?;
+    let next = old.extended(file, policy)?;
     let (wanted, mut dropped) = (next.beams_of_file(), old.beams_of_file());
     dropped.retain(|beam| wanted.binary_search(beam).is_err());
     Ok((
@@ -119,18 +119,19 @@ fn revised(
     ))
 }
 
-/// Specs are compared with the best of earlier sweeps put in, so an unchanged file can differ.
-fn refused(old: &JobSpec, why: &ExtendError, has_best: bool) -> ApiError {
+/// Builds the error for a rejected extension. Specs are compared after substituting earlier sweeps'
+/// best results, so an unchanged file can differ.
+fn extend_error(old: &JobSpec, why: &ExtendError, has_best: bool) -> ApiError {
     let hint = match has_best && matches!(why.change, SpecChange::Command | SpecChange::Env) {
         true => ", or the best beam of an earlier sweep that it refers to has changed",
         false => "",
     };
-    let refusal = ApiError::new(
+    let error = ApiError::new(
         Reason::Conflict,
         format!("{} cannot be extended: {why}{hint}", old.name),
     );
     match why.change {
-        SpecChange::Project => refusal.with_cause(FailureCause::ProjectChanged),
-        _ => refusal,
+        SpecChange::Project => error.with_cause(FailureCause::ProjectChanged),
+        _ => error,
     }
 }

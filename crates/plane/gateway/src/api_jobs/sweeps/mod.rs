@@ -8,8 +8,8 @@ pub(crate) mod curve;
 mod curves;
 mod extend;
 pub(crate) mod ranking;
+mod streaming;
 mod table;
-mod whole;
 
 use std::sync::Arc;
 
@@ -23,8 +23,8 @@ use prism_state::{Job, State};
 use prism_types::{JobId, Reason, TaskState};
 use serde::Serialize;
 use serde_json::Value;
+use streaming::BeamReader;
 pub(crate) use table::beams;
-use whole::BeamReader;
 
 use crate::api_jobs::job_list::JobQuery;
 use crate::api_jobs::jobs;
@@ -201,12 +201,12 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>
         .read(|s| {
             let job = jobs::by_id_in(s, id)?;
             let frame = frame(s, job).ok_or_else(|| removed_error(id))?;
-            Ok::<_, ApiError>((frame, BeamReader::of(app, job)))
+            Ok::<_, ApiError>((frame, BeamReader::new(app, job)))
         })
         .await;
     let (frame, beams) = found?;
     Ok(stream::response(app, "application/json", |sink| {
-        whole::write(beams, frame, sink)
+        streaming::write(beams, frame, sink)
     }))
 }
 
@@ -242,16 +242,16 @@ pub(crate) async fn results(app: &Arc<App>, request: &ApiRequest) -> ApiResult<R
     let id = id_of(app, request).await?;
     let beams = app
         .control
-        .read(|s| s.job(id).map(|job| BeamReader::of(app, job)));
+        .read(|s| s.job(id).map(|job| BeamReader::new(app, job)));
     let beams = beams.await.ok_or_else(|| removed_error(id))?;
     if request.preferred_type(&["application/json", "text/csv"]) != "text/csv" {
         return Ok(stream::response(app, "application/json", |sink| {
-            whole::write_completed(beams, sink)
+            streaming::write_completed(beams, sink)
         }));
     }
     // Any beam, even the last, may add a column, so the beams are read twice.
-    let columns = whole::columns(beams.clone()).await?;
+    let columns = streaming::columns(beams.clone()).await?;
     Ok(stream::response(app, "text/csv; charset=utf-8", |sink| {
-        whole::write_rows(beams, columns, sink)
+        streaming::write_rows(beams, columns, sink)
     }))
 }

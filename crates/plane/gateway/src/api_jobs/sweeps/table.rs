@@ -9,7 +9,7 @@ use prism_spec::{JobSpec, SweepWork};
 use prism_types::{TaskRef, TaskState};
 
 use super::column::{BeamColumn, SweepSnapshot, fields};
-use super::whole::{BeamEntry, word};
+use super::streaming::{BeamEntry, state_name};
 use super::{id_of, removed_error, status_of};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -121,7 +121,7 @@ fn summary(spec: &JobSpec, entry: &BeamEntry) -> Option<BeamSummary> {
     let beam = entry.row.beam(spec)?;
     let (status, printed) = match status_of(&entry.row) {
         Some(status) => (status.to_string(), &entry.result),
-        None => (word(&entry.row), &entry.row.line),
+        None => (state_name(&entry.row), &entry.row.line),
     };
     let metric = spec
         .sweep()?

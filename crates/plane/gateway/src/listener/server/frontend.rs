@@ -52,7 +52,7 @@ pub(super) fn route(
     // Browsers present certificates unprompted, so a certificate would defeat logging out.
     let (api, tls) = (connect(api, peer, None), config.tls);
     Box::pin(async move {
-        let request = body::drained(request).await;
+        let request = body::drain_on_drop(request).await;
         frontend.serve(request, api, tls).await
     })
 }

@@ -20,18 +20,18 @@ enum ContentCoding {
     Deflate,
 }
 
-/// How a body is sent.
+/// The compression and media type of a request body.
 pub(super) struct BodyEncoding {
     route: &'static Route,
     coding: Option<ContentCoding>,
     media: Option<Mime>,
 }
 
-fn unsupported(why: String) -> ApiError {
-    ApiError::invalid(format!("{why}; nothing was changed")).with_status(415)
+fn unsupported(message: String) -> ApiError {
+    ApiError::invalid(format!("{message}; nothing was changed")).with_status(415)
 }
 
-pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> ApiResult<()> {
+pub(super) fn reject_partial_upload(route: &Route, headers: &HeaderMap) -> ApiResult<()> {
     match route.is_mutating() && headers.contains_key(CONTENT_RANGE) {
         true => Err(ApiError::invalid(
             "partial uploads with Content-Range are not supported; nothing was changed: send the whole body, or stream a large file through a channel, as prismctl sandbox cp does",
@@ -41,7 +41,7 @@ pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> ApiResult<()>
 }
 
 impl BodyEncoding {
-    pub(super) fn of(route: &'static Route, headers: &HeaderMap) -> ApiResult<Self> {
+    pub(super) fn from_headers(route: &'static Route, headers: &HeaderMap) -> ApiResult<Self> {
         let lower = |value: &axum::http::HeaderValue| {
             String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase()
         };
@@ -49,14 +49,14 @@ impl BodyEncoding {
         if media.starts_with("multipart/") {
             return Err(unsupported("multipart forms are not supported: send the file or JSON as the raw body (curl --data-binary @FILE, or data= in Python requests)".to_owned()));
         }
-        let said: Vec<String> = headers
+        let values: Vec<String> = headers
             .get_all(CONTENT_ENCODING)
             .iter()
             .chain(headers.get_all(TRANSFER_ENCODING))
             .map(lower)
             .collect();
-        let codings = said.iter().flat_map(|all| all.split(',')).map(str::trim);
-        // Some clients put their character set there.
+        let codings = values.iter().flat_map(|all| all.split(',')).map(str::trim);
+        // Some clients put their charset in `Content-Encoding`.
         let codings: Vec<&str> = codings
             .filter(|name| !["", "identity", "chunked", "utf-8"].contains(name))
             .collect();
@@ -78,44 +78,45 @@ impl BodyEncoding {
         })
     }
 
-    pub(super) async fn undo(
+    pub(super) async fn decode(
         self,
         app: &App,
-        (mut body, mut room): (Bytes, MemoryPermit),
+        (mut body, mut permit): (Bytes, MemoryPermit),
     ) -> ApiResult<(Bytes, MemoryPermit)> {
         if let Some(coding) = self.coding {
-            // One at a time is in memory without room.
-            let _turn = app.locks.turn("inflating".to_owned()).await;
-            let most = self.route.body_max;
-            let inflated = prism_spawn::blocking(move || inflate(coding, &body, most)).await;
+            // Decompress one body at a time, because the output is not yet counted against the memory budget.
+            let _guard = app.locks.turn("inflating".to_owned()).await;
+            let max = self.route.body_max;
+            let inflated = prism_spawn::blocking(move || inflate(coding, &body, max)).await;
             let inflated = inflated.map_err(io::Error::other).flatten();
-            body = inflated.map_err(|why| {
+            body = inflated.map_err(|error| {
                 ApiError::invalid(format!(
-                    "the body does not match its Content-Encoding: {why}; nothing was changed"
+                    "the body does not match its Content-Encoding: {error}; nothing was changed"
                 ))
             })?;
-            if body.len() > most {
+            if body.len() > max {
                 return Err(super::too_large(self.route));
             }
-            drop(room);
-            room = super::budget_for(app, body.len())
+            drop(permit);
+            permit = super::budget_for(app, body.len())
                 .acquire(body.len())
                 .await?;
         }
         if !matches!(self.route.request, Payload::Raw | Payload::Empty) {
             body = self.json_in_utf8(body)?;
         }
-        Ok((body, room))
+        Ok((body, permit))
     }
 
-    /// The type alone says little: curl calls everything a form, and Java's clients call UTF-8 Latin-1.
+    /// Converts a JSON body to UTF-8. `Content-Type` is unreliable: curl labels everything as a
+    /// form, and Java clients label UTF-8 as Latin-1.
     fn json_in_utf8(&self, body: Bytes) -> ApiResult<Bytes> {
         let charset = self
             .media
             .as_ref()
             .and_then(|media| media.get_param(mime::CHARSET));
         let (encoding, skip) = match (Encoding::for_bom(&body), charset) {
-            (Some(marked), _) => marked,
+            (Some(from_bom), _) => from_bom,
             (None, Some(name)) if body.contains(&0) || str::from_utf8(&body).is_err() => {
                 let known = Encoding::for_label(name.as_str().as_bytes());
                 (
@@ -146,12 +147,12 @@ impl BodyEncoding {
         if self.route.policy.yaml {
             return Ok(body);
         }
-        let is_other = |media: &&Mime| {
+        let is_non_json = |media: &&Mime| {
             ["form", "yaml", "toml", "xml"]
                 .iter()
                 .any(|word| media.subtype().as_str().contains(word))
         };
-        match self.media.as_ref().filter(is_other) {
+        match self.media.as_ref().filter(is_non_json) {
             Some(media) if !matches!(body.trim_ascii(), [] | [b'{', ..] | b"null") => {
                 Err(unsupported(format!(
                     "Content-Type {:.60} is not supported: send a JSON object (json= in Python requests)",
@@ -163,13 +164,13 @@ impl BodyEncoding {
     }
 }
 
-/// At most one byte more than `most`.
-fn inflate(coding: ContentCoding, body: &[u8], most: usize) -> io::Result<Bytes> {
+/// Decompresses up to `max + 1` bytes, so that the caller can detect an oversized body.
+fn inflate(coding: ContentCoding, body: &[u8], max: usize) -> io::Result<Bytes> {
     let decoder: Box<dyn Read> = match coding {
         ContentCoding::Gzip => Box::new(MultiGzDecoder::new(body)),
         ContentCoding::Deflate => Box::new(ZlibDecoder::new(body)),
     };
-    let mut all = Vec::new();
-    decoder.take(most as u64 + 1).read_to_end(&mut all)?;
-    Ok(all.into())
+    let mut output = Vec::new();
+    decoder.take(max as u64 + 1).read_to_end(&mut output)?;
+    Ok(output.into())
 }

@@ -13,20 +13,21 @@ use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::timeout;
 
-/// It ends after so much silence, and after so long in all. Its connection counts as idle meanwhile, and gives way to others.
-const SILENCE: Duration = Duration::from_secs(2);
-const LONGEST: Duration = Duration::from_secs(300);
+/// Draining stops after this long without data. Meanwhile the connection counts as idle and may be evicted.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(300);
 
 struct DrainingBody {
     body: Body,
-    /// Who has said `Expect: 100-continue` sends nothing until the body is asked for.
-    is_coming: bool,
+    /// Whether the client is sending the body. With `Expect: 100-continue`, it waits until the body is polled.
+    is_sending: bool,
 }
 
-pub(crate) async fn drained(mut request: Request<Body>) -> Request<Body> {
-    let mut is_coming = !request.headers().contains_key(EXPECT)
+pub(crate) async fn drain_on_drop(mut request: Request<Body>) -> Request<Body> {
+    let mut is_sending = !request.headers().contains_key(EXPECT)
         || request.version() == axum::http::Version::HTTP_10;
-    // Java 17 hangs at any answer but 100. hyper sends that once the body is asked for, and reads none of it before.
+    // Java 17 hangs on any response other than 100. hyper sends 100 when the body is first polled,
+    // before reading any of it.
     let is_java = request
         .headers()
         .get("user-agent")
@@ -36,26 +37,27 @@ pub(crate) async fn drained(mut request: Request<Body>) -> Request<Body> {
             .headers()
             .get_all(EXPECT)
             .iter()
-            .all(|said| said.as_bytes().eq_ignore_ascii_case(b"100-continue"))
-        && !is_coming
+            .all(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+        && !is_sending
     {
-        is_coming = futures::poll!(request.body_mut().frame()).is_pending();
+        is_sending = futures::poll!(request.body_mut().frame()).is_pending();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    request.map(|body| Body::new(DrainingBody { body, is_coming }))
+    request.map(|body| Body::new(DrainingBody { body, is_sending }))
 }
 
 impl Drop for DrainingBody {
     fn drop(&mut self) {
-        if self.is_coming
+        if self.is_sending
             && !self.body.is_end_stream()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             let mut rest = std::mem::take(&mut self.body);
             runtime.spawn(async move {
-                let discard =
-                    async { while let Ok(Some(Ok(_))) = timeout(SILENCE, rest.frame()).await {} };
-                timeout(LONGEST, discard).await
+                let discard = async {
+                    while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, rest.frame()).await {}
+                };
+                timeout(TOTAL_TIMEOUT, discard).await
             });
         }
     }
@@ -70,7 +72,7 @@ impl HttpBody for DrainingBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        self.is_coming = !matches!(frame, Poll::Ready(None | Some(Err(_))));
+        self.is_sending = !matches!(frame, Poll::Ready(None | Some(Err(_))));
         frame
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use axum::http::HeaderMap;
 use bytes::Bytes;
-pub(crate) use drain::drained;
+pub(crate) use drain::drain_on_drop;
 use http_body_util::BodyExt;
 use prism_api::Route;
 use prism_types::Reason;
@@ -43,18 +43,18 @@ pub(crate) async fn read(
     headers: &HeaderMap,
     body: Body,
 ) -> ApiResult<(Bytes, MemoryPermit)> {
-    decode::refuse_pieces(route, headers)?;
+    decode::reject_partial_upload(route, headers)?;
     if body.is_end_stream() {
         return Ok(Default::default());
     }
-    let encoding = decode::BodyEncoding::of(route, headers)?;
+    let encoding = decode::BodyEncoding::from_headers(route, headers)?;
     let upload = Upload {
         app,
         route,
         body,
         size: 0,
     };
-    encoding.undo(app, upload.read_all().await?).await
+    encoding.decode(app, upload.read_all().await?).await
 }
 
 struct Upload<'a> {

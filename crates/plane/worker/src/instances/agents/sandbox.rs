@@ -107,7 +107,7 @@ impl RunSandbox for AgentSandbox {
     fn secret_patterns(&self) -> Vec<Vec<u8>> {
         let redactor = self
             .worker()
-            .map(|shared| Redactor::of_owner(&shared.config, self.id.0));
+            .map(|shared| Redactor::for_owner(&shared.config, self.id.0));
         redactor.unwrap_or_default().0.patterns()
     }
 
@@ -136,7 +136,8 @@ impl RunSandbox for AgentSandbox {
     fn kill_command(&self, exec: String) -> BoxFuture<'_, ()> {
         let spec = self.spec.clone();
         Box::pin(async move {
-            let _repeated_until_it_exits = self
+            // The caller repeats the kill until the command exits.
+            let _ = self
                 .on_thread(move |shared, id| {
                     if let Ok(facet) = shared.drivers.exec(&spec) {
                         let _may_have_exited = facet.signal(id, &exec, commands::SIGKILL);
@@ -148,7 +149,8 @@ impl RunSandbox for AgentSandbox {
 
     fn release_command(&self, exec: String) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let _else_removed_with_the_run = self
+            // On failure, the command is removed with the run.
+            let _ = self
                 .on_thread(move |shared, id| commands::release(shared, id, &exec))
                 .await;
         })

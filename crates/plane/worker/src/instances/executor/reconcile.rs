@@ -115,7 +115,7 @@ impl InstanceExecutor {
                 && let Some(run) = runs.remove(id)
             {
                 let driver = self.shared.drivers.all()[index].driver.clone();
-                prism_spawn::task(operations::end_orphan(driver, *id, run));
+                prism_spawn::task(operations::stop_orphan(driver, *id, run));
             }
             self.execute(effect);
         }

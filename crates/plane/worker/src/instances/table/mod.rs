@@ -38,7 +38,7 @@ enum JournalRecord {
 #[derive(Debug)]
 struct TableEntry {
     record: SavedInstance,
-    output: old_output::OldOutput,
+    output: old_output::RetainedOutput,
     execs: BTreeMap<String, watch::Sender<ExecRecord>>,
 }
 
@@ -71,7 +71,7 @@ impl TableState {
         }
         let entry = TableEntry {
             record,
-            output: old_output::OldOutput::default(),
+            output: old_output::RetainedOutput::default(),
             execs: BTreeMap::new(),
         };
         self.instances.insert(entry.record.id, entry);

@@ -8,29 +8,29 @@ use prism_types::{InstanceId, TimeMs};
 
 use super::{ExecRecord, InstanceTable};
 
-/// Bytes of their output, in streams of full length; and how many of them are remembered.
+/// Budget for retained output, as a multiple of the per-stream limit.
 const STREAMS_MAX: u64 = 4;
 const COMMANDS_MAX: usize = 10_000;
-/// Output up to this size goes last: a few lines are not lost because another command printed a lot.
-const SMALL: u64 = 64 << 10;
-/// So long a reader that has not got all yet counts after it was last heard of.
-const READER_COUNTS: Duration = Duration::from_secs(30);
+/// Output up to this size is evicted last, so that a noisy command does not displace short outputs.
+const SMALL_OUTPUT_BYTES: u64 = 64 << 10;
+/// How long an unfinished reader protects an output after its last read.
+const READER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// When a command ended, and its id.
 type Key = (TimeMs, String);
 
 #[derive(Debug, Default)]
-pub(super) struct OldOutput {
-    /// Bytes of the two streams of each.
-    over: BTreeMap<Key, [u64; 2]>,
+pub(super) struct RetainedOutput {
+    /// The stdout and stderr sizes of each finished command, in bytes.
+    finished: BTreeMap<Key, [u64; 2]>,
     readers: BTreeMap<(String, Stream), Instant>,
 }
 
-impl OldOutput {
+impl RetainedOutput {
     pub(super) fn add(&mut self, exec: &ExecRecord) {
         if let Some(report) = &exec.report {
             let key = (report.started.after(report.wall), exec.request.id.clone());
-            self.over
+            self.finished
                 .insert(key, [report.stdout_bytes, report.stderr_bytes]);
         }
     }
@@ -41,12 +41,12 @@ impl InstanceTable {
     pub(crate) fn forget_exec(&self, id: InstanceId, exec: &str) {
         if let Some(entry) = self.lock().instances.get_mut(&id) {
             entry.execs.remove(exec);
-            entry.output.over.retain(|(_, other), _| other != exec);
+            entry.output.finished.retain(|(_, other), _| other != exec);
         }
     }
 
-    /// Somebody reads a stream of a command, or has come to its end.
-    pub(crate) fn reads(&self, id: InstanceId, reader: (String, Stream), ended: bool) {
+    /// Records that a client is reading a command's stream, or has reached its end.
+    pub(crate) fn record_read(&self, id: InstanceId, reader: (String, Stream), ended: bool) {
         if let Some(sandbox) = self.lock().instances.get_mut(&id) {
             match ended {
                 true => sandbox.output.readers.remove(&reader),
@@ -55,32 +55,33 @@ impl InstanceTable {
         }
     }
 
-    /// The commands whose output is to be removed now, where a stream keeps `each` bytes. Never the last one.
-    pub(crate) fn surplus(&self, id: InstanceId, each: u64) -> Vec<String> {
-        let mut held = self.lock();
-        let Some(sandbox) = held.instances.get_mut(&id) else {
+    /// Returns the commands whose output should be removed, given that a stream retains
+    /// `stream_max` bytes. Never includes the latest command.
+    pub(crate) fn surplus(&self, id: InstanceId, stream_max: u64) -> Vec<String> {
+        let mut table = self.lock();
+        let Some(sandbox) = table.instances.get_mut(&id) else {
             return Vec::new();
         };
-        let OldOutput { over, readers } = &mut sandbox.output;
-        readers.retain(|_, heard| heard.elapsed() < READER_COUNTS);
+        let RetainedOutput { finished, readers } = &mut sandbox.output;
+        readers.retain(|_, last_read| last_read.elapsed() < READER_TIMEOUT);
         let mut surplus = Vec::new();
-        while over.len() > COMMANDS_MAX
-            && let Some(((_, exec), _)) = over.pop_first()
+        while finished.len() > COMMANDS_MAX
+            && let Some(((_, exec), _)) = finished.pop_first()
         {
             sandbox.execs.remove(&exec);
             surplus.push(exec);
         }
-        let size = |streams: &[u64; 2]| streams[0].min(each) + streams[1].min(each);
+        let size = |streams: &[u64; 2]| streams[0].min(stream_max) + streams[1].min(stream_max);
         let (mut sum, older) = (
-            over.values().map(size).sum::<u64>(),
-            over.len().saturating_sub(1),
+            finished.values().map(size).sum::<u64>(),
+            finished.len().saturating_sub(1),
         );
-        for above in [SMALL, 0] {
-            for ((_, exec), streams) in over.iter_mut().take(older) {
-                if sum <= STREAMS_MAX * each {
+        for threshold in [SMALL_OUTPUT_BYTES, 0] {
+            for ((_, exec), streams) in finished.iter_mut().take(older) {
+                if sum <= STREAMS_MAX * stream_max {
                     return surplus;
                 }
-                if size(streams) > above && !readers.keys().any(|(read, _)| read == exec) {
+                if size(streams) > threshold && !readers.keys().any(|(read, _)| read == exec) {
                     sum -= size(&std::mem::take(streams));
                     surplus.push(exec.clone());
                 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use prism_fs::entries;
 
-use super::DRIVER;
+use super::DRIVER_DIR;
 use super::cdi::{self, CdiMount};
 
 /// Vendor-neutral loaders such as `libGL` come from the image.
@@ -54,7 +54,7 @@ pub fn find(root: &Path) -> DriverFiles {
 }
 
 fn in_driver(dir: &str, name: &str) -> PathBuf {
-    Path::new(DRIVER).join(dir).join(name)
+    Path::new(DRIVER_DIR).join(dir).join(name)
 }
 
 /// `cuda` for `libcuda.so.1`.

@@ -11,11 +11,11 @@ const AMD_VENDOR: &str = "0x1002";
 pub(crate) struct Gpu {
     pub file: PathBuf,
     pub is_nvidia: bool,
-    /// What selects it among all of the machine: a UUID, or its number.
+    /// Identifies the GPU on this host: a UUID, or its index.
     pub id: String,
 }
 
-fn numbered(dir: &str, prefix: &str) -> Vec<(u32, PathBuf)> {
+fn numbered_devices(dir: &str, prefix: &str) -> Vec<(u32, PathBuf)> {
     let mut all: Vec<_> = entries(Path::new(dir))
         .filter_map(|(name, path)| Some((name.strip_prefix(prefix)?.parse().ok()?, path)))
         .collect();
@@ -23,18 +23,20 @@ fn numbered(dir: &str, prefix: &str) -> Vec<(u32, PathBuf)> {
     all
 }
 
-/// In the order of their buses, as `nvidia-smi` has them; that of the files may be another.
+/// Lists NVIDIA device files and UUIDs in PCI bus order, like `nvidia-smi`. The minor numbers may
+/// be in a different order.
 fn nvidia() -> Vec<(PathBuf, Option<String>)> {
-    let told: Vec<(String, String)> = entries(Path::new("/proc/driver/nvidia/gpus"))
+    let gpu_info: Vec<(String, String)> = entries(Path::new("/proc/driver/nvidia/gpus"))
         .filter_map(|(bus, dir)| Some((bus, fs::read_to_string(dir.join("information")).ok()?)))
         .collect();
-    if !told.is_empty() && !Path::new("/dev/nvidia-uvm").exists() {
-        // After a boot CUDA's first user makes the files, which it cannot in a sandbox.
-        let minors = (0..told.len())
+    if !gpu_info.is_empty() && !Path::new("/dev/nvidia-uvm").exists() {
+        // After a boot, the first CUDA program creates the device files, but it cannot do so in a sandbox.
+        let minors = (0..gpu_info.len())
             .map(|minor| format!("-c={minor}"))
             .chain(["-c=255".to_owned()]);
         for arguments in [minors.collect(), vec!["-u".to_owned(), "-c=0".to_owned()]] {
-            let _then_cuda_says_so = std::process::Command::new("nvidia-modprobe")
+            // On failure, CUDA reports the missing devices.
+            let _ = std::process::Command::new("nvidia-modprobe")
                 .args(arguments)
                 .output();
         }
@@ -47,19 +49,20 @@ fn nvidia() -> Vec<(PathBuf, Option<String>)> {
                 .to_owned(),
         )
     };
-    let about = |minor: u32| {
-        told.iter()
+    let info_for = |minor: u32| {
+        gpu_info
+            .iter()
             .find(|(_, text)| field(text, "Device Minor:") == Some(minor.to_string()))
     };
-    let mut files = numbered("/dev", "nvidia");
-    files.retain(|(minor, _)| told.is_empty() || about(*minor).is_some());
-    files.sort_by_key(|(minor, _)| about(*minor));
+    let mut files = numbered_devices("/dev", "nvidia");
+    files.retain(|(minor, _)| gpu_info.is_empty() || info_for(*minor).is_some());
+    files.sort_by_key(|(minor, _)| info_for(*minor));
     files
         .into_iter()
         .map(|(minor, file)| {
             (
                 file,
-                about(minor)
+                info_for(minor)
                     .and_then(|(_, text)| field(text, "GPU UUID:"))
                     .filter(|id| !id.contains('?')),
             )
@@ -72,14 +75,15 @@ fn amd() -> Vec<(PathBuf, Option<String>)> {
         fs::read_to_string(format!("/sys/class/drm/renderD{minor}/device/vendor"))
             .is_ok_and(|vendor| vendor.trim() == AMD_VENDOR)
     };
-    numbered("/dev/dri", "renderD")
+    numbered_devices("/dev/dri", "renderD")
         .into_iter()
         .filter(|(minor, _)| Path::new("/dev/kfd").exists() && is_amd(minor))
         .map(|(_, file)| (file, None))
         .collect()
 }
 
-/// Those that this process may use. AMD's count only without NVIDIA's, beside which they mostly are a processor's own graphics.
+/// Returns the GPUs that this process may use. AMD GPUs are ignored next to NVIDIA ones, where they
+/// are usually integrated graphics.
 pub(crate) fn find() -> Vec<Gpu> {
     let (all, is_nvidia) = Some(nvidia())
         .filter(|all| !all.is_empty())
@@ -92,12 +96,12 @@ pub(crate) fn find() -> Vec<Gpu> {
     let visible = variables.iter().find_map(|name| std::env::var(name).ok());
     let gpu = |(number, (file, id)): (usize, (PathBuf, Option<String>))| {
         let id = id.unwrap_or_else(|| number.to_string());
-        let names = |word: &str| {
+        let selects = |word: &str| {
             word.parse() == Ok(number) || word.starts_with("GPU-") && id.starts_with(word)
         };
         visible
             .as_ref()
-            .is_none_or(|list| list.split(',').map(str::trim).any(names))
+            .is_none_or(|list| list.split(',').map(str::trim).any(selects))
             .then_some(Gpu {
                 file,
                 is_nvidia,

@@ -21,17 +21,17 @@ use super::StagedInputs;
 use crate::Config;
 
 /// Where NVIDIA's own images look for the driver.
-pub const DRIVER: &str = "/usr/local/nvidia";
-/// The search paths that get a subdirectory of [`DRIVER`].
+pub const DRIVER_DIR: &str = "/usr/local/nvidia";
+/// The search paths that get a subdirectory of [`DRIVER_DIR`].
 const SEARCH_PATHS: [(&str, &str); 2] = [("LD_LIBRARY_PATH", "lib64"), ("PATH", "bin")];
 
 #[derive(Serialize, Deserialize)]
 struct GpuClaim {
     files: Vec<PathBuf>,
-    /// Of each, in thousandths.
+    /// The share of each GPU, in thousandths.
     share: u32,
     is_of_sandbox: bool,
-    /// The directory of its node, which that has locked while it lives.
+    /// The data directory of the claiming node, which holds a lock on it while running.
     node: PathBuf,
 }
 
@@ -40,12 +40,12 @@ pub(crate) struct Gpus {
     dir: PathBuf,
     node: PathBuf,
     may_have_runs: fn(&Path) -> bool,
-    _alive: Option<File>,
+    _node_lock: Option<File>,
 }
 
 impl Gpus {
     pub(crate) fn open(config: &Config) -> Self {
-        let alive = File::open(&config.data_dir)
+        let node_lock = File::open(&config.data_dir)
             .ok()
             .filter(|dir| dir.lock_shared().is_ok());
         let mut all = find();
@@ -61,12 +61,12 @@ impl Gpus {
             .into(),
             node: config.data_dir.clone(),
             may_have_runs: config.may_have_runs,
-            _alive: alive,
+            _node_lock: node_lock,
         }
     }
 
     fn claims(&self) -> impl Iterator<Item = (String, GpuClaim)> {
-        let is_own = !self.all.is_empty() && super::secrets::make_own(&self.dir).is_ok();
+        let is_own = !self.all.is_empty() && super::secrets::ensure_private_dir(&self.dir).is_ok();
         entries(&self.dir)
             .filter(move |_| is_own)
             .filter_map(|(run, path)| {
@@ -74,38 +74,38 @@ impl Gpus {
             })
     }
 
-    /// Gives up the claims of this node's runs that do not live.
-    pub(crate) fn keep_only(&self, lives: impl Fn(&str) -> bool) {
-        for (run, _) in self
-            .claims()
-            .filter(|(run, claim)| claim.node == self.node && !lives(run) || !claim.node.exists())
-        {
-            let _gone_already = fs::remove_file(self.dir.join(run));
+    /// Removes the claims of this node's finished runs, and of nodes whose directory is gone.
+    pub(crate) fn retain_claims(&self, is_active: impl Fn(&str) -> bool) {
+        for (run, _) in self.claims().filter(|(run, claim)| {
+            claim.node == self.node && !is_active(run) || !claim.node.exists()
+        }) {
+            let _ = fs::remove_file(self.dir.join(run));
         }
     }
 
     pub(crate) fn release(&self, run: &RunId) {
         if !self.all.is_empty() {
-            let _mostly_none = fs::remove_file(self.dir.join(run.as_str()));
+            // Most runs have no claim.
+            let _ = fs::remove_file(self.dir.join(run.as_str()));
         }
     }
 
     fn live_claims(&self) -> Vec<GpuClaim> {
-        let lives = |claim: &GpuClaim| {
+        let is_active = |claim: &GpuClaim| {
             claim.node == self.node
                 || File::open(&claim.node).is_ok_and(|dir| dir.try_lock().is_err())
                 || (self.may_have_runs)(&claim.node)
         };
         self.claims()
             .map(|(_, claim)| claim)
-            .filter(lives)
+            .filter(is_active)
             .collect()
     }
 
-    /// Those that would be given now. A share goes to the fullest that has room, so that others stay whole.
-    pub(crate) fn free_for(&self, wanted: MilliGpu) -> Option<Vec<&Gpu>> {
+    /// Selects GPUs for a request. A fraction goes to the fullest GPU that fits, so that others stay whole.
+    pub(crate) fn select(&self, wanted: MilliGpu) -> Option<Vec<&Gpu>> {
         let claims = self.live_claims();
-        let taken = |gpu: &Gpu| {
+        let used = |gpu: &Gpu| {
             claims
                 .iter()
                 .filter(|claim| claim.files.contains(&gpu.file))
@@ -115,19 +115,19 @@ impl Gpus {
         let mut free: Vec<&Gpu> = self
             .all
             .iter()
-            .filter(|gpu| taken(gpu) + wanted.min(MilliGpu::ONE).0 <= MilliGpu::ONE.0)
+            .filter(|gpu| used(gpu) + wanted.min(MilliGpu::ONE).0 <= MilliGpu::ONE.0)
             .collect();
-        free.sort_by_key(|gpu| std::cmp::Reverse(taken(gpu)));
+        free.sort_by_key(|gpu| std::cmp::Reverse(used(gpu)));
         free.get(..wanted.0.div_ceil(MilliGpu::ONE.0) as usize)
             .map(<[_]>::to_vec)
     }
 
-    /// What one run could get once this node's tasks have ended, if the leader would give it more: that adds shares up, and knows of no
-    /// other node's claims.
-    pub(crate) fn largest_piece(&self) -> Option<MilliGpu> {
+    /// Returns the most that one run could get after this node's tasks finish, if that is less than
+    /// the leader assumes. The leader sums fractions and does not see other nodes' claims.
+    pub(crate) fn largest_allocation(&self) -> Option<MilliGpu> {
         let claims = self.live_claims();
         let free = |with_others: bool| {
-            let lasting = claims.iter().filter(move |claim| {
+            let long_lived = claims.iter().filter(move |claim| {
                 if claim.node == self.node {
                     claim.is_of_sandbox
                 } else {
@@ -136,7 +136,7 @@ impl Gpus {
             });
             self.all.iter().map(move |gpu| {
                 MilliGpu::ONE.0.saturating_sub(
-                    lasting
+                    long_lived
                         .clone()
                         .filter(|claim| claim.files.contains(&gpu.file))
                         .map(|claim| claim.share)
@@ -144,15 +144,15 @@ impl Gpus {
                 )
             })
         };
-        let piece = free(true)
+        let largest = free(true)
             .filter(|free| *free == MilliGpu::ONE.0)
             .sum::<u32>()
             .max(free(true).max()?);
-        (piece < free(false).sum()).then_some(MilliGpu(piece))
+        (largest < free(false).sum()).then_some(MilliGpu(largest))
     }
 
-    /// Gives a launch its GPUs; false while there are none to give.
-    pub(crate) fn give(&self, wanted: MilliGpu, launch: &mut Launch) -> io::Result<bool> {
+    /// Reserves GPUs for a launch. Returns false if too few are free.
+    pub(crate) fn assign(&self, wanted: MilliGpu, launch: &mut Launch) -> io::Result<bool> {
         if wanted.is_none() {
             return Ok(true);
         }
@@ -162,12 +162,12 @@ impl Gpus {
         };
         staged.add_to(launch);
         if let Some(program) = &mut launch.program {
-            self.variables(&launch.id, (launch.isolation, has_image), &mut program.env);
+            self.set_variables(&launch.id, (launch.isolation, has_image), &mut program.env);
         }
         Ok(true)
     }
 
-    /// Reserves an instance's GPUs under the released name of its claim.
+    /// Reserves an instance's GPUs, under the claim name that earlier releases use.
     pub(crate) fn reserve_instance(
         &self,
         id: InstanceId,
@@ -198,7 +198,7 @@ impl Gpus {
         if !spec.resources.gpu.is_none() {
             let has_image = *spec.image() != ImageRef::Host || spec.resolved.image.is_some();
             let mut added = Env::default();
-            self.variables(
+            self.set_variables(
                 &RunId::sandbox(id),
                 (Isolation::Sandboxed, has_image),
                 &mut added,
@@ -220,20 +220,20 @@ impl Gpus {
         wanted: MilliGpu,
         has_image: bool,
     ) -> io::Result<Option<StagedInputs>> {
-        super::secrets::make_own(&self.dir)?;
+        super::secrets::ensure_private_dir(&self.dir)?;
         let lock = File::open(&self.dir)?;
         lock.lock()?;
-        let Some(given) = self.free_for(wanted) else {
+        let Some(assigned) = self.select(wanted) else {
             return Ok(None);
         };
         let claim = GpuClaim {
-            files: given.iter().map(|gpu| gpu.file.clone()).collect(),
+            files: assigned.iter().map(|gpu| gpu.file.clone()).collect(),
             share: wanted.min(MilliGpu::ONE).0,
             is_of_sandbox: run.as_task().is_none(),
             node: self.node.clone(),
         };
         fs::write(self.dir.join(run.as_str()), serde_json::to_vec(&claim)?)?;
-        let (is_nvidia, mut staged) = (given[0].is_nvidia, StagedInputs::default());
+        let (is_nvidia, mut staged) = (assigned[0].is_nvidia, StagedInputs::default());
         let common: &[&str] = if is_nvidia {
             &["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"]
         } else {
@@ -250,14 +250,14 @@ impl Gpus {
         );
         if is_nvidia && has_image {
             for (at, path) in driver_files::find(Path::new("/")) {
-                staged.show(path, at, true);
+                staged.mount(path, at, true);
             }
         }
         Ok(Some(staged))
     }
 
-    /// Tells a run of the GPUs that it has.
-    pub(crate) fn variables(
+    /// Sets the environment variables that select a run's GPUs.
+    pub(crate) fn set_variables(
         &self,
         run: &RunId,
         (isolation, has_image): (Isolation, bool),
@@ -266,36 +266,36 @@ impl Gpus {
         let Some((_, claim)) = self.claims().find(|(id, _)| id == run.as_str()) else {
             return;
         };
-        let given: Vec<&Gpu> = self
+        let assigned: Vec<&Gpu> = self
             .all
             .iter()
             .filter(|gpu| claim.files.contains(&gpu.file))
             .collect();
-        let on_machine = Vec::from_iter(given.iter().map(|gpu| gpu.id.clone())).join(",");
-        // In a sandbox the drivers count those whose files are there.
-        let counted = Vec::from_iter((0..given.len()).map(|n| n.to_string())).join(",");
-        let seen = if !isolation.is_isolated() {
-            &on_machine
+        let host_ids = Vec::from_iter(assigned.iter().map(|gpu| gpu.id.clone())).join(",");
+        // In a sandbox, drivers number only the GPUs whose device files are visible.
+        let indexes = Vec::from_iter((0..assigned.len()).map(|n| n.to_string())).join(",");
+        let visible = if !isolation.is_isolated() {
+            &host_ids
         } else {
-            &counted
+            &indexes
         };
-        env.set("PRISM_GPUS", &on_machine);
-        if given.iter().all(|gpu| !gpu.is_nvidia) {
+        env.set("PRISM_GPUS", &host_ids);
+        if assigned.iter().all(|gpu| !gpu.is_nvidia) {
             return env.extend([
-                ("ROCR_VISIBLE_DEVICES", seen),
-                ("HIP_VISIBLE_DEVICES", &counted),
+                ("ROCR_VISIBLE_DEVICES", visible),
+                ("HIP_VISIBLE_DEVICES", &indexes),
             ]);
         }
         env.extend([
-            ("CUDA_VISIBLE_DEVICES", seen.as_str()),
-            ("NVIDIA_VISIBLE_DEVICES", &on_machine),
+            ("CUDA_VISIBLE_DEVICES", visible.as_str()),
+            ("NVIDIA_VISIBLE_DEVICES", &host_ids),
             ("CUDA_DEVICE_ORDER", "PCI_BUS_ID"),
         ]);
         for (name, dir) in SEARCH_PATHS.into_iter().filter(|_| has_image) {
             let before = env
                 .get(name)
                 .map_or(String::new(), |before| format!("{before}:"));
-            env.set(name, format!("{before}{DRIVER}/{dir}"));
+            env.set(name, format!("{before}{DRIVER_DIR}/{dir}"));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use prism_api::agent::{AgentState, AgentView, ApprovalView};
 
-use crate::output::exact_numbers::unmarked;
+use crate::output::exact_numbers::restore_numbers;
 use crate::output::text::{escape, fit, quoted};
 
 const DETAILS_COLUMNS: usize = 2_000;
@@ -101,7 +101,7 @@ pub(super) fn approval(request: &ApprovalView) -> String {
     if let Some(details) = &request.details {
         lines.push(format!(
             "  details: {}",
-            fit(&unmarked(details.as_str()), DETAILS_COLUMNS)
+            fit(&restore_numbers(details.as_str()), DETAILS_COLUMNS)
         ));
     }
     let approve = command_in("approve", &request.agent, &request.namespace);

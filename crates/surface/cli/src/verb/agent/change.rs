@@ -88,7 +88,7 @@ impl AgentNames {
             let (agent, answer) = server.fetch(route.clone().at(name)).await?;
             show::confirm(&answer, &advice::status(&agent), out)
         };
-        bulk::each(&self.agents, (done, LIST), out, one).await
+        bulk::for_each_name(&self.agents, (done, LIST), out, one).await
     }
 }
 
@@ -143,5 +143,5 @@ pub(super) async fn remove(
         out.note(&format!("removed agent {name}"));
         Ok(())
     };
-    bulk::each(&args.names.agents, ("removed", LIST), out, one).await
+    bulk::for_each_name(&args.names.agents, ("removed", LIST), out, one).await
 }

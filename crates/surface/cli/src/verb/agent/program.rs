@@ -110,7 +110,7 @@ impl ProgramArgs {
         let mut flags = self.flag_fields()?;
         let target = self.target.to_string_lossy();
         if self.command.is_empty() && self.image.is_none() {
-            if Script::at(&self.target).is_some() {
+            if Script::detect(&self.target).is_some() {
                 return Err(
                     Failure::usage(format!("{target} is a program, not an agent file")).next(
                         format!(
@@ -192,7 +192,7 @@ impl ProgramArgs {
             let path = std::path::absolute(file).unwrap_or_default();
             self.project.is_some()
                 || provided.iter().any(|parent| path.starts_with(parent))
-                || missing_files::environment_of(Path::new("."), file).is_some()
+                || missing_files::enclosing_venv(Path::new("."), file).is_some()
         };
         let named = mentioned_files(&self.command)
             .into_iter()

@@ -111,7 +111,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
             [
                 probe_capabilities(&dir),
                 network::checks(),
-                service::troubles(),
+                service::failed_checks(),
             ]
             .concat(),
             guests::checks(),
@@ -149,7 +149,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     if dirs::state().is_some_and(|state| dirs::is_temporary(&state)) {
         out.note(&dirs::why_temporary());
     }
-    for note in crate::ulimits::told().into_iter().chain(file_error) {
+    for note in crate::ulimits::describe().into_iter().chain(file_error) {
         out.note(&note);
     }
     Ok(if missing { Exit::Failure } else { Exit::Ok })

@@ -5,30 +5,31 @@ use std::process::{Command, Stdio};
 
 use prism_runtime::Capability;
 
-/// One for each of the two services that fails or is not ready. One that somebody stopped is no trouble.
-pub fn troubles() -> Vec<Capability> {
+/// Returns a failed check for each service that has failed or is not ready. A deliberately stopped service is fine.
+pub fn failed_checks() -> Vec<Capability> {
     if !Path::new("/run/systemd/system").exists() {
         return Vec::new();
     }
-    let mut all = vec![trouble("service", "")];
+    let mut all = vec![check_service("service", "")];
     if !rustix::process::geteuid().is_root() {
-        all.extend([trouble("own-service", " --user"), lacking_groups()]);
+        all.extend([check_service("own-service", " --user"), check_groups()]);
     }
     all.into_iter().flatten().collect()
 }
 
-/// The command that starts the service of an address, if somebody has stopped that.
+/// Returns the command that starts the service for `address`, if it is stopped.
 pub fn start_if_stopped(address: &str) -> Option<&'static str> {
-    let scope = crate::server_hints::service_at(address)?;
-    let shown = output(&format!(
+    let scope = crate::server_hints::service_scope(address)?;
+    let properties = output(&format!(
         "systemctl{scope} show prismd.service --property=ActiveState"
     ));
-    (shown.trim() == "ActiveState=inactive")
-        .then(|| crate::server_hints::how_to_start("", !scope.is_empty()))
+    (properties.trim() == "ActiveState=inactive")
+        .then(|| crate::server_hints::start_command("", !scope.is_empty()))
 }
 
-/// An account's systemd keeps the groups of the login that started it, and gives them to its server.
-fn lacking_groups() -> Option<Capability> {
+/// Checks whether the user's server lacks groups. It inherits them from the user manager, which
+/// keeps those of the login that started it.
+fn check_groups() -> Option<Capability> {
     let server = output("systemctl --user show prismd.service --property=MainPID --value");
     let groups_of = |process: &str| {
         let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
@@ -41,12 +42,12 @@ fn lacking_groups() -> Option<Capability> {
                 .collect::<Vec<_>>(),
         )
     };
-    let (has, mut lacks) = (groups_of(server.trim())?, groups_of("self")?);
-    // What a login alone is given, as by pam_group, no restart brings.
+    let (server_groups, mut missing) = (groups_of(server.trim())?, groups_of("self")?);
+    // Ignore groups granted only at login, as by pam_group, because a restart would not add them.
     let id = rustix::process::geteuid().as_raw();
-    let of_account = output(&format!("id -G {}", output("id -un").trim()));
-    lacks.retain(|group| {
-        !has.contains(group) && of_account.split_whitespace().any(|own| own == group)
+    let account_groups = output(&format!("id -G {}", output("id -un").trim()));
+    missing.retain(|group| {
+        !server_groups.contains(group) && account_groups.split_whitespace().any(|own| own == group)
     });
     let name = |group: &String| {
         let entry = output(&format!("getent group {group}"));
@@ -54,12 +55,12 @@ fn lacking_groups() -> Option<Capability> {
             .split_once(':')
             .map_or(group.clone(), |(name, _)| name.to_owned())
     };
-    let names: Vec<String> = lacks.iter().map(name).collect();
+    let names: Vec<String> = missing.iter().map(name).collect();
     let found = format!(
         "this account's server is not in the groups {}",
         names.join(", ")
     );
-    (!lacks.is_empty()).then(|| Capability {
+    (!missing.is_empty()).then(|| Capability {
         name: "own-service-groups".to_owned(),
         works: false,
         lost: format!(
@@ -70,18 +71,18 @@ fn lacking_groups() -> Option<Capability> {
     })
 }
 
-fn trouble(name: &str, scope: &str) -> Option<Capability> {
-    let shown = output(&format!(
+fn check_service(name: &str, scope: &str) -> Option<Capability> {
+    let properties = output(&format!(
         "systemctl{scope} show prismd.service --property=ActiveState,SubState,NRestarts,Requires,Result,InvocationID,StatusText"
     ));
-    let value = |key| shown.lines().find_map(|line| line.strip_prefix(key));
+    let value = |key| properties.lines().find_map(|line| line.strip_prefix(key));
     let (found, is_starting) = match (value("ActiveState=")?, value("NRestarts=")) {
         ("failed", _) => ("has failed", false),
         ("activating", Some("0")) if value("SubState=") != Some("auto-restart") => {
             ("is not ready", true)
         }
         ("activating", _) => ("keeps failing and restarting", false),
-        ("inactive", _) if scope.is_empty() => return without_disk(name, value("Requires=")?),
+        ("inactive", _) if scope.is_empty() => return check_data_mount(name, value("Requires=")?),
         _ => return None,
     };
     let since = match (is_starting, value("InvocationID=")) {
@@ -93,33 +94,35 @@ fn trouble(name: &str, scope: &str) -> Option<Capability> {
     ));
     // An error's further lines are indented.
     let last = journal.lines().rfind(|line| !line.starts_with(' '));
-    let is_unread = last.is_none();
+    let journal_empty = last.is_none();
     let last = value("StatusText=")
         .filter(|text| !text.is_empty())
         .or(last);
-    let said = match value("Result=") {
-        // Its last words are of an earlier start then.
-        Some(how @ ("oom-kill" | "signal" | "core-dump")) => format!("; it was killed ({how})"),
+    let detail = match value("Result=") {
+        // The last log message would be from an earlier start.
+        Some(result @ ("oom-kill" | "signal" | "core-dump")) => {
+            format!("; it was killed ({result})")
+        }
         _ => last.map_or_else(String::new, |line| format!("; last message: {line}")),
     };
     let journal = match (scope, rustix::process::geteuid().as_raw()) {
         (_, 0) => "journalctl -u prismd".to_owned(),
         ("", _) => "sudo journalctl -u prismd".to_owned(),
-        // Only an account of a person has a journal of its own, and only where journals are on disk.
-        (_, id) if is_unread => format!("sudo journalctl -t prismd _UID={id}"),
+        // Only regular users have their own journal, and only if journals are persistent.
+        (_, id) if journal_empty => format!("sudo journalctl -t prismd _UID={id}"),
         _ => "journalctl --user -u prismd".to_owned(),
     };
     Some(Capability {
         name: name.to_owned(),
         works: false,
         found: format!("prismd.service {found}"),
-        lost: format!("prismd.service {found}{said}; see: {journal}"),
+        lost: format!("prismd.service {found}{detail}; see: {journal}"),
         required: false,
     })
 }
 
-/// A service that was not started because a disk of its data is missing looks like one that somebody stopped.
-fn without_disk(name: &str, requires: &str) -> Option<Capability> {
+/// Checks for a missing data mount, which makes the service look deliberately stopped.
+fn check_data_mount(name: &str, requires: &str) -> Option<Capability> {
     let mut mounts = requires.split(' ').filter(|unit| unit.ends_with(".mount"));
     let is_missing = |unit: &&str| {
         let state = output(&format!("systemctl is-active -- {unit}"));
@@ -137,10 +140,10 @@ fn without_disk(name: &str, requires: &str) -> Option<Capability> {
     })
 }
 
-/// What a command prints within a few seconds: systemd may hang where it is asked.
+/// Runs a command and returns its stdout. Uses a timeout, because systemd queries can hang.
 fn output(line: &str) -> String {
     let mut command = Command::new("timeout");
     command.arg("10").args(line.split(' ')).stdin(Stdio::null());
-    let said = command.output().map(|ended| ended.stdout);
-    String::from_utf8_lossy(&said.unwrap_or_default()).into_owned()
+    let stdout = command.output().map(|result| result.stdout);
+    String::from_utf8_lossy(&stdout.unwrap_or_default()).into_owned()
 }

@@ -49,7 +49,8 @@ pub async fn cancel(args: &CancelArgs, server: &Server, out: &CliOutput) -> Resu
     let mut jobs = oldest_first(&args.jobs, server).await;
     jobs.reverse();
     let all = async {
-        let result = bulk::each(&jobs, ("cancelled", "prismctl job ls"), out, cancel).await;
+        let result =
+            bulk::for_each_name(&jobs, ("cancelled", "prismctl job ls"), out, cancel).await;
         if let Some(group) = &args.group {
             let jobs = jobs_in_group(group, server, true).await?;
             cancel_all(&jobs, &format!("the group {group}"), server, out).await?;
@@ -113,7 +114,7 @@ pub(super) async fn cancel_local(args: &CancelArgs, out: &CliOutput) -> CliResul
         }
     }
     if let Some(group) = &args.group {
-        found.extend(local_runs::of_group(group, out).await?);
+        found.extend(local_runs::group_jobs(group, out).await?);
     }
     found.retain(|job| !job.status.is_final());
     named.sort_by_cached_key(|job| std::cmp::Reverse(local_runs::job(job).ok().map(|job| job.id)));
@@ -125,11 +126,11 @@ pub(super) async fn cancel_local(args: &CancelArgs, out: &CliOutput) -> CliResul
         let work =
             async |server: &Server| cancel_one(job, args, server, out).await.map(|()| Exit::Ok);
         let name = job.rsplit_once('.').map_or(job, |(name, _task)| name);
-        local_runs::visit(name, RunAccess::End, out, work)
+        local_runs::visit(name, RunAccess::Cancel, out, work)
             .await
             .map(drop)
     };
-    bulk::each(&named, ("cancelled", "prismctl job ls"), out, cancel).await?;
+    bulk::for_each_name(&named, ("cancelled", "prismctl job ls"), out, cancel).await?;
     Ok(Exit::Ok)
 }
 

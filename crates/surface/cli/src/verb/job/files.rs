@@ -13,8 +13,8 @@ use crate::output::{CliOutput, Column, Table, human};
 use crate::project::Progress;
 use crate::server::Server;
 
-/// In a folder that was made for fetched files, which is then no part of a project.
-pub const MARK: &str = ".prism-outputs";
+/// Marker file in a download directory. It excludes the directory from project uploads.
+pub const MARKER_FILE: &str = ".prism-outputs";
 
 /// List or download the output files of tasks.
 #[derive(clap::Args, Debug)]
@@ -32,7 +32,7 @@ pub struct FilesArgs {
     best: bool,
 }
 
-/// Those of all tasks that are over, or of one.
+/// Lists the output files of one task, or of all finished tasks.
 pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<TaskFiles>, Failure> {
     let (mut all, mut cursor) = (Vec::new(), None);
     loop {
@@ -52,25 +52,25 @@ pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<Ta
     }
 }
 
-/// The question for one file.
-pub fn ask(id: &str, task: u32, file: &OutputFile) -> ApiRequest<()> {
+/// Builds the download request for one file.
+pub fn file_request(id: &str, task: u32, file: &OutputFile) -> ApiRequest<()> {
     routes::JobFile
         .at(id)
         .query("task", task)
         .query("path", &file.path)
 }
 
-/// Does it.
+/// Lists or downloads the selected files.
 ///
 /// # Errors
-/// What the server or the disk says; and when there are none.
+/// Fails on a server or disk error, or if no files match.
 pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResult {
     let job = server.call(routes::JobGet.at(&args.job)).await?;
     let (id, mut task, mut exit) = (job.id.to_string(), None, Exit::Ok);
     if let Some(text) = &args.task {
         task = Some(super::logs::index_of(server, &id, text).await?);
     }
-    let absent = |what: &str| {
+    let not_found = |what: &str| {
         Failure::internal(format!("{} has {what}", job.name))
             .with_reason(prism_types::Reason::NotFound, "")
             .next(format!("prismctl job results {id}"))
@@ -79,7 +79,7 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResul
         let sweep = server
             .call(routes::SweepGet.at(&id).query("summary", true))
             .await?;
-        task = Some(sweep.best.ok_or_else(|| absent("no best beam"))?.index);
+        task = Some(sweep.best.ok_or_else(|| not_found("no best beam"))?.index);
     }
     if !job.status.is_final() {
         out.note(&format!(
@@ -88,24 +88,25 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResul
         ));
     }
     let all = list(server, &id, task).await?;
-    let lacks = |of: &TaskFiles| {
-        of.problem
+    let problem_of = |entry: &TaskFiles| {
+        entry
+            .problem
             .clone()
-            .or_else(|| Some(format!("the task did not write {}", of.missing.first()?)))
+            .or_else(|| Some(format!("the task did not write {}", entry.missing.first()?)))
     };
     for (task, why) in all
         .iter()
-        .filter_map(|of| Some((of.task, lacks(of)?)))
+        .filter_map(|entry| Some((entry.task, problem_of(entry)?)))
         .take(5)
     {
         out.note(&format!("outputs of task {task}: {why}"));
     }
-    if all.iter().any(|of| of.problem.is_some()) {
+    if all.iter().any(|entry| entry.problem.is_some()) {
         exit = Exit::Partial;
     }
     let files: Vec<(u32, &OutputFile)> = all
         .iter()
-        .flat_map(|of| of.files.iter().map(|file| (of.task, file)))
+        .flat_map(|entry| entry.files.iter().map(|file| (entry.task, file)))
         .collect();
     if files.is_empty() && exit == Exit::Partial {
         return Err(Failure::internal(format!(
@@ -116,10 +117,10 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResul
         .next("prismctl node ls"));
     }
     if files.is_empty() && job.counts.failed == 0 {
-        return Err(absent("no matching output files"));
+        return Err(not_found("no matching output files"));
     }
     if files.is_empty() {
-        return Err(absent(
+        return Err(not_found(
             "no matching output files; to keep the files of failed tasks, set `outputs: {paths: […], on_failure: true}`",
         ));
     }
@@ -157,44 +158,48 @@ async fn fetch_all(
     let id = job.id.to_string();
     if prism_fs::entries(dir).next().is_none() {
         fs::create_dir_all(dir)
-            .and_then(|()| fs::write(dir.join(MARK), ""))
-            .map_err(unwritten(dir))?;
+            .and_then(|()| fs::write(dir.join(MARKER_FILE), ""))
+            .map_err(write_error(dir))?;
     }
-    let mut own = std::collections::BTreeSet::from([dir.join(MARK)]);
+    let mut downloaded = std::collections::BTreeSet::from([dir.join(MARKER_FILE)]);
     let (mut done, total, mut progress) = (
         0,
         files.iter().map(|(_, file)| file.size).sum(),
         Progress::new(),
     );
-    for (of, file) in files {
-        let top = if task.is_some() || job.counts.total == 1 {
+    for (index, file) in files {
+        let task_dir = if task.is_some() || job.counts.total == 1 {
             dir.to_owned()
         } else {
-            dir.join(of.to_string())
+            dir.join(index.to_string())
         };
-        fetch(server, ask(&id, *of, file), file, &top, |has| {
-            progress.tell("fetching", done + has, total)
-        })
+        fetch(
+            server,
+            file_request(&id, *index, file),
+            file,
+            &task_dir,
+            |received| progress.report("fetching", done + received, total),
+        )
         .await?;
         done += file.size;
-        own.insert(top.join(&file.path));
+        downloaded.insert(task_dir.join(&file.path));
     }
-    let mut there = ignore::WalkBuilder::new(dir)
+    let mut existing = ignore::WalkBuilder::new(dir)
         .standard_filters(false)
         .build()
         .flatten()
         .map(ignore::DirEntry::into_path);
-    if dir.join(MARK).exists()
-        && let Some(old) = there.find(|path| path.is_file() && !own.contains(path))
+    if dir.join(MARKER_FILE).exists()
+        && let Some(old) = existing.find(|path| path.is_file() && !downloaded.contains(path))
     {
         out.note(&format!(
             "the directory also contains files that are not from this download, such as {}",
             old.display()
         ));
     }
-    let whose = task.map_or(String::new(), |task| format!(" of task {task}"));
+    let task_suffix = task.map_or(String::new(), |task| format!(" of task {task}"));
     out.note(&format!(
-        "{}{whose} ({}) in {}",
+        "{}{task_suffix} ({}) in {}",
         human::plural(files.len() as u64, "file"),
         human::size(total),
         dir.display()
@@ -202,7 +207,7 @@ async fn fetch_all(
     Ok(())
 }
 
-fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {
+fn write_error(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |e| {
         Failure::failed(
             prism_types::Fault::Output,
@@ -211,47 +216,48 @@ fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {
     }
 }
 
-/// It has its name only when it is whole and checked; what has come stays for the next try.
+/// Downloads to a partial file and renames it once its digest is verified. An interrupted download
+/// resumes from that file.
 async fn fetch(
     server: &Server,
-    mut ask: ApiRequest<()>,
+    mut request: ApiRequest<()>,
     file: &OutputFile,
-    top: &Path,
-    mut tell: impl FnMut(u64),
+    task_dir: &Path,
+    mut on_progress: impl FnMut(u64),
 ) -> Result<(), Failure> {
-    let (path, is_right) = (top.join(&file.path), |path: &Path| {
+    let (path, has_digest) = (task_dir.join(&file.path), |path: &Path| {
         File::open(path)
             .and_then(sha256_of)
             .is_ok_and(|(found, _)| found == file.sha256)
     });
-    let failed = unwritten(&path);
+    let failed = write_error(&path);
     if !prism_spec::is_beneath(&file.path) || !prism_spec::is_digest(&file.sha256) {
         return Err(failed(io::ErrorKind::InvalidFilename.into()));
     }
-    if is_right(&path) {
+    if has_digest(&path) {
         return Ok(());
     }
     let partial = path.with_file_name(format!(".{}.part", file.sha256));
-    fs::create_dir_all(path.parent().unwrap_or(top)).map_err(&failed)?;
-    let mut to = File::options()
+    fs::create_dir_all(path.parent().unwrap_or(task_dir)).map_err(&failed)?;
+    let mut writer = File::options()
         .append(true)
         .create(true)
         .mode(if file.executable { 0o777 } else { 0o666 })
         .open(&partial)
         .map_err(&failed)?;
-    let mut has = to.metadata().map_err(&failed)?.len();
-    if has < file.size {
-        if has > 0 {
-            ask = ask.header("range", format!("bytes={has}-"));
+    let mut received = writer.metadata().map_err(&failed)?.len();
+    if received < file.size {
+        if received > 0 {
+            request = request.header("range", format!("bytes={received}-"));
         }
-        let mut from = server.client().stream(ask).await?;
-        while let Some(data) = from.next().await? {
-            to.write_all(&data).map_err(&failed)?;
-            has += data.len() as u64;
-            tell(has);
+        let mut stream = server.client().stream(request).await?;
+        while let Some(data) = stream.next().await? {
+            writer.write_all(&data).map_err(&failed)?;
+            received += data.len() as u64;
+            on_progress(received);
         }
     }
-    if !is_right(&partial) {
+    if !has_digest(&partial) {
         fs::remove_file(partial).map_err(&failed)?;
         return Err(failed(io::Error::other(
             "the downloaded file's digest does not match the task's output",
@@ -260,8 +266,8 @@ async fn fetch(
     fs::rename(partial, &path).map_err(failed)
 }
 
-/// At the end of `run`: those of the best beam, or all, into a folder of that run's own.
-pub async fn of_run(
+/// After `prismctl run`, downloads the outputs of the best beam, or of all tasks, into a directory for that run.
+pub async fn download_run_outputs(
     server: &Server,
     spec: &prism_spec::JobSpec,
     id: &str,
@@ -277,7 +283,7 @@ pub async fn of_run(
         format!("prism-outputs/{}-{id}", spec.name),
         spec.sweep().is_some_and(|sweep| sweep.objective.is_some()),
     );
-    // The best may be another once the sweep is extended.
+    // Include the beam in the directory name, because extending the sweep can change the best one.
     let sweep = match best {
         true => server
             .call(routes::SweepGet.at(id).query("summary", true))
@@ -289,14 +295,14 @@ pub async fn of_run(
     let dir = beam.map_or(dir.clone(), |beam| format!("{dir}.{beam}"));
     if best && spec.sweep().is_some_and(|sweep| sweep.aggregate.is_some()) {
         let dir = Some(format!("prism-outputs/{}-{id}.aggregate", spec.name).into());
-        let own = FilesArgs {
+        let aggregate_args = FilesArgs {
             job: id.to_owned(),
             dir,
             task: Some("aggregate".to_owned()),
             best: false,
         };
-        // It need not write any.
-        if let Err(e) = run(&own, server, out).await
+        // The aggregate step may have no outputs.
+        if let Err(e) = run(&aggregate_args, server, out).await
             && e.reason() != Some(prism_types::Reason::NotFound)
         {
             if e.reason().is_none() {

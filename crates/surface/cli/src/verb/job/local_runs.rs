@@ -12,17 +12,20 @@ use crate::server::{Server, typed, typed_all};
 use crate::verb::run::{self, RunAccess};
 
 impl FilterArgs {
-    fn takes(&self, job: &Value) -> bool {
+    fn matches_job(&self, job: &Value) -> bool {
         let state = self.state.is_none_or(|s| job["status"] == s.as_str());
-        let is = |field: &str, wanted: &Option<String>| {
+        let field_matches = |field: &str, wanted: &Option<String>| {
             wanted.as_ref().is_none_or(|wanted| job[field] == **wanted)
         };
-        state && is("name", &self.name) && is("group", &self.group) && is("owner", &self.owner)
+        state
+            && field_matches("name", &self.name)
+            && field_matches("group", &self.group)
+            && field_matches("owner", &self.owner)
     }
 }
 
-/// Whether a job has a label that is written `KEY=VALUE`.
-fn has(job: &Value, label: &str) -> bool {
+/// Whether a job has `label`, given as `KEY=VALUE`.
+fn has_label(job: &Value, label: &str) -> bool {
     let pair = label.split_once('=');
     pair.is_some_and(|(key, value)| job["labels"][key] == value)
 }
@@ -31,8 +34,8 @@ fn has(job: &Value, label: &str) -> bool {
 ///
 /// # Errors
 /// When the output cannot be written.
-pub async fn jobs(list: &ListArgs, which: &FilterArgs, out: &CliOutput) -> Option<CliResult> {
-    show(list, which, out, |_| true, listing).await
+pub async fn jobs(list: &ListArgs, filter: &FilterArgs, out: &CliOutput) -> Option<CliResult> {
+    show(list, filter, out, |_| true, listing).await
 }
 
 /// Lists the sweeps; `None` when there are none.
@@ -41,39 +44,39 @@ pub async fn jobs(list: &ListArgs, which: &FilterArgs, out: &CliOutput) -> Optio
 /// When the output cannot be written.
 pub async fn sweeps<T: DeserializeOwned>(
     list: &ListArgs,
-    which: &FilterArgs,
+    filter: &FilterArgs,
     out: &CliOutput,
     table: impl Fn(Vec<T>) -> Table,
 ) -> Option<CliResult> {
-    show(list, which, out, |job| job["kind"] == "sweep", table).await
+    show(list, filter, out, |job| job["kind"] == "sweep", table).await
 }
 
 async fn show<T: DeserializeOwned>(
     list: &ListArgs,
-    which: &FilterArgs,
+    filter: &FilterArgs,
     out: &CliOutput,
-    is_meant: impl Fn(&Value) -> bool,
+    is_listed: impl Fn(&Value) -> bool,
     table: impl Fn(Vec<T>) -> Table,
 ) -> Option<CliResult> {
-    if !run::all(out).await.iter().any(&is_meant) {
+    if !run::all(out).await.iter().any(&is_listed) {
         return None;
     }
     out.note("no server is configured or reachable; showing local runs");
-    if let Some(other) = crate::server_hints::unknown_server() {
+    if let Some(other) = crate::server_hints::add_context_hint() {
         out.note(&other);
     }
-    let shown = print_or_watch(out, list.watch, async || {
+    let printed = print_or_watch(out, list.watch, async || {
         let mut jobs = run::all(out).await;
-        jobs.retain(|job| is_meant(job) && which.takes(job));
-        jobs.retain(|job| list.labels.iter().all(|label| has(job, label)));
+        jobs.retain(|job| is_listed(job) && filter.matches_job(job));
+        jobs.retain(|job| list.labels.iter().all(|label| has_label(job, label)));
         jobs.truncate(list.limit as usize);
         rendered(out, &json!({"items": jobs, "next": null}), &table)
     });
-    Some(shown.await.map(|()| Exit::Ok))
+    Some(printed.await.map(|()| Exit::Ok))
 }
 
-/// Does a command that no single node can answer: about several jobs that ran here, or one that was refused.
-pub async fn several(command: &JobCommand, out: &CliOutput) -> Option<CliResult> {
+/// Handles commands that no single run's node can serve: those about several local jobs or a rejected one.
+pub async fn run_multi_job(command: &JobCommand, out: &CliOutput) -> Option<CliResult> {
     match command {
         JobCommand::Wait(args)
             if (args.jobs.len() > 1 || args.group.is_some()) && run::has_any() =>
@@ -81,10 +84,10 @@ pub async fn several(command: &JobCommand, out: &CliOutput) -> Option<CliResult>
             Some(wait_all::all(args, None, out).await)
         }
         JobCommand::Get { job } => {
-            Some(super::print_job(&run::refused_view(job)?, out).map(|()| Exit::Ok))
+            Some(super::print_job(&run::rejected_view(job)?, out).map(|()| Exit::Ok))
         }
         JobCommand::Wait(args) => Some(
-            super::print_job(&run::refused_view(args.jobs.first()?)?, out).map(|()| Exit::Failure),
+            super::print_job(&run::rejected_view(args.jobs.first()?)?, out).map(|()| Exit::Failure),
         ),
         JobCommand::Cancel(args) if args.selects_several() && run::has_any() => {
             Some(cancel::cancel_local(args, out).await)
@@ -93,16 +96,16 @@ pub async fn several(command: &JobCommand, out: &CliOutput) -> Option<CliResult>
     }
 }
 
-fn not_here(which: &str) -> Failure {
-    cancel::not_found(&format!("{which} among the local runs"))
+fn not_found_locally(name: &str) -> Failure {
+    cancel::not_found(&format!("{name} among the local runs"))
 }
 
-/// The last job of this name or id.
+/// Returns the latest local job with this name or ID.
 pub(super) fn job(name: &str) -> Result<JobView, Failure> {
-    typed(&run::view_of(name).ok_or_else(|| not_here(name))?)
+    typed(&run::view_of(name).ok_or_else(|| not_found_locally(name))?)
 }
 
-/// Jobs by one of their fields, the newest first.
+/// Returns the local jobs whose `field` equals `value`, newest first.
 pub(super) async fn find(
     field: &str,
     value: &str,
@@ -113,22 +116,22 @@ pub(super) async fn find(
     typed_all(&jobs)
 }
 
-/// The jobs of a group, which has some.
-pub(super) async fn of_group(group: &str, out: &CliOutput) -> Result<Vec<JobView>, Failure> {
+/// Returns the jobs of a group. Fails if there are none.
+pub(super) async fn group_jobs(group: &str, out: &CliOutput) -> Result<Vec<JobView>, Failure> {
     let jobs = find("group", group, out).await?;
     match jobs.is_empty() {
-        true => Err(not_here(&format!("in group {group}"))),
+        true => Err(not_found_locally(&format!("in group {group}"))),
         false => Ok(jobs),
     }
 }
 
-/// Does something through the node of a job.
+/// Runs `work` against the embedded node of a local job.
 pub(super) async fn visit(
     job: &str,
     visit: RunAccess,
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
-    let done = Box::pin(run::of_last(job, visit, out, work)).await;
-    done.unwrap_or_else(|| Err(not_here(job)))
+    let result = Box::pin(run::with_latest_run(job, visit, out, work)).await;
+    result.unwrap_or_else(|| Err(not_found_locally(job)))
 }

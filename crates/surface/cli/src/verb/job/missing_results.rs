@@ -4,49 +4,49 @@ use serde_json::Value;
 
 use crate::output::{CliOutput, Format, human};
 
-/// So many are named.
-const NAMED: usize = 5;
+/// Maximum number of tasks listed in the note.
+const LISTED_MAX: usize = 5;
 
-/// Counts them while results pass by.
+/// Counts completed tasks with and without a result as they are streamed.
 #[derive(Debug, Default)]
 pub struct MissingResults {
-    with: u64,
-    without: u64,
-    first: Vec<String>,
+    with_result: u64,
+    without_result: u64,
+    listed: Vec<String>,
 }
 
 impl MissingResults {
-    /// Takes a line of a job's results.
-    pub fn see(&mut self, task: &Value) {
+    /// Records one line of a job's results.
+    pub fn record(&mut self, task: &Value) {
         if task["status"] != "COMPLETED" {
             return;
         }
         if !task["result"].is_null() {
-            self.with += 1;
+            self.with_result += 1;
             return;
         }
-        self.without += 1;
-        if self.first.len() < NAMED {
-            self.first.push(task["index"].to_string());
+        self.without_result += 1;
+        if self.listed.len() < LISTED_MAX {
+            self.listed.push(task["index"].to_string());
         }
     }
 
-    /// Says so, if there are any.
-    pub fn tell(&self, job: &str, out: &CliOutput) {
-        // A table has their last lines.
-        if self.with == 0 && self.without > 0 && out.format != Format::Table {
+    /// Prints a note if any task completed without a result.
+    pub fn report(&self, job: &str, out: &CliOutput) {
+        // The table format already shows each task's last output line.
+        if self.with_result == 0 && self.without_result > 0 && out.format != Format::Table {
             out.note(&format!("no task has a result (a JSON object on standard output); see their output with: prismctl job logs {job} --all"));
         }
-        if let (1.., Some(first)) = (self.with, self.first.first()) {
-            let more = if self.without > NAMED as u64 {
+        if let (1.., Some(listed)) = (self.with_result, self.listed.first()) {
+            let more = if self.without_result > LISTED_MAX as u64 {
                 " and more"
             } else {
                 ""
             };
             out.note(&format!(
-                "{} completed without a result ({}{more}); see why: prismctl explain {job}.{first}",
-                human::plural(self.without, "task"),
-                self.first.join(", ")
+                "{} completed without a result ({}{more}); see why: prismctl explain {job}.{listed}",
+                human::plural(self.without_result, "task"),
+                self.listed.join(", ")
             ));
         }
     }

@@ -52,7 +52,7 @@ pub async fn remove(
         ));
         Ok(())
     };
-    bulk::each(&args.unique_names(), BULK_WORDING, out, remove_one).await
+    bulk::for_each_name(&args.unique_names(), BULK_WORDING, out, remove_one).await
 }
 
 /// Removes local runs.
@@ -79,6 +79,6 @@ pub async fn remove_local(args: &RemoveArgs, out: &CliOutput) -> CliResult {
         ));
         Ok(())
     };
-    bulk::each(&args.unique_names(), BULK_WORDING, out, remove_one).await?;
+    bulk::for_each_name(&args.unique_names(), BULK_WORDING, out, remove_one).await?;
     Ok(Exit::Ok)
 }

@@ -11,8 +11,8 @@ use super::results::parse_line;
 use crate::exit::Failure;
 use crate::server::Server;
 
-/// Times that they are asked for again without a new one in between.
-const TRIES: u32 = 20;
+/// Maximum number of reconnects without a new result.
+const RECONNECTS_MAX: u32 = 20;
 
 pub(super) struct ResultLines<'a> {
     server: &'a Server,
@@ -20,7 +20,7 @@ pub(super) struct ResultLines<'a> {
     state: Option<&'a str>,
     follow: bool,
     lines: Lines<TaskView>,
-    told: BTreeSet<[Option<u64>; 2]>,
+    reported: BTreeSet<[Option<u64>; 2]>,
 }
 
 impl<'a> ResultLines<'a> {
@@ -38,13 +38,13 @@ impl<'a> ResultLines<'a> {
             state,
             follow,
             lines,
-            told: BTreeSet::new(),
+            reported: BTreeSet::new(),
         })
     }
 
-    /// The next one as it was sent, and as it is read.
+    /// Returns the next result, both raw and parsed.
     pub(super) async fn next(&mut self) -> Result<Option<(Vec<u8>, Value)>, Failure> {
-        let mut tries = 0..TRIES;
+        let mut tries = 0..RECONNECTS_MAX;
         loop {
             match self.lines.next_raw().await {
                 Ok(None) => return Ok(None),
@@ -52,7 +52,7 @@ impl<'a> ResultLines<'a> {
                     let value = parse_line(&line)?;
                     if !self.follow
                         || self
-                            .told
+                            .reported
                             .insert(["index", "attempt"].map(|field| value[field].as_u64()))
                     {
                         return Ok(Some((line.to_vec(), value)));

@@ -55,7 +55,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliRes
     let mut lacks_lines = false;
     let mut gaps = super::MissingResults::default();
     while let Some((line, value)) = lines.next().await? {
-        gaps.see(&value);
+        gaps.record(&value);
         match out.format {
             Format::Ndjson | Format::Csv => {
                 out.print(&doc::raw_json_line(&String::from_utf8_lossy(&line)))?
@@ -106,7 +106,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliRes
     if none_finished && !first && state.is_none() && out.format == Format::Table {
         out.note("the job had not finished when this listing started: rows may be missing");
     }
-    gaps.tell(&args.job, out);
+    gaps.report(&args.job, out);
     if lacks_lines {
         out.note(&format!("tasks without a result printed no JSON object; see their output with: prismctl job logs {} --all", args.job));
     }
@@ -180,14 +180,14 @@ pub async fn csv(
     out: &CliOutput,
 ) -> CliResult {
     let client = server.client();
-    let mut columns = Columns::with(BASE_COLUMNS);
+    let mut columns = Columns::with_names(BASE_COLUMNS);
     let job = &*resolve_id(job, server).await?;
     let mut lines = ResultLines::open(server, job, state, follow).await?;
     let mut seen = std::collections::HashSet::new();
     let mut gaps = super::MissingResults::default();
     while let Some((_, value)) = lines.next().await? {
-        gaps.see(&value);
-        columns.see(&value);
+        gaps.record(&value);
+        columns.add_fields(&value);
         seen.insert(value["index"].as_u64());
     }
     out.print_remote(columns.header().as_bytes())?;
@@ -199,7 +199,7 @@ pub async fn csv(
             out.print_remote(columns.row(&value).as_bytes())?;
         }
     }
-    gaps.tell(job, out);
+    gaps.report(job, out);
     Ok(Exit::Ok)
 }
 
@@ -208,7 +208,7 @@ pub async fn csv(
 /// # Errors
 /// Fails if the line is not JSON.
 pub fn parse_line(line: &[u8]) -> Result<Value, Failure> {
-    exact_numbers::read(&String::from_utf8_lossy(line)).map_err(|e| {
+    exact_numbers::parse(&String::from_utf8_lossy(line)).map_err(|e| {
         Failure::failed(
             prism_types::Fault::NotPrism,
             format!("the server sent a result that is not JSON: {e}"),

@@ -45,7 +45,7 @@ pub struct RetryArgs {
 
 pub(super) async fn run(args: &RetryArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let retry = async |job: &str| {
-        let ask = tasks_request(routes::JobRetry, job, &args.only.tasks)
+        let request = tasks_request(routes::JobRetry, job, &args.only.tasks)
             .maybe("cpu", args.cpu)
             .maybe("memory", args.memory)
             .maybe("disk", args.disk)
@@ -53,55 +53,63 @@ pub(super) async fn run(args: &RetryArgs, server: &Server, out: &CliOutput) -> R
             .maybe("concurrency", args.concurrency.as_ref())
             .maybe("retries", args.retries)
             .maybe("priority", args.priority);
-        send_and_print(ask, server, out).await?;
+        send_and_print(request, server, out).await?;
         let job = job.split('.').next().unwrap_or(job);
-        if let Some(why) =
+        if let Some(warning) =
             super::unschedulable_warning(&super::resolve_id(job, server).await?, server).await
         {
             out.note(&format!(
-                "{why}; to request less, first run: prismctl job cancel {job}"
+                "{warning}; to request less, first run: prismctl job cancel {job}"
             ));
         }
         Ok(())
     };
-    // One that runs after another is younger, and would end again at once if that had not been taken up before.
+    // Retry the oldest first. A dependent job is newer, and would be cancelled again if its
+    // dependency were still failed.
     let jobs = oldest_first(&args.jobs, server).await;
-    bulk::each(&jobs, ("retried", "prismctl job ls"), out, retry).await?;
+    bulk::for_each_name(&jobs, ("retried", "prismctl job ls"), out, retry).await?;
     out.note("retries use the originally submitted files; submit a new job to use changed files");
-    let _only_a_note = note_followers(&jobs, server, out).await;
+    // The note is only informational.
+    let _ = note_cancelled_dependents(&jobs, server, out).await;
     Ok(())
 }
 
 /// Names the recent jobs that were cancelled because one of these had failed.
-async fn note_followers(jobs: &[String], server: &Server, out: &CliOutput) -> Result<(), Failure> {
+async fn note_cancelled_dependents(
+    jobs: &[String],
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     const RECENT: u32 = 200;
-    let mut before = Vec::new();
+    let mut upstream = Vec::new();
     for job in jobs {
-        before.push(
+        upstream.push(
             server
                 .client()
                 .call(routes::JobGet.at(job.split('.').next().unwrap_or(job)))
                 .await?,
         );
     }
-    let ask = routes::JobList.query("state", JobState::Cancelled);
-    let cancelled = fetch_all(server, ask, RECENT).await?;
+    let request = routes::JobList.query("state", JobState::Cancelled);
+    let cancelled = fetch_all(server, request, RECENT).await?;
     for job in cancelled.into_iter().rev() {
-        let follows = |first: &JobView| {
-            let means = |word: &str| {
-                word == first.name
-                    || word.parse::<JobId>().is_ok_and(|id| id == first.id)
-                    || Some(word) == first.group.as_deref()
+        let depends_on = |dependency: &JobView| {
+            let refers_to = |word: &str| {
+                word == dependency.name
+                    || word.parse::<JobId>().is_ok_and(|id| id == dependency.id)
+                    || Some(word) == dependency.group.as_deref()
             };
             let mut required = job.after.iter().filter_map(|entry| required_target(entry));
-            first.id < job.id && first.namespace == job.namespace && required.any(means)
+            dependency.id < job.id
+                && dependency.namespace == job.namespace
+                && required.any(refers_to)
         };
-        if job.reason == Some(Reason::DependencyFailed) && before.iter().any(follows) {
+        if job.reason == Some(Reason::DependencyFailed) && upstream.iter().any(depends_on) {
             out.note(&format!(
                 "dependent job {} stays cancelled until you run: prismctl job retry {}",
                 job.name, job.id
             ));
-            before.push(job);
+            upstream.push(job);
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use crate::exit::Failure;
 use crate::input;
 use crate::missing_files::Origin;
 use crate::output::CliOutput;
-use crate::script_file::{Script, beneath_here, note_unsent};
+use crate::script_file::{Script, relative_to_cwd, warn_not_uploaded};
 use crate::spec_file;
 use crate::verb::sandbox::variable;
 use crate::verb::token::duration_text;
@@ -129,11 +129,11 @@ impl SubmissionArgs {
         crate::project::search_paths::adapt(&mut submission, |name| {
             self.env.iter().any(|(given, _)| given == name)
         });
-        if let Some(why) = crate::lints::system::refusal(&submission.spec) {
+        if let Some(why) = crate::lints::system::rejection(&submission.spec) {
             return Err(Failure::usage(why));
         }
         self.warn_ambiguous_input(&submission.spec, out);
-        crate::lints::doubts(&submission)
+        crate::lints::warnings(&submission)
             .iter()
             .for_each(|warning| out.note(warning));
         Ok(Some(submission))
@@ -142,7 +142,10 @@ impl SubmissionArgs {
     /// Where the job was defined, for use in hints.
     pub fn origin(&self) -> Origin {
         let file = self.file.as_deref();
-        Origin::of(file, file.is_some_and(|file| Script::at(file).is_none()))
+        Origin::new(
+            file,
+            file.is_some_and(|file| Script::detect(file).is_none()),
+        )
     }
 
     /// Identifies what a submission took from pipes and the environment. Editing a file does not change it.
@@ -182,7 +185,7 @@ impl SubmissionArgs {
                 spec_file::inline(&Value::Object(job), Path::new("."))?
             }
             Some(file) => {
-                let Some(script) = Script::at(file) else {
+                let Some(script) = Script::detect(file) else {
                     self.reject_bare_command(file)?;
                     // A missing file may be a misspelled script, for which these flags are valid.
                     if file.exists() || file.as_os_str() == "-" {
@@ -199,7 +202,7 @@ impl SubmissionArgs {
             }
         };
         if !submission.spec.has_project() {
-            note_unsent(&submission.spec, out);
+            warn_not_uploaded(&submission.spec, out);
         }
         self.with_input(submission, runs_locally, out)
     }
@@ -223,7 +226,7 @@ impl SubmissionArgs {
                 false => Ok(submission),
             };
         }
-        input::give(submission, self.stdin, runs_locally, out)
+        input::attach(submission, self.stdin, runs_locally, out)
     }
 
     /// Rejects a command written without `--`, in the style of `xargs`.
@@ -475,7 +478,7 @@ pub fn files_field(paths: &[PathBuf]) -> Result<Map<String, Value>, Failure> {
                 );
                 Failure::usage(text).next("submit from a directory that contains it")
             };
-            beneath_here(path).ok_or_else(outside_error)
+            relative_to_cwd(path).ok_or_else(outside_error)
         });
         let files = files.collect::<Result<Vec<_>, _>>()?;
         job.insert("files".into(), json!(files));

@@ -125,7 +125,7 @@ pub async fn send(
     queue: bool,
 ) -> Result<Value, Failure> {
     if !server.is_embedded
-        && let Some(warning) = crate::lints::permissions::of_umask(&submission.spec)
+        && let Some(warning) = crate::lints::permissions::umask_warning(&submission.spec)
     {
         use std::io::Write;
         let _ = writeln!(crate::stdio::stderr(), "{warning}");
@@ -142,7 +142,7 @@ pub async fn send(
     };
     let mut call = request.spec(&crate::project::upload::body(server, submission).await?);
     if submission.spec.has_project() || !submission.local.environments.is_empty() {
-        call = call.extra_timeout(crate::project::upload::PATIENCE);
+        call = call.extra_timeout(crate::project::upload::VERIFY_TIMEOUT);
     }
     if let Some(key) = key {
         call = call.key(key);

@@ -9,7 +9,7 @@ use prism_types::{JobState, Millis, Reason, parse_duration};
 use serde_json::Value;
 
 use super::print_job;
-use crate::environment::note_missing;
+use crate::environment::print_failure_hints;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
 use crate::output::live::{LiveProgress, Progress};
@@ -93,7 +93,7 @@ pub(super) async fn wait(
             "see why: prismctl job results {id} --state FAILED"
         ));
         if let Some(Ok(spec)) = finished.spec.map(serde_json::from_value) {
-            note_missing(server, &id, &spec, origin, out).await;
+            print_failure_hints(server, &id, &spec, origin, out).await;
         }
     }
     if finished.kind == JobKind::Sweep && exit_status(finished.status) == Exit::Ok {
@@ -306,7 +306,7 @@ pub fn best(beam: &BestBeam, objective: Option<&ObjectiveView>) -> String {
         _ => format!("best {metric}={}", scalar(value)),
     };
     if let Some(seeds) = &beam.seeds {
-        let (mean, spread) = prism_spec::mean_and_spread(seeds);
+        let (mean, spread) = prism_spec::mean_and_std_dev(seeds);
         text = format!(
             "best {metric}={} +/-{} over {} seeds",
             human::number(mean),

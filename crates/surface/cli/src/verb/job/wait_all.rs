@@ -163,12 +163,14 @@ impl JobWaiter<'_> {
         let (mut all, is_local) = match self.server {
             Some(server) => match cancel::jobs_in_group(group, server, false).await {
                 Err(e) if self.may_be_local(&e) => (
-                    local_runs::of_group(group, self.out).await.map_err(|_| e)?,
+                    local_runs::group_jobs(group, self.out)
+                        .await
+                        .map_err(|_| e)?,
                     true,
                 ),
                 all => (all?, false),
             },
-            None => (local_runs::of_group(group, self.out).await?, true),
+            None => (local_runs::group_jobs(group, self.out).await?, true),
         };
         let known: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
         all.retain(|job| !known.contains(job.id.to_string().as_str()));
@@ -245,7 +247,7 @@ impl JobWaiter<'_> {
                     }
                 };
                 if (*is_local || server.is_none())
-                    && let Some(rejected) = crate::verb::run::refused_view(id)
+                    && let Some(rejected) = crate::verb::run::rejected_view(id)
                 {
                     show(&rejected)?;
                     *exit = Some(Exit::Failure);
@@ -255,7 +257,7 @@ impl JobWaiter<'_> {
                     async |node: &Server| wait(id, &Origin::unknown(), show, node, out).await;
                 let outcome = match server.filter(|_| !*is_local) {
                     Some(server) => wait(server).await?,
-                    None => local_runs::visit(id, RunAccess::Look, out, wait).await?,
+                    None => local_runs::visit(id, RunAccess::Read, out, wait).await?,
                 };
                 if outcome == Exit::Interrupted {
                     return Ok(outcome);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::{JobKind, JobView, SelectedJobView, routes};
+use prism_api::{JobView, SelectedJobView, routes};
 use prism_local::directory::RunDir;
 use prism_local::group::{Group, INTERRUPTED};
 use prism_local::{failed_dependency, limits};
@@ -16,128 +16,143 @@ use crate::output::exact_numbers;
 use crate::server::{Server, typed};
 use crate::verb::job::{RUN_LABEL, WORK_LABEL};
 
-/// So many of a group are looked at for one that is not of the run's own name.
-const NEWEST: u32 = 50;
+/// Number of recent jobs fetched per name or group, to find those not named like the run itself.
+const RECENT_JOBS_MAX: u32 = 50;
 
-/// How recent the work is of the jobs that a run is to run after.
+/// Tracks how recently a run's dependencies ran.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Upstream {
     newest: Option<JobId>,
-    /// When the last of them ended: one that is retried keeps its id.
-    ended: Option<TimeMs>,
+    /// Latest finish time. Needed in addition to the ID because a retried job keeps its ID.
+    last_finished: Option<TimeMs>,
 }
 
 impl Upstream {
-    fn with(self, job: &JobView) -> Self {
-        // An extended sweep matters only if its best result changed.
-        let ended = job.finished.filter(|_| job.kind != JobKind::Sweep);
+    fn with(self, job: &Value) -> Self {
+        // Ignore a sweep's finish time: a continued sweep matters only if its best result changed.
+        let last_finished = job["finished"].as_u64().filter(|_| job["kind"] != "sweep");
         Self {
-            newest: self.newest.max(Some(job.id)),
-            ended: self.ended.max(ended),
+            newest: self.newest.max(job_id(job)),
+            last_finished: self.last_finished.max(last_finished.map(TimeMs)),
         }
     }
 
-    /// Whether any of them has run since a run did, whose results are of other input then.
+    /// Whether any dependency ran after `run`, which makes the results of `run` stale.
     pub(super) fn is_later_than(&self, run: &JobView) -> bool {
-        self.newest > Some(run.id) || run.started.is_some_and(|at| self.ended > Some(at))
+        self.newest > Some(run.id) || run.started.is_some_and(|at| self.last_finished > Some(at))
     }
 }
 
-/// [`settle_after`] for `prismctl run`, which keeps a refusal.
-pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, Failure> {
-    failed_dependency::forget(&file.spec)?;
+/// Calls [`resolve_after`] for `prismctl run`, and records a rejection due to a failed dependency.
+pub(super) fn resolve_run(file: &mut Submission, new: bool) -> Result<Upstream, Failure> {
+    failed_dependency::clear(&file.spec)?;
     let (mut after, name) = (std::mem::take(&mut file.spec.after), file.spec.name.clone());
-    let is_own = |text: &String| after_target(text) == name.as_str();
-    // What follows the last run of its own name does not follow the one that it goes on with.
+    let is_own_name = |text: &String| after_target(text) == name.as_str();
+    // A job may depend on the last run of its own name, but not when it is resuming that run.
     if !new
-        && after.iter().any(is_own)
+        && after.iter().any(is_own_name)
         && RunDir::of_job(name.as_str())
-            .and_then(|home| typed::<JobView>(&home.view()?).ok())
-            .is_some_and(|last| is_resumable(&last, file))
+            .and_then(|run_dir| run_dir.view())
+            .is_some_and(|last| is_incomplete_run_of(&last, file))
     {
-        after.retain(|text| !is_own(text));
+        after.retain(|text| !is_own_name(text));
     }
     file.spec.after.clone_from(&after);
-    let settled = settle_after(&mut file.spec);
-    if let Err(why) = &settled
+    let resolved = resolve_after(&mut file.spec);
+    if let Err(why) = &resolved
         && why.reason() == Some(Reason::DependencyFailed)
     {
-        failed_dependency::keep(&file.spec, after, why.message())?;
+        failed_dependency::record(&file.spec, after, why.message())?;
     }
-    settled
+    resolved
 }
 
-/// Whether a run is of this file, perhaps with other limits, and did not complete.
-fn is_resumable(run: &JobView, file: &Submission) -> bool {
-    let is_same = run.labels.get(RUN_LABEL) == Some(&super::digest(file))
-        || limits::work_digest(file).is_some_and(|work| run.labels.get(WORK_LABEL) == Some(&work));
-    is_same && run.status != JobState::Completed
+/// Whether `run` came from this file, possibly with different limits, and did not complete.
+fn is_incomplete_run_of(run: &Value, file: &Submission) -> bool {
+    let is_same = run["labels"][RUN_LABEL] == super::digest(file)
+        || limits::work_digest(file).is_some_and(|work| run["labels"][WORK_LABEL] == work);
+    is_same && run["status"] != JobState::Completed.as_str()
 }
 
-/// Settles `after` by what ran here before, and puts the best of those in.
+/// Resolves `after` against earlier local runs and substitutes their best results into the spec.
 ///
 /// # Errors
-/// When one of them did not complete, or lacks what is wanted of it.
-pub fn settle_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
-    let (wanted, mut values) = (spec.best_refs(), BTreeMap::new());
+/// Fails if a dependency did not complete or lacks a referenced value.
+pub fn resolve_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
+    let (best_refs, mut values) = (spec.best_refs(), BTreeMap::new());
     let has_after = !spec.after.is_empty();
-    let (before, groups) = take_after(spec)?;
-    let mut upstream = Upstream::default();
-    for (view, home) in &before {
-        let job: JobView = typed(view)?;
-        upstream = upstream.with(&job);
-        let (best, sweep) = (row(&view["best"]), home.sweep().map(|(_, sweep)| sweep));
-        let checkpoint = || sweep.as_ref()?.checkpoint(job.id, best.as_ref()?.index);
-        for of in wanted.iter().filter(|of| job.name == of.sweep) {
+    let (dependencies, groups) = take_local_dependencies(spec)?;
+    for (view, run_dir) in &dependencies {
+        let (best, sweep) = (
+            best_row(&view["best"]),
+            run_dir.sweep().map(|(_, sweep)| sweep),
+        );
+        let checkpoint = || {
+            sweep
+                .as_ref()?
+                .checkpoint(view["id"].as_str()?.parse().ok()?, best.as_ref()?.index)
+        };
+        for best_ref in best_refs
+            .iter()
+            .filter(|best_ref| view["name"] == best_ref.sweep)
+        {
             let hint = |why| {
                 sweep
                     .as_ref()
-                    .and_then(|sweep| of.check(sweep).err())
+                    .and_then(|sweep| best_ref.check(sweep).err())
                     .unwrap_or(why)
             };
-            let value = of.value(best.as_ref(), checkpoint()).map_err(hint);
-            values.insert(of.clone(), value.map_err(Failure::invalid)?);
+            let value = best_ref.value(best.as_ref(), checkpoint()).map_err(hint);
+            values.insert(best_ref.clone(), value.map_err(Failure::invalid)?);
         }
     }
-    let mut left = wanted
+    let mut unresolved = best_refs
         .iter()
-        .filter(|of| !values.contains_key(of) && spec.after.is_empty());
-    if let Some(of) = left.find(|of| has_after || RunDir::of_job(&of.sweep).is_some()) {
+        .filter(|best_ref| !values.contains_key(best_ref) && spec.after.is_empty());
+    if let Some(best_ref) =
+        unresolved.find(|best_ref| has_after || RunDir::of_job(&best_ref.sweep).is_some())
+    {
         return Err(Failure::invalid(format!(
-            "{of} needs `after: [{}]`",
-            of.sweep
+            "{best_ref} needs `after: [{}]`",
+            best_ref.sweep
         )));
     }
     if !values.is_empty() {
         spec.fill_best(&values);
     }
-    groups.into_iter().try_for_each(Group::note_followed)?;
-    Ok(upstream)
+    groups.into_iter().try_for_each(Group::record_started)?;
+    let views = dependencies.iter().map(|(view, _)| view);
+    Ok(views.fold(Upstream::default(), Upstream::with))
 }
 
-/// The same of the jobs of a server that `after` names, by themselves or by their group.
-///
-/// # Errors
-/// What the server says.
+fn job_id(view: &Value) -> Option<JobId> {
+    view["id"].as_str()?.parse().ok()
+}
+
+/// Computes the [`Upstream`] of the server jobs that `after` selects by name or group.
 pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failure> {
     let mut upstream = Upstream::default();
     for name in spec.after.iter().map(|text| after_target(text)) {
-        // A job that is named by its id is the same each time.
+        // Skip IDs, which always refer to the same job.
         for field in ["name", "group"]
             .into_iter()
             .filter(|_| name.parse::<JobId>().is_err())
         {
-            let ask = routes::JobList
+            let request = routes::JobList
                 .query(field, name)
                 .query("namespace", &spec.namespace);
-            let jobs = crate::listing::fetch_all(server, ask, NEWEST).await?;
-            let others = jobs.iter().filter(|job| job.name != spec.name.as_str());
-            let is_later_step = |job: &JobView| {
-                let mut entries = job.after.iter();
-                entries.any(|entry| required_target(entry) == Some(spec.name.as_str()))
+            let list =
+                crate::listing::fetch_json(server, &request.untyped(), RECENT_JOBS_MAX).await?;
+            let jobs = list["items"].as_array().into_iter().flatten();
+            let others = jobs.filter(|job| job["name"] != spec.name.as_str());
+            let is_later_step = |job: &Value| {
+                let entries = job["after"].as_array().into_iter().flatten();
+                entries
+                    .filter_map(Value::as_str)
+                    .any(|entry| required_target(entry) == Some(spec.name.as_str()))
             };
             let others = others.filter(|job| field == "name" || !is_later_step(job));
-            // Of a name only the newest counts.
+            // A name selects only its newest job.
             let counted = others.take(if field == "name" { 1 } else { usize::MAX });
             upstream = counted.fold(upstream, Upstream::with);
         }
@@ -145,22 +160,27 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
     Ok(upstream)
 }
 
-/// A job that ran here, and its directory.
+/// A local job's JSON view and run directory.
 type LocalJob = (Value, RunDir);
 
-/// Takes from `after` what ran here, the oldest of a group first. The node refuses the rest.
-fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure> {
-    let (mut before, mut groups) = (Vec::new(), Vec::new());
-    let (mut open, mut failed) = (None, None);
+/// Removes the local jobs and groups from `after` and returns them, with each group's oldest job
+/// first. The node rejects the remaining entries.
+fn take_local_dependencies(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure> {
+    let (mut dependencies, mut groups) = (Vec::new(), Vec::new());
+    let (mut unfinished, mut failed) = (None, None);
     for text in std::mem::take(&mut spec.after) {
         let (condition, name) = AfterCondition::split(&text);
-        let job = RunDir::of_job(name)
-            .and_then(|home| Some((home.interrupted_as_cancelled(home.view_of(name)?), home)));
-        // A word that is a group's name too means both.
-        let group = Group::followed_by(spec, name);
-        let is_meant =
+        let job = RunDir::of_job(name).and_then(|run_dir| {
+            Some((
+                run_dir.interrupted_as_cancelled(run_dir.view_of(name)?),
+                run_dir,
+            ))
+        });
+        // A name shared by a job and a group selects both.
+        let group = Group::load(spec, name);
+        let is_selected =
             |(view, _): &LocalJob| spec.waits_for_job_named(name, view["group"].as_str());
-        let mut jobs = Vec::from_iter(job.filter(is_meant));
+        let mut jobs = Vec::from_iter(job.filter(is_selected));
         if let Some(selected) = jobs.first().and_then(|(view, _)| selection(name, view)) {
             crate::verb::job::after::warn(&selected, None);
         }
@@ -172,63 +192,55 @@ fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure
             continue;
         }
         for (view, _) in &jobs {
-            let job: JobView = typed(view)?;
-            let refusal = || refusal(name, &job, view[INTERRUPTED].as_str());
-            if job.finished.is_none() {
-                open.get_or_insert_with(refusal);
-            } else if !condition.accepts(job.status) {
-                failed.get_or_insert_with(refusal);
+            if view["finished"].is_null() {
+                unfinished.get_or_insert_with(|| dependency_error(name, view));
+            } else if !condition.accepts(typed(&view["status"])?) {
+                failed.get_or_insert_with(|| dependency_error(name, view));
             }
         }
-        before.extend(jobs);
+        dependencies.extend(jobs);
     }
-    if let Some(refusal) = failed {
-        groups.into_iter().try_for_each(Group::note_refused)?;
-        return Err(refusal);
+    if let Some(failure) = failed {
+        groups.into_iter().try_for_each(Group::record_rejected)?;
+        return Err(failure);
     }
-    open.map_or(Ok((before, groups)), Err)
+    unfinished.map_or(Ok((dependencies, groups)), Err)
 }
 
 /// Describes the local run that a name selected.
 fn selection(name: &str, view: &Value) -> Option<SelectedJobView> {
-    let id = typed::<JobView>(view).ok()?.id;
     let others = RunDir::all_of_job(name)
         .into_iter()
-        .filter_map(|home| Some(home.interrupted_as_cancelled(home.view_of(name)?)))
-        .filter_map(|other| typed::<JobView>(&other).ok())
-        .filter(|other| other.id != id && other.finished.is_none());
+        .filter_map(|run_dir| Some(run_dir.interrupted_as_cancelled(run_dir.view_of(name)?)))
+        .filter(|other| other["id"] != view["id"] && other["finished"].is_null());
     Some(SelectedJobView {
         name: name.to_owned(),
-        id,
+        id: job_id(view)?,
         owner: None,
         other_active: others.count().try_into().ok()?,
     })
 }
 
-fn refusal(named: &str, view: &JobView, interrupted: Option<&str>) -> Failure {
-    let (id, name, state) = (
-        view.id.to_string(),
-        view.name.as_str(),
-        view.status.as_str(),
-    );
-    let job = match named == name || named == id {
-        true => named.to_owned(),
-        false => format!("{name} ({id}) in group {named}"),
+fn dependency_error(target: &str, view: &Value) -> Failure {
+    let [id, name, state] = ["id", "name", "status"].map(|f| view[f].as_str().unwrap_or_default());
+    let job = match target == name || target == id {
+        true => target.to_owned(),
+        false => format!("{name} ({id}) in group {target}"),
     };
-    let state = match interrupted {
-        Some(words) => format!("was interrupted (prismctl run {words})"),
-        None if view.reason == Some(Reason::DependencyFailed) => {
+    let state = match view[INTERRUPTED].as_str() {
+        Some(run_args) => format!("was interrupted (prismctl run {run_args})"),
+        None if view["reason"] == Reason::DependencyFailed.as_str() => {
             "was itself blocked by a failed dependency".to_owned()
         }
         None => format!("is {state}"),
     };
-    let next = match view.finished.is_none() {
+    let next = match view["finished"].is_null() {
         true => format!("wait for it first: prismctl job wait {id}"),
-        false if view.status == JobState::PartiallyCompleted => format!(
-            "run {name} to completion first, or use `after: [some:{named}]` to accept partial results"
+        false if view["status"] == JobState::PartiallyCompleted.as_str() => format!(
+            "run {name} to completion first, or use `after: [some:{target}]` to accept partial results"
         ),
         false => format!(
-            "run {name} to completion first, or use `after: [any:{named}]` to accept any outcome"
+            "run {name} to completion first, or use `after: [any:{target}]` to accept any outcome"
         ),
     };
     Failure::invalid(format!(
@@ -238,7 +250,7 @@ fn refusal(named: &str, view: &JobView, interrupted: Option<&str>) -> Failure {
     .next(next)
 }
 
-fn row(best: &Value) -> Option<BeamRow> {
+fn best_row(best: &Value) -> Option<BeamRow> {
     Some(BeamRow {
         index: best["index"].as_u64()?.try_into().ok()?,
         runner: best["runner"].as_str()?.to_owned(),
@@ -248,13 +260,10 @@ fn row(best: &Value) -> Option<BeamRow> {
     })
 }
 
-/// Whether a run of a file on a server was given what is best now.
-///
-/// # Errors
-/// What the server says.
+/// Whether a run on the server used the current best results of the sweeps that `file` references.
 pub async fn has_same_best(server: &Server, file: &JobSpec, run: &str) -> Result<bool, Failure> {
-    let wanted = file.best_refs();
-    if wanted.is_empty() || file.after.is_empty() {
+    let best_refs = file.best_refs();
+    if best_refs.is_empty() || file.after.is_empty() {
         return Ok(true);
     }
     let spec_of = async |id: &str| {
@@ -267,29 +276,32 @@ pub async fn has_same_best(server: &Server, file: &JobSpec, run: &str) -> Result
         serde_json::from_value::<JobSpec>(spec).ok()
     };
     let mut values = BTreeMap::new();
-    for of in wanted {
-        let ask = routes::SweepGet.at(&*of.sweep).query("summary", true);
-        let (view, json) = match server.fetch(ask.query("namespace", &file.namespace)).await {
-            // These braces are the program's own.
+    for best_ref in best_refs {
+        let request = routes::SweepGet.at(&*best_ref.sweep).query("summary", true);
+        let (view, json) = match server
+            .fetch(request.query("namespace", &file.namespace))
+            .await
+        {
+            // No such sweep, so the braces are literal text and not a placeholder.
             Err(e) if e.reason() == Some(Reason::NotFound) => continue,
             view => view?,
         };
-        let (best, sweep) = (row(&json["best"]), spec_of(&view.id.to_string()).await);
+        let (best, sweep) = (best_row(&json["best"]), spec_of(&view.id.to_string()).await);
         let checkpoint = sweep.and_then(|s| s.checkpoint(view.id, best.as_ref()?.index));
-        match of.value(best.as_ref(), checkpoint) {
-            Ok(value) if view.finished.is_some() => values.insert(of, value),
+        match best_ref.value(best.as_ref(), checkpoint) {
+            Ok(value) if view.finished.is_some() => values.insert(best_ref, value),
             _ => return Ok(false),
         };
     }
-    let Some(had) = spec_of(run).await else {
+    let Some(previous) = spec_of(run).await else {
         return Ok(false);
     };
-    // A server shows only the first of many tasks.
-    let mut now = file.truncated(had.task_count() as usize);
-    now.fill_best(&values);
-    let same_work = match (now.sweep(), had.sweep()) {
+    // The server truncates long task lists, so truncate this one to match.
+    let mut current = file.truncated(previous.task_count() as usize);
+    current.fill_best(&values);
+    let same_work = match (current.sweep(), previous.sweep()) {
         (Some(a), Some(b)) => (&a.runners, &a.aggregate) == (&b.runners, &b.aggregate),
-        _ => now.work == had.work,
+        _ => current.work == previous.work,
     };
-    Ok(same_work && now.env == had.env)
+    Ok(same_work && current.env == previous.env)
 }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use prism_api::{JobView, routes};
-use prism_local::reuse::TRIED;
+use prism_local::reuse::REUSE_CANDIDATES_MAX;
 use prism_local::{limits, superseded};
 use prism_spec::Submission;
 use prism_types::{FailureCause, JobState, Reason};
@@ -170,14 +170,16 @@ impl RunDriver<'_> {
         let spec = &self.submission.spec;
         let others = match (run.status, exclusive) {
             (JobState::Completed, _) => return Ok(false),
-            (_, true) => superseded::runs_here(spec),
-            (status, false) if status.is_final() => {
-                [self.runs_of_name(TRIED).await?, superseded::runs_here(spec)].concat()
-            }
+            (_, true) => superseded::known_runs(spec),
+            (status, false) if status.is_final() => [
+                self.runs_of_name(REUSE_CANDIDATES_MAX).await?,
+                superseded::known_runs(spec),
+            ]
+            .concat(),
             // The job is still running on the server, so we only reattach to it.
             (_, false) => return Ok(false),
         };
-        let later = superseded::by(run, spec, &others);
+        let later = superseded::find_superseding(run, spec, &others);
         if let Some(later) = later {
             self.out.note(&format!(
                 "starting a new run: {} has run since job {}, as job {}",
@@ -231,7 +233,10 @@ impl RunDriver<'_> {
         exclusive: bool,
     ) -> Result<String, Failure> {
         let others = match runs.is_empty() && self.submission.spec.sweep().is_some() {
-            true => self.runs_of_name(if exclusive { 1 } else { TRIED }).await?,
+            true => {
+                self.runs_of_name(if exclusive { 1 } else { REUSE_CANDIDATES_MAX })
+                    .await?
+            }
             false => Vec::new(),
         };
         let mut rejections = Vec::new();
@@ -357,7 +362,10 @@ impl RunDriver<'_> {
         {
             labels.insert(job::IMAGE_LABEL.to_owned(), digest.clone());
         }
-        labels.extend(superseded::label(&self.submission.spec, labels.len()));
+        labels.extend(superseded::writes_label(
+            &self.submission.spec,
+            labels.len(),
+        ));
         submission
     }
 

@@ -32,7 +32,7 @@ pub async fn start(
     out: &CliOutput,
 ) -> Result<Node, Failure> {
     submission
-        .map_or(Ok(()), |sent| crate::volumes::are_here(&sent.spec))
+        .map_or(Ok(()), |sent| crate::volumes::check_exist(&sent.spec))
         .map_err(Failure::file)?;
     out.detail(&format!(
         "starting a node in this process; its data is in {}",
@@ -68,7 +68,7 @@ pub async fn start(
         ));
     }
     if unsandboxed_reason.is_some() || !job.isolation.is_isolated() {
-        if let Err(why) = super::unsandboxed::can_see_volumes(job) {
+        if let Err(why) = super::unsandboxed::check_volumes(job) {
             local.embedded.shutdown().await;
             return Err(Failure::file(why));
         }

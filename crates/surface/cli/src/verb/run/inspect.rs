@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use prism_api::routes;
 use prism_local::directory::RunDir;
-use prism_local::endpoint::{ReaderLock, elsewhere};
+use prism_local::endpoint::{ReaderLock, describe_remote_host};
 use prism_types::{Fault, Reason, Resources};
 use serde_json::Value;
 
@@ -13,54 +13,54 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::output::CliOutput;
 use crate::server::Server;
 
-/// How long another's node is given to start or to end.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long to wait for another process's node to start or stop.
+const NODE_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a command wants of a run.
+/// The kind of access that a command needs to a local run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunAccess {
-    /// To read it, which may wait for its end.
-    Look,
-    /// To read it as it stands, also when it was interrupted.
+    /// Read the run, possibly waiting for it to finish.
+    Read,
+    /// Read the run's current state, even if it was interrupted.
     Peek,
-    /// To change it while it goes on.
+    /// Modify the run while it is active.
     Change,
-    /// To cancel it, also when it was interrupted.
-    End,
-    /// To change it, and to run what comes of that.
+    /// Cancel the run, even if it was interrupted.
+    Cancel,
+    /// Modify the run and execute the resulting work.
     Run,
 }
 
-/// Whether a job of this name or id ran here without a server; or runs, as what changes it needs.
-pub fn has_run(job: &str, visit: RunAccess) -> bool {
-    RunDir::of_job(job).is_some_and(|home| match visit {
-        RunAccess::Change => home.is_locked(),
-        RunAccess::End => home.is_locked() || home.is_unfinished(),
-        RunAccess::Look | RunAccess::Peek | RunAccess::Run => true,
+/// Whether a local run with this name or ID exists and is in a state that allows `access`.
+pub fn has_run(job: &str, access: RunAccess) -> bool {
+    RunDir::of_job(job).is_some_and(|run_dir| match access {
+        RunAccess::Change => run_dir.is_locked(),
+        RunAccess::Cancel => run_dir.is_locked() || run_dir.is_unfinished(),
+        RunAccess::Read | RunAccess::Peek | RunAccess::Run => true,
     })
 }
 
-/// How the last job of this name or id stood when it was last looked at.
+/// Returns the saved view of the latest local job with this name or ID.
 pub fn view_of(job: &str) -> Option<Value> {
     RunDir::of_job(job)?.view_of(job)
 }
 
-/// Whether any job ran here without a server.
+/// Whether any local run exists.
 pub fn has_any() -> bool {
-    RunDir::all().iter().any(|home| home.job().is_some())
+    RunDir::all().iter().any(|run_dir| run_dir.job().is_some())
 }
 
-/// Does something with a job that ran or runs here without a server: the last one of that name or id. `None` if there is none.
+/// Calls `work` with a server for the latest local job with this name or ID. Returns `None` if there is no such job.
 ///
 /// # Errors
-/// When it was interrupted, or cannot be read.
-pub async fn of_last(
+/// Fails if the run was interrupted or cannot be read.
+pub async fn with_latest_run(
     job: &str,
-    visit: RunAccess,
+    access: RunAccess,
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> Option<CliResult> {
-    let Some(home) = RunDir::of_job(job) else {
+    let Some(run_dir) = RunDir::of_job(job) else {
         return prism_local::retention::was_removed(job).then(|| {
             let text = format!("the run of {job} was removed to free disk space");
             Err(Failure::failed(Fault::File, text)
@@ -68,47 +68,49 @@ pub async fn of_last(
                 .next("run its file again: prismctl run FILE"))
         });
     };
-    if let Some(why) = home.refusal() {
+    if let Some(why) = run_dir.dependency_error() {
         return Some(Err(why.into()));
     }
-    // An earlier one is over, whatever became of the last.
-    let is_earlier = home.has_earlier_job(job);
-    let began = Instant::now();
+    // An earlier job has finished, regardless of the state of the latest one.
+    let is_earlier = run_dir.has_earlier_job(job);
+    let started = Instant::now();
     loop {
-        if let Some(host) = home.offered_elsewhere() {
-            let text = format!("{job} is running {}", elsewhere(&host));
+        if let Some(host) = run_dir.remote_host() {
+            let text = format!("{job} is running {}", describe_remote_host(&host));
             let failure = Failure::failed(Fault::DataInUse, text);
             return Some(Err(failure.next("run the command there, for example with `docker exec`, or wait until the run finishes")));
         }
-        if let Some(pid) = home.suspended_holder() {
+        if let Some(pid) = run_dir.suspended_holder() {
             let text =
                 format!("the command using {job} (pid {pid}) is suspended, for example by Ctrl-Z");
             let next = format!("resume it: fg, or kill -CONT {pid}");
             return Some(Err(Failure::failed(Fault::DataInUse, text).next(next)));
         }
-        if let Some((server, reading)) = of_others(&home, out) {
-            return Some(through(&home, job, (&server, reading), out, work).await);
+        if let Some((server, reader_lock)) = connect_to_holder(&run_dir, out) {
+            return Some(with_shared_node(&run_dir, job, (&server, reader_lock), out, work).await);
         }
-        match home.try_lock() {
-            Ok(Some(_lock)) if visit == RunAccess::Run => {
-                return Some(run_on(&home, job, out, work).await);
+        match run_dir.try_lock() {
+            Ok(Some(_lock)) if access == RunAccess::Run => {
+                return Some(resume_sweep(&run_dir, job, out, work).await);
             }
             Ok(Some(_lock))
-                if (visit == RunAccess::Peek || visit == RunAccess::Look && is_earlier)
-                    && home.is_unfinished()
-                    && !prism_daemon::still_runs(&home.data()) =>
+                if (access == RunAccess::Peek || access == RunAccess::Read && is_earlier)
+                    && run_dir.is_unfinished()
+                    && !prism_daemon::still_runs(&run_dir.data()) =>
             {
                 if !is_earlier {
-                    note_interrupted(&home, out);
+                    note_interrupted(&run_dir, out);
                 }
-                // With no room, nothing of it begins.
-                return Some(afterwards(&home, Resources::default(), out, work).await);
+                // Zero capacity prevents any task from starting.
+                return Some(with_temp_node(&run_dir, Resources::default(), out, work).await);
             }
-            Ok(Some(_lock)) if visit == RunAccess::End && home.is_unfinished() => {
-                return Some(change(&home, Resources::default(), out, work).await);
+            Ok(Some(_lock)) if access == RunAccess::Cancel && run_dir.is_unfinished() => {
+                return Some(change(&run_dir, Resources::default(), out, work).await);
             }
-            Ok(Some(_lock)) if home.is_unfinished() => return Some(Err(interrupted(&home, job))),
-            Ok(Some(_lock)) if matches!(visit, RunAccess::Change | RunAccess::End) => {
+            Ok(Some(_lock)) if run_dir.is_unfinished() => {
+                return Some(Err(interrupted_error(&run_dir, job)));
+            }
+            Ok(Some(_lock)) if matches!(access, RunAccess::Change | RunAccess::Cancel) => {
                 let over = Failure::internal(format!(
                     "the local run {job} has already finished; nothing was changed"
                 ));
@@ -117,34 +119,37 @@ pub async fn of_last(
                 )));
             }
             Ok(Some(_lock)) => {
-                return Some(afterwards(&home, prism_daemon::capacity(&home.dir), out, work).await);
+                return Some(
+                    with_temp_node(&run_dir, prism_daemon::capacity(&run_dir.dir), out, work).await,
+                );
             }
-            Ok(None) if began.elapsed() < PATIENCE => {
+            Ok(None) if started.elapsed() < NODE_WAIT_TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            Ok(None) => return Some(home.lock().map(|_| Exit::Ok).map_err(Failure::from)),
+            Ok(None) => return Some(run_dir.lock().map(|_| Exit::Ok).map_err(Failure::from)),
             Err(e) => return Some(Err(e.into())),
         }
     }
 }
 
-/// The node of a run that goes on, or of somebody who looks at it.
-fn of_others(home: &RunDir, out: &CliOutput) -> Option<(Server, ReaderLock)> {
-    // Whoever is gone left an address at which something else may listen.
-    if !home.is_locked() {
+/// Connects to the node of another process that is executing or reading this run.
+fn connect_to_holder(run_dir: &RunDir, out: &CliOutput) -> Option<(Server, ReaderLock)> {
+    // A dead process leaves a stale address, on which an unrelated program may now listen.
+    if !run_dir.is_locked() {
         return None;
     }
-    let (api, token, reading) = home.offered()?;
+    let (api, token, reader_lock) = run_dir.open_endpoint()?;
     let mut server = embedded::server(api, token, out).ok()?;
-    server.wait_file = Some(home.wait_file());
-    Some((server, reading))
+    server.wait_file = Some(run_dir.wait_file());
+    Some((server, reader_lock))
 }
 
-/// Works through another's node. When that ends with its run, one of our own takes its place, and a slow reader goes on as after a restart.
-async fn through(
-    home: &RunDir,
+/// Runs `work` through another process's node. If that node exits because its run finished, starts
+/// a replacement on the same port, so a slow reader continues as after a server restart.
+async fn with_shared_node(
+    run_dir: &RunDir,
     job: &str,
-    (server, reading): (&Server, ReaderLock),
+    (server, reader_lock): (&Server, ReaderLock),
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
@@ -152,127 +157,132 @@ async fn through(
     let mut work = std::pin::pin!(work(server));
     let _lock = loop {
         tokio::select! {
-            done = &mut work => return done,
-            () = gone(home, api) => {}
+            result = &mut work => return result,
+            () = wait_for_exit(run_dir, api) => {}
         }
-        let is_other = home.address().is_some_and(|(now, _)| now != api);
-        if is_other || home.is_unfinished() {
-            return Err(interrupted(home, job));
+        let address_changed = run_dir.address().is_some_and(|(now, _)| now != api);
+        if address_changed || run_dir.is_unfinished() {
+            return Err(interrupted_error(run_dir, job));
         }
-        // Else another reader does so.
-        if let Some(lock) = home.try_lock()? {
+        // If the lock is taken, another reader is starting the replacement.
+        if let Some(lock) = run_dir.try_lock()? {
             break lock;
         }
     };
-    drop(reading);
+    drop(reader_lock);
     let port = crate::context::loopback_address(api).map_or(0, |at| at.port());
-    let node = embedded::start((home.data(), port), Resources::default(), None, out).await;
-    let node = node.map_err(|_| interrupted(home, job))?;
-    let offer = node.local.publish(home);
-    let done = work.await;
-    offer.close().await;
+    let node = embedded::start((run_dir.data(), port), Resources::default(), None, out).await;
+    let node = node.map_err(|_| interrupted_error(run_dir, job))?;
+    let published = node.local.publish(run_dir);
+    let result = work.await;
+    published.close().await;
     node.local.stop().await;
-    done
+    result
 }
 
-/// Returns when the process is gone whose node is at this address. A client would wait long for a server to come back.
-async fn gone(home: &RunDir, api: &str) {
-    let is_other = || home.address().is_some_and(|(now, _)| now != api);
-    while home.is_locked() && !is_other() {
+/// Waits until the process that serves `api` exits. The client alone would keep waiting for the server to come back.
+async fn wait_for_exit(run_dir: &RunDir, api: &str) {
+    let address_changed = || run_dir.address().is_some_and(|(now, _)| now != api);
+    while run_dir.is_locked() && !address_changed() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    // What it sent last may still be on its way.
+    // The node's last response may still be in flight.
     tokio::time::sleep(Duration::from_millis(200)).await;
 }
 
-/// Starts a node on the data of a run that is over. Only with its lock.
-async fn afterwards(
-    home: &RunDir,
-    machine: Resources,
+/// Runs `work` against a temporary node on an inactive run's data. The caller must hold the run's lock.
+async fn with_temp_node(
+    run_dir: &RunDir,
+    capacity: Resources,
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
-    let node = embedded::start((home.data(), 0), machine, None, out).await?;
-    let offer = node.local.publish(home);
-    let done = match node.server(out) {
+    let node = embedded::start((run_dir.data(), 0), capacity, None, out).await?;
+    let published = node.local.publish(run_dir);
+    let result = match node.server(out) {
         Ok(mut server) => {
-            server.is_read_only = machine == Resources::default();
+            server.is_read_only = capacity == Resources::default();
             work(&server).await
         }
         Err(e) => Err(e),
     };
-    offer.close().await;
+    published.close().await;
     node.local.stop().await;
-    done
+    result
 }
 
-/// Goes on with a sweep for a command that changes it. Only with its lock.
-async fn run_on(
-    home: &RunDir,
+/// Resumes a sweep for a command that modifies it. The caller must hold the run's lock.
+async fn resume_sweep(
+    run_dir: &RunDir,
     job: &str,
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
-    let is_last = home
+    let is_last = run_dir
         .job()
         .is_some_and(|(id, name)| job == id || job == name);
-    let Some((file, spec)) = home.sweep().filter(|_| is_last) else {
+    let Some((file, spec)) = run_dir.sweep().filter(|_| is_last) else {
         let text = format!(
             "{job} cannot be continued because it is not the latest local run of a sweep file"
         );
         return Err(Failure::invalid(text).next("prismctl sweep ls"));
     };
-    let _running = home.mark_running()?.ok_or_else(|| home.already_running())?;
-    let share = home
-        .take_share(&spec, prism_daemon::capacity(&home.dir), |why| {
+    let _running = run_dir
+        .mark_running()?
+        .ok_or_else(|| run_dir.already_running())?;
+    let share = run_dir
+        .reserve_share(&spec, prism_daemon::capacity(&run_dir.dir), |why| {
             out.note(why)
         })
         .await;
-    home.mark_unfinished(&file)?;
-    let done = change(home, share, out, work).await;
-    if let (Ok(_), Some((id, _))) = (&done, home.job()) {
-        // Its name means it again.
-        home.record_job(&spec.name, &id);
+    run_dir.mark_unfinished(&file)?;
+    let result = change(run_dir, share, out, work).await;
+    if let (Ok(_), Some((id, _))) = (&result, run_dir.job()) {
+        // Make the name resolve to this job again.
+        run_dir.record_job(&spec.name, &id);
     }
-    done
+    result
 }
 
-/// Changes a run that is marked as unfinished, and keeps how it stands then.
+/// Modifies a run that is marked as unfinished, and saves its resulting state.
 async fn change(
-    home: &RunDir,
+    run_dir: &RunDir,
     share: Resources,
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
-    let done = afterwards(home, share, out, async |server| {
-        let done = work(server).await;
-        if matches!(done, Ok(Exit::Interrupted)) {
-            crate::verb::job::interruptible(super::interrupt::end_tasks(server, out)).await?;
+    let result = with_temp_node(run_dir, share, out, async |server| {
+        let result = work(server).await;
+        if matches!(result, Ok(Exit::Interrupted)) {
+            crate::verb::job::interruptible(super::interrupt::stop_tasks(server, out)).await?;
         }
-        keep(home, server).await;
-        done
+        save_state(run_dir, server).await;
+        result
     });
-    let done = done.await;
-    match home.view().is_some_and(|view| !view["finished"].is_null()) {
-        true => home.mark_finished()?,
-        false => note_interrupted(home, out),
+    let result = result.await;
+    match run_dir
+        .view()
+        .is_some_and(|view| !view["finished"].is_null())
+    {
+        true => run_dir.mark_finished()?,
+        false => note_interrupted(run_dir, out),
     }
-    done
+    result
 }
 
-fn note_interrupted(home: &RunDir, out: &CliOutput) {
-    let file = home.unfinished().unwrap_or_default();
+fn note_interrupted(run_dir: &RunDir, out: &CliOutput) {
+    let file = run_dir.unfinished().unwrap_or_default();
     out.note(&format!(
         "this local run is stopped; resume it with: prismctl run {file}"
     ));
 }
 
-fn interrupted(home: &RunDir, job: &str) -> Failure {
-    let Some(file) = home.unfinished() else {
+fn interrupted_error(run_dir: &RunDir, job: &str) -> Failure {
+    let Some(file) = run_dir.unfinished() else {
         let text = format!("the local run of {job} exited while it was being read");
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
     };
-    let saved = match prism_daemon::still_runs(&home.data()) {
+    let saved = match prism_daemon::still_runs(&run_dir.data()) {
         true => "it is saved, and can be read once its running tasks finish",
         false => "it is saved",
     };
@@ -280,49 +290,49 @@ fn interrupted(home: &RunDir, job: &str) -> Failure {
     Failure::failed(Fault::DataInUse, text).next(format!("resume it with: prismctl run {file}"))
 }
 
-/// Keeps how the job of a run stands, for lists.
-pub async fn keep(home: &RunDir, server: &Server) {
-    // It may have been extended.
-    if let Some(id) = keep_view(home, server).await
-        && let Some((words, _)) = home.sweep()
+/// Saves the state of the run's job for use in listings.
+pub async fn save_state(run_dir: &RunDir, server: &Server) {
+    // Save the spec too, because the sweep may have been extended.
+    if let Some(id) = save_view(run_dir, server).await
+        && let Some((run_args, _)) = run_dir.sweep()
         && let Ok(job) = server.client().call(routes::JobGet.at(&id)).await
         && let Some(Ok(spec)) = job.spec.map(serde_json::from_value)
     {
-        home.note_sweep(&words, &spec);
+        run_dir.save_sweep(&run_args, &spec);
     }
 }
 
-/// Returns the id of the job whose view was kept.
-async fn keep_view(home: &RunDir, server: &Server) -> Option<String> {
-    let (id, _) = home.job()?;
-    home.save_view(&view(server, &id).await?);
+/// Saves the job's view and returns its ID.
+async fn save_view(run_dir: &RunDir, server: &Server) -> Option<String> {
+    let (id, _) = run_dir.job()?;
+    run_dir.save_view(&view(server, &id).await?);
     Some(id)
 }
 
-/// Keeps how the job before has ended.
-pub async fn keep_earlier(home: &RunDir, server: &Server, id: &str) {
+/// Saves the final view of the previous job.
+pub async fn save_earlier_view(run_dir: &RunDir, server: &Server, id: &str) {
     if let Some(view) = view(server, id).await {
-        home.save_view(&view);
+        run_dir.save_view(&view);
     }
 }
 
-/// Keeps the view current, for lists in other containers and after this process was killed. Never ends.
-pub async fn keep_current(home: &RunDir, server: &Server) {
+/// Saves the view periodically, for listings in other containers or after this process is killed. Never returns.
+pub async fn save_periodically(run_dir: &RunDir, server: &Server) {
     let mut took = Duration::ZERO;
     loop {
         tokio::time::sleep(Duration::from_secs(1).max(took * 50)).await;
-        let began = Instant::now();
-        keep_view(home, server).await;
-        took = began.elapsed();
+        let started = Instant::now();
+        save_view(run_dir, server).await;
+        took = started.elapsed();
     }
 }
 
-/// A job as lists have it; a sweep with its best beam.
+/// Fetches a job in the form that listings use. A sweep includes its best beam.
 async fn view(server: &Server, id: &str) -> Option<Value> {
     let mut view = server.request(routes::JobGet.at(id)).await.ok()?;
     if view["kind"] == "sweep" {
-        let ask = routes::SweepGet.at(id).query("summary", true);
-        let sweep = server.request(ask).await.ok()?;
+        let request = routes::SweepGet.at(id).query("summary", true);
+        let sweep = server.request(request).await.ok()?;
         for field in ["best", "objective"] {
             view[field] = sweep[field].clone();
         }
@@ -331,31 +341,33 @@ async fn view(server: &Server, id: &str) -> Option<Value> {
     Some(view)
 }
 
-/// All jobs that ran or run here without a server, the newest first.
+/// Lists all local jobs, newest first.
 pub async fn all(out: &CliOutput) -> Vec<Value> {
     let mut views = Vec::new();
-    for home in RunDir::of_namespace() {
-        let Some((id, _)) = home.job() else { continue };
-        views.extend(home.earlier_views());
-        if home.offered_elsewhere().is_some() || home.suspended_holder().is_some() {
-            views.extend(home.view());
+    for run_dir in RunDir::of_namespace() {
+        let Some((id, _)) = run_dir.job() else {
+            continue;
+        };
+        views.extend(run_dir.earlier_views());
+        if run_dir.remote_host().is_some() || run_dir.suspended_holder().is_some() {
+            views.extend(run_dir.view());
             continue;
         }
-        if let Some((server, _reading)) = of_others(&home, out) {
+        if let Some((server, _reader_lock)) = connect_to_holder(&run_dir, out) {
             views.extend(view(&server, &id).await);
             continue;
         }
-        if home.view().is_none() && !home.is_unfinished() {
-            // An earlier version kept none.
-            let kept = of_last(&id, RunAccess::Look, out, async |server| {
-                keep(&home, server).await;
+        if run_dir.view().is_none() && !run_dir.is_unfinished() {
+            // Older versions did not save a view.
+            let save = with_latest_run(&id, RunAccess::Read, out, async |server| {
+                save_state(&run_dir, server).await;
                 Ok(Exit::Ok)
             });
-            // What cannot be read is not in the list.
-            let _ = Box::pin(kept).await;
+            // Unreadable runs are omitted from the list.
+            let _ = Box::pin(save).await;
         }
-        if let Some(mut view) = home.view() {
-            if home.is_unfinished() {
+        if let Some(mut view) = run_dir.view() {
+            if run_dir.is_unfinished() {
                 view["paused"] = Value::Bool(true);
             }
             views.push(view);

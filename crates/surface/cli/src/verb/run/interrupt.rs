@@ -10,26 +10,27 @@ use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::server::Server;
 
-const LOOK: Duration = Duration::from_millis(20);
-/// How long a reader that stands still may hold up the end.
-const PRINT: Duration = Duration::from_secs(2);
-/// Looks after which people are told what is waited for.
-const TOLD_AFTER: u32 = 50;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum time that a stalled output reader may delay the exit.
+const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of polls after which the user is told that tasks are still shutting down.
+const POLLS_BEFORE_NOTICE: u32 = 50;
 
 async fn nodes(server: &Server) -> Result<Vec<NodeView>, Failure> {
     Ok(server.call(routes::NodeList).await?.items)
 }
 
-/// Ends what runs, and waits until it is over, which its grace bounds. Where the node cannot do so, as on a full disk, they end with it.
-pub async fn end_tasks(server: &Server, out: &CliOutput) -> Result<(), Failure> {
+/// Stops running tasks and waits for them, at most for their grace period. If the drain fails, for
+/// example on a full disk, the tasks stop when the node does.
+pub async fn stop_tasks(server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let drained = async {
         for node in nodes(server).await? {
             let body = DrainBody {
                 deadline: Some("0".to_owned()),
             };
-            let ask = routes::NodeDrain.at(node.name).json(&body);
+            let request = routes::NodeDrain.at(node.name).json(&body);
             server
-                .request(ask.extra_timeout(Duration::from_secs(3)))
+                .request(request.extra_timeout(Duration::from_secs(3)))
                 .await?;
         }
         let has_work = |node: &NodeView| {
@@ -37,13 +38,13 @@ pub async fn end_tasks(server: &Server, out: &CliOutput) -> Result<(), Failure> 
                 .as_ref()
                 .is_some_and(|drain| drain.phase != "done")
         };
-        let mut looks = 0;
+        let mut polls = 0;
         while nodes(server).await?.iter().any(has_work) {
-            looks += 1;
-            if looks == TOLD_AFTER {
+            polls += 1;
+            if polls == POLLS_BEFORE_NOTICE {
                 out.note("completed work is saved; waiting for tasks to shut down; press Ctrl-C again to kill them now");
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok::<(), Failure>(())
     };
@@ -53,22 +54,20 @@ pub async fn end_tasks(server: &Server, out: &CliOutput) -> Result<(), Failure> 
     Ok(())
 }
 
-/// The same, and prints what a command has said meanwhile.
-pub async fn end_and_print(
+/// Stops running tasks, then prints the output that they produced in the meantime.
+pub async fn stop_and_print(
     server: &Server,
-    rest: &PrintPosition,
+    position: &PrintPosition,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    end_tasks(server, out).await?;
-    let _job_logs_has_it = tokio::time::timeout(PRINT, rest.print(server, out)).await;
+    stop_tasks(server, out).await?;
+    // The output is still available from `job logs`.
+    let _ = tokio::time::timeout(PRINT_TIMEOUT, position.print(server, out)).await;
     Ok(())
 }
 
-/// Lets a node that was drained so take work again.
-///
-/// # Errors
-/// What it says.
-pub async fn take_work(server: &Server) -> Result<(), Failure> {
+/// Uncordons nodes that an earlier interrupt drained.
+pub async fn uncordon_nodes(server: &Server) -> Result<(), Failure> {
     for node in nodes(server)
         .await?
         .into_iter()

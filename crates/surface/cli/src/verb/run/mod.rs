@@ -33,16 +33,18 @@ use crate::output::{CliOutput, human};
 use crate::server::Server;
 use crate::settings::Globals;
 use crate::spec_file;
-pub use dependencies::settle_after;
+pub use dependencies::resolve_after;
 use drive::RunDriver;
-pub use inspect::{RunAccess, all, has_any, has_run, of_last, view_of};
-pub use interrupt::take_work;
+pub use inspect::{RunAccess, all, has_any, has_run, view_of, with_latest_run};
+pub use interrupt::uncordon_nodes;
 use passthrough::PrintPosition;
-pub use prism_local::failed_dependency::refused_view;
-pub use prism_local::lookup::work_in;
+pub use prism_local::failed_dependency::rejected_view;
+pub use prism_local::lookup::set_namespace;
 pub use prism_local::retention::{forget, remove, shares_directory};
 pub use result::add_last_lines;
-pub use server_overlap::{note_beside_server, note_later_run, offer_id, refuse_open_in_both};
+pub use server_overlap::{
+    note_hidden_local_runs, note_later_run, reject_ambiguous_names, suggest_local_id,
+};
 
 /// Run a job, sweep, script or command and print its result; needs no server.
 #[derive(Args, Debug)]
@@ -132,7 +134,7 @@ async fn try_server(
         .and_then(|t| t.namespace.clone())
         .or(globals.namespace.clone());
     spec_file::apply_namespace(&mut submission, namespace.as_ref());
-    work_in(&submission.spec.namespace);
+    set_namespace(&submission.spec.namespace);
     let digest = digest(&submission);
     let run_dir = RunDir::of(&digest)?;
     let reachable = match target {
@@ -158,13 +160,13 @@ async fn without_server(
 ) -> CliResult {
     crate::offload_args::make_local(&mut submission.spec, out)?;
     let is_independent = submission.spec.after.is_empty();
-    let upstream = dependencies::settle_run(&mut submission, args.new)?;
+    let upstream = dependencies::resolve_run(&mut submission, args.new)?;
     let digest = if is_independent {
         digest
     } else {
         self::digest(&submission)
     };
-    let run_dir = RunDir::last_of(&digest)?;
+    let run_dir = RunDir::latest_for_digest(&digest)?;
     let run_dir = match args.new {
         true => run_dir,
         false => run_dir.inherit(&submission, out)?,
@@ -182,7 +184,7 @@ async fn without_server(
         return Ok(Exit::Interrupted);
     };
     claim
-        .home
+        .run_dir
         .note_input(&args.what.external_input(&submission));
     run_locally(claim, &submission, (&digest, upstream), args, out).await
 }
@@ -194,7 +196,7 @@ async fn resumes_locally(
     globals: &Globals,
     out: &CliOutput,
 ) -> Result<bool, Failure> {
-    let run_dir = RunDir::last_of(digest)?;
+    let run_dir = RunDir::latest_for_digest(digest)?;
     if target.explicit || !run_dir.is_unfinished() {
         return Ok(false);
     }
@@ -204,7 +206,7 @@ async fn resumes_locally(
     ) else {
         return Ok(true);
     };
-    if server_overlap::has_done_since(&run_dir, digest, &server).await {
+    if server_overlap::has_completed_since(&run_dir, digest, &server).await {
         return Ok(false);
     }
     out.note("resuming locally, where this run started; use --context to run it on a server");
@@ -260,7 +262,7 @@ async fn on_server(
     }
     match outcome.map_err(job::outcome_unknown)? {
         Some(is_complete) => {
-            superseded::keep_of_server(server.client(), &submission.spec, &id).await;
+            superseded::record_server_run(server.client(), &submission.spec, &id).await;
             let shown = result::show(server, (submission, &origin), &id, out).await;
             match &shown {
                 Ok(exit) if !result::note_if_unread(*exit, out) => run_dir.unwatch(&id),
@@ -321,7 +323,7 @@ async fn claim_run_dir(
         out.note(&format!("the disk is full: {runs} removed to free space"));
     }
     let claim = run_dir.claim(new, is_filter, out).await?;
-    let run_dir = &claim.home;
+    let run_dir = &claim.run_dir;
     // A run that is killed never reaches the pruning at its end.
     run_dir.prune_interrupted(|removal| out.note(removal));
     run_dir.check_free_space()?;
@@ -332,7 +334,7 @@ async fn claim_run_dir(
             run_dir.root.display()
         ));
     }
-    if let Some(limits) = crate::ulimits::told() {
+    if let Some(limits) = crate::ulimits::describe() {
         out.note(&limits);
     }
     for file in run_dir.orphaned_runs() {
@@ -367,7 +369,7 @@ async fn start_node<'a>(
     if let Some(aggregate) = &submission.spec.aggregate_resources {
         check_fits(&machine, aggregate)?;
     }
-    let admission = Admission::ask(run_dir, &submission.spec, machine, out).await?;
+    let admission = Admission::request(run_dir, &submission.spec, machine, out).await?;
     let share = admission.share.unwrap_or_default();
     let node = embedded::start((run_dir.data(), 0), share, Some(submission), out).await?;
     Ok((node, admission))
@@ -380,7 +382,7 @@ async fn run_locally(
     args: &RunArgs,
     out: &CliOutput,
 ) -> CliResult {
-    let run_dir = &claim.home.clone();
+    let run_dir = &claim.run_dir.clone();
     let Some((node, mut admission)) = interruptible(start_node(run_dir, submission, out)).await?
     else {
         out.note(&resume_message(submission, run_dir));
@@ -393,7 +395,7 @@ async fn run_locally(
     let mut position = PrintPosition::default();
     let run_result = interruptible(async {
         run_dir.mark_unfinished(&run_arguments())?;
-        run_dir.note_sweep(&run_arguments(), &submission.spec);
+        run_dir.save_sweep(&run_arguments(), &submission.spec);
 
         let driver = RunDriver {
             server: &server,
@@ -413,26 +415,26 @@ async fn run_locally(
         run_dir.record_job(&submission.spec.name, &id);
         driver.cancel_others(Some(&id)).await?;
         if let Some((before, _)) = last.as_ref().filter(|(before, _)| *before != id) {
-            inspect::keep_earlier(run_dir, &server, before).await;
+            inspect::save_earlier_view(run_dir, &server, before).await;
         }
-        interrupt::take_work(&server).await?;
-        inspect::keep(run_dir, &server).await;
+        interrupt::uncordon_nodes(&server).await?;
+        inspect::save_state(run_dir, &server).await;
         let finished = until_final(&server, &id);
         admission.wait(&node.local, finished, out).await?;
         let is_complete = tokio::select! {
             outcome = driver.until_finished(&id, &mut position) => outcome,
-            () = admission.adjust(&node.local) => Ok(true),
+            () = admission.rebalance(&node.local) => Ok(true),
             () = run_dir.report_disk_full(out) => Ok(true),
-            () = inspect::keep_current(run_dir, &server) => Ok(true),
+            () = inspect::save_periodically(run_dir, &server) => Ok(true),
         };
-        inspect::keep(run_dir, &server).await;
+        inspect::save_state(run_dir, &server).await;
         let is_complete = is_complete?;
         let shown = result::show(&server, (submission, &origin), &id, out).await;
         shown.map(|exit| downgrade_if_incomplete(exit, is_complete))
     })
     .await;
     if matches!(run_result, Ok(None)) {
-        interruptible(interrupt::end_and_print(&server, &position, out)).await?;
+        interruptible(interrupt::stop_and_print(&server, &position, out)).await?;
     }
     // A second interrupt skips the graceful shutdown. The data is safe without it.
     let stopped = interruptible(async {
@@ -440,7 +442,7 @@ async fn run_locally(
             offer.close().await;
         } else {
             drop(offer);
-            inspect::keep(run_dir, &server).await;
+            inspect::save_state(run_dir, &server).await;
         }
         node.local.stop().await;
         Ok(())
@@ -513,7 +515,7 @@ fn resume_message(submission: &Submission, run_dir: &RunDir) -> String {
         }
         false => "",
     };
-    let place = match prism_sandbox::goes_with_container(&run_dir.dir) {
+    let place = match prism_sandbox::is_ephemeral_in_container(&run_dir.dir) {
         true if run_dir.dir.starts_with(crate::dirs::SYSTEM_DATA_DIR) => {
             " in this container (docker run -v NAME:/var/lib/prism keeps it for the next container)"
         }

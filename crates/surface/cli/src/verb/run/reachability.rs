@@ -82,14 +82,14 @@ pub async fn should_use_server(server: &Server, spec: &JobSpec, out: &CliOutput)
     if spec.has_project()
         && !spec.volumes.is_empty()
         && is_local()
-        && crate::project::upload::shows_own_folders(server).await == Some(false)
+        && crate::project::upload::can_mount_local_dirs(server).await == Some(false)
     {
         out.note("this machine's server does not allow host volumes (--allow-plain); running locally instead");
         return false;
     }
     let dependencies = spec.after.iter().map(|name| after_target(name));
     for name in dependencies.chain(spec.sweep().map(|_| spec.name.as_str())) {
-        if has_run(name, RunAccess::Look) && !server.has_job(name).await {
+        if has_run(name, RunAccess::Read) && !server.has_job(name).await {
             out.note(&format!("{name} ran locally, and the server has no record of it; use --local to continue from that run"));
         }
     }

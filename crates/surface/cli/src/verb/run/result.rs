@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::passthrough;
 use crate::dirs;
-use crate::environment::note_missing;
+use crate::environment::print_failure_hints;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, Format, doc, human};
@@ -30,7 +30,7 @@ pub async fn show(
 ) -> CliResult {
     let exit = print(server, sent, id, out).await?;
     match sent.0.spec.has_outputs() {
-        true => job::files::of_run(server, &sent.0.spec, id, exit, out).await,
+        true => job::files::download_run_outputs(server, &sent.0.spec, id, exit, out).await,
         false => Ok(exit),
     }
 }
@@ -59,7 +59,7 @@ async fn print(
             Format::Ndjson => print_ndjson(server, id, out).await?,
             _ => sweep::print_sweep(&response, out)?,
         }
-        note_missing(server, id, &submission.spec, origin, out).await;
+        print_failure_hints(server, id, &submission.spec, origin, out).await;
         if view.counts.failed > 0 {
             out.note("repeat the command to retry only the failures, with different resources or aggregate if needed; --new starts a new run");
         }
@@ -84,7 +84,7 @@ async fn print(
         }
     }
     if view.counts.failed > 0 {
-        note_missing(server, id, &submission.spec, origin, out).await;
+        print_failure_hints(server, id, &submission.spec, origin, out).await;
     }
     Ok(job::exit_status(view.status))
 }
@@ -105,10 +105,10 @@ async fn print_ndjson(server: &Server, id: &str, out: &CliOutput) -> Result<(), 
     let mut lines = server.client().job_results(id, None, false).await?;
     let mut gaps = job::MissingResults::default();
     while let Some(line) = lines.next_raw().await? {
-        gaps.see(&job::parse_line(&line)?);
+        gaps.record(&job::parse_line(&line)?);
         out.print(&doc::raw_json_line(&String::from_utf8_lossy(&line)))?;
     }
-    gaps.tell(id, out);
+    gaps.report(id, out);
     Ok(())
 }
 

@@ -175,7 +175,7 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
 
 /// Prints what was copied, skipped and failed.
 fn print_summary(copied: &CopySummary, out: &CliOutput) -> Result<(), Failure> {
-    for path in &copied.left_out {
+    for path in &copied.skipped {
         out.note(&format!("skipped: {path}: a socket, pipe or device"));
     }
     for why in &copied.failed {
@@ -237,7 +237,7 @@ async fn unless_interrupted(
 ) -> Result<Result<(), ClientError>, Failure> {
     tokio::select! {
         done = work => Ok(done),
-        () = crate::signals::ending() => Err(Failure::new(Exit::Interrupted, Fault::ResponseLost, "interrupted; files already copied are kept")),
+        () = crate::signals::termination() => Err(Failure::new(Exit::Interrupted, Fault::ResponseLost, "interrupted; files already copied are kept")),
     }
 }
 
@@ -272,7 +272,7 @@ async fn download(channel: &Channel, path: PathBuf) -> Result<CopySummary, Failu
     let target = Target {
         // Follow a destination symlink given on the command line.
         path: path.canonicalize().unwrap_or(path),
-        room: u64::MAX,
+        bytes_available: u64::MAX,
         inherits_owner: false,
         renames_directory: true,
     };

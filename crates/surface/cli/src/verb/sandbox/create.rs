@@ -195,8 +195,11 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_explicit: bool) -> Result
         Some(path) => match spec_file::document(path)?.0 {
             Document::Sandbox(mut spec) => {
                 for volume in &mut spec.attached.paths {
-                    volume.path = crate::volumes::find(volume, &path.with_file_name(""))
-                        .map_err(|why| Failure::file(format!("volumes: {}: {why}", volume.path)))?;
+                    volume.path =
+                        crate::volumes::resolve_host_path(volume, &path.with_file_name(""))
+                            .map_err(|why| {
+                                Failure::file(format!("volumes: {}: {why}", volume.path))
+                            })?;
                 }
                 sandbox_to_wire(&spec)
             }
@@ -260,7 +263,7 @@ fn add_volumes(flags: &[String], body: &mut Value) -> Result<(), Failure> {
     };
     let mut all = body["volumes"].as_array().cloned().unwrap_or_default();
     for volume in &mut spec.attached.paths {
-        volume.path = crate::volumes::find(volume, Path::new("."))
+        volume.path = crate::volumes::resolve_host_path(volume, Path::new("."))
             .map_err(|why| Failure::file(format!("--volume {}: {why}", volume.path)))?;
         all.retain(|other| other["at"] != volume.at.as_str());
         all.push(json!(volume));

@@ -18,11 +18,11 @@ pub struct EnvArgs {
     env_file: Vec<PathBuf>,
 }
 
-/// Longest such file.
+/// Maximum size of an `--env-file`, in bytes.
 const FILE_MAX: u64 = 1 << 20;
 
 impl EnvArgs {
-    /// Those of the files, and over them those of the flags.
+    /// Collects the variables. `--env` overrides `--env-file`.
     pub(super) fn read(self) -> Result<Labels, Failure> {
         let mut all = Labels::new();
         for path in &self.env_file {
@@ -34,7 +34,7 @@ impl EnvArgs {
     }
 }
 
-/// `NAME=VALUE` in two, or a name with the value that it has here.
+/// Parses `NAME=VALUE`. A bare `NAME` takes its value from this process's environment.
 pub fn variable(text: &str) -> Result<(String, String), String> {
     if text.contains('=') {
         return super::pair(text);
@@ -54,7 +54,8 @@ fn text(path: &Path) -> Result<String, String> {
     text.ok_or_else(|| "the file is not UTF-8; convert it to UTF-8".to_owned())
 }
 
-/// The form of `.env` files. Nothing is expanded: libraries for them take the `$` in a password for a variable.
+/// Parses the `.env` format without expanding variables. The dotenv libraries would mistake a `$`
+/// in a password for a variable.
 fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let text = text
         .trim_start_matches('\u{feff}')
@@ -67,22 +68,22 @@ fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
             continue;
         }
         let line = line.strip_prefix("export ").unwrap_or(line);
-        let wrong = |why: &str| format!("line {number}: {why}");
+        let line_error = |why: &str| format!("line {number}: {why}");
         let Some((name, value)) = line.split_once('=') else {
-            found.push(variable(line.trim()).map_err(|why| wrong(&why))?);
+            found.push(variable(line.trim()).map_err(|why| line_error(&why))?);
             continue;
         };
         let name = name.trim();
         if name.is_empty() || name.contains(char::is_whitespace) {
-            return Err(wrong("expected NAME=VALUE"));
+            return Err(line_error("expected NAME=VALUE"));
         }
         let value = match value.trim_start().chars().next() {
-            Some(quote @ ('"' | '\'')) => quoted(
+            Some(quote @ ('"' | '\'')) => parse_quoted(
                 quote,
                 &value.trim_start()[1..],
                 lines.by_ref().map(|(_, line)| line),
             )
-            .ok_or_else(|| wrong("the quotation marks do not enclose the whole value"))?,
+            .ok_or_else(|| line_error("the quotation marks do not enclose the whole value"))?,
             _ => [" #", "\t#"]
                 .iter()
                 .fold(value, |value, comment| {
@@ -96,8 +97,12 @@ fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(found)
 }
 
-/// A value behind its opening mark, which may go on in further lines.
-fn quoted<'a>(quote: char, first: &'a str, more: impl Iterator<Item = &'a str>) -> Option<String> {
+/// Parses a quoted value, starting after its opening quote. The value may span several lines.
+fn parse_quoted<'a>(
+    quote: char,
+    first: &'a str,
+    more: impl Iterator<Item = &'a str>,
+) -> Option<String> {
     let mut value = String::new();
     for line in std::iter::once(first).chain(more) {
         let mut rest = line.chars();
@@ -125,7 +130,7 @@ fn quoted<'a>(quote: char, first: &'a str, more: impl Iterator<Item = &'a str>) 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_file_is_read_as_people_write_it() {
+    fn parses_common_dotenv_syntax() {
         let text = "\u{feff}# keys\r\nexport A=p$ss#1 # why\r\nB = \"x \\\"y\\\"\r\nz\"\r\n\r\nC='a\\n' # so\r\nD=";
         let values: Vec<String> = super::parse(text)
             .unwrap()

@@ -200,7 +200,7 @@ pub(super) async fn follow(
                             }
                             // Yield, so that continuous output cannot starve keyboard input.
                             tokio::task::yield_now().await;
-                            write(stream, &screen.take(&data))
+                            write(stream, &screen.feed(&data))
                         }
                         None => write_off_thread(stream, data).await,
                     };
@@ -226,7 +226,7 @@ pub(super) async fn follow(
         failure = forwarder.signals() => Err(failure),
         failure = forwarder.input(&input_is_lost, &interrupted) => Err(failure),
         ended = output => ended,
-        never = full_disk::tell(forwarder.server, forwarder.target, &got_output, out) => match never {},
+        never = full_disk::warn_when_full(forwarder.server, forwarder.target, &got_output, out) => match never {},
     };
     if let Some(screen) = &mut screen {
         let _ = write(Stream::Stdout, &screen.pause());

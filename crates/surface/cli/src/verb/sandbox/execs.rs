@@ -12,7 +12,7 @@ use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now};
 
-/// A command of a sandbox.
+/// Selects a command in a sandbox.
 #[derive(Args, Debug)]
 pub struct ExecSelector {
     /// Sandbox ID or name
@@ -22,8 +22,8 @@ pub struct ExecSelector {
 }
 
 impl ExecSelector {
-    /// The whole id of a command, of which people may give the beginning.
-    pub(super) async fn whole_id(sandbox: &str, exec: &str, server: &Server) -> Option<String> {
+    /// Resolves a command ID prefix to the full ID.
+    pub(super) async fn resolve_id(sandbox: &str, exec: &str, server: &Server) -> Option<String> {
         let (sandbox, exec) = (sandbox.to_owned(), Some(exec.to_owned()));
         Some(Self { sandbox, exec }.find(server).await.ok()?.id)
     }
@@ -98,13 +98,13 @@ pub(super) async fn list(
 }
 
 pub(super) async fn attach(
-    which: &ExecSelector,
+    selector: &ExecSelector,
     (stdin, tty): (bool, bool),
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
     require_terminal(tty, out)?;
-    let ExecView { id: exec, exit, .. } = which.find(server).await?;
+    let ExecView { id: exec, exit, .. } = selector.find(server).await?;
     if exit.is_some() && (stdin || tty) {
         return Err(Failure::internal(format!(
             "command {exec} has finished and accepts no input; nothing was sent"
@@ -112,15 +112,15 @@ pub(super) async fn attach(
         .with_reason(Reason::WrongState, "")
         .next(format!(
             "for its output: prismctl sandbox attach {} {exec}",
-            which.sandbox
+            selector.sandbox
         )));
     }
-    let execs = server.client().execs(&which.sandbox);
+    let execs = server.client().execs(&selector.sandbox);
     let stream = execs.attach(&exec).await?;
-    let beside = InputForwarder {
+    let input = InputForwarder {
         server,
         execs,
-        target: ExecTarget::Sandbox(&which.sandbox),
+        target: ExecTarget::Sandbox(&selector.sandbox),
         exec,
         stdin: stdin || tty,
         tty,
@@ -128,24 +128,24 @@ pub(super) async fn attach(
         hung_up: Default::default(),
     };
     if tty {
-        beside.resize().await;
+        input.resize().await;
     }
-    follow(stream, &beside, out).await
+    follow(stream, &input, out).await
 }
 
-/// Sends a signal; without one, ends the command: asks it to, and kills what is left of it after the grace.
+/// Sends `signal` to the command. By default, sends SIGTERM and then SIGKILL after the grace period.
 pub(super) async fn kill(
-    which: &ExecSelector,
+    selector: &ExecSelector,
     signal: Option<&str>,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let ExecView { id, exit, .. } = which.find(server).await?;
+    let ExecView { id, exit, .. } = selector.find(server).await?;
     if exit.is_some() {
         out.note(&format!("command {id} has already finished; use pkill in the sandbox to stop any background processes"));
         return Ok(());
     }
-    let execs = server.client().execs(&which.sandbox);
+    let execs = server.client().execs(&selector.sandbox);
     if let Some(signal) = signal {
         return Ok(execs.signal(&id, signal).await?);
     }

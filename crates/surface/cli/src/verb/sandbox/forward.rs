@@ -39,12 +39,12 @@ pub struct ForwardArgs {
     address: IpAddr,
 }
 
-/// How often it is asked whether the sandbox still runs, and how soon what failed is tried again.
-const LOOK: Duration = Duration::from_secs(1);
-/// After so long without bytes from here the node is told that the connection is still wanted.
-const REMIND: Duration = Duration::from_secs(20);
+/// Interval between sandbox status checks, and the delay before retrying after a failure.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time without outgoing data after which a keepalive is sent to the node.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The port that listens, and the one that it leads to.
+/// Parses `[FROM:]TO` into the listening port and the destination port.
 fn ports(text: &str) -> Result<(u16, u16), String> {
     let (from, to) = text.split_once(':').unwrap_or((text, text));
     match (
@@ -71,10 +71,10 @@ struct PortForwarder<'a> {
     sandbox: String,
 }
 
-/// Forwards until it is interrupted.
+/// Forwards ports until interrupted.
 ///
 /// # Errors
-/// When a port cannot be had, or the sandbox ends.
+/// Fails if a port cannot be bound or the sandbox stops.
 pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let sandbox = server
         .client()
@@ -87,16 +87,17 @@ pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result
         out,
         sandbox,
     };
-    forward.runs().await?;
-    let mut inside = Vec::new();
-    let ended = tokio::select! {
-        ended = forward.all(args, &mut inside) => ended,
-        () = crate::signals::ending() => Ok(()),
+    forward.check_running().await?;
+    let mut remote_listeners = Vec::new();
+    let result = tokio::select! {
+        result = forward.forward_all(args, &mut remote_listeners) => result,
+        () = crate::signals::termination() => Ok(()),
     };
-    for listener in inside {
-        let _closed_with_its_sandbox = tokio::time::timeout(LOOK, listener.close()).await;
+    for listener in remote_listeners {
+        // At the latest, the listener closes with its sandbox.
+        let _ = tokio::time::timeout(POLL_INTERVAL, listener.close()).await;
     }
-    ended
+    result
 }
 
 impl PortForwarder<'_> {
@@ -104,8 +105,8 @@ impl PortForwarder<'_> {
         self.server.client().channel(&self.sandbox, to).await
     }
 
-    /// A server that is away for a moment is no end.
-    async fn runs(&self) -> Result<(), Failure> {
+    /// Fails if the sandbox has stopped. Tolerates a temporarily unreachable server.
+    async fn check_running(&self) -> Result<(), Failure> {
         match self
             .server
             .client()
@@ -127,101 +128,111 @@ impl PortForwarder<'_> {
         }
     }
 
-    async fn all(&self, args: &ForwardArgs, inside: &mut Vec<Channel>) -> Result<(), Failure> {
-        let (mut inwards, mut lines) = (FuturesUnordered::new(), Vec::new());
-        for (here, port) in &args.ports {
-            let taken = |e| {
+    async fn forward_all(
+        &self,
+        args: &ForwardArgs,
+        remote_listeners: &mut Vec<Channel>,
+    ) -> Result<(), Failure> {
+        let (mut inbound, mut lines) = (FuturesUnordered::new(), Vec::new());
+        for (local_port, port) in &args.ports {
+            let bind_error = |e| {
                 Failure::failed(
                     Fault::Usage,
-                    format!("cannot listen on local port {here}: {e}"),
+                    format!("cannot listen on local port {local_port}: {e}"),
                 )
                 .next(format!(
                     "pick a free port: prismctl sandbox forward {} 0:{port}",
                     args.sandbox
                 ))
             };
-            let listener = TcpListener::bind((args.address, *here))
+            let listener = TcpListener::bind((args.address, *local_port))
                 .await
-                .map_err(taken)?;
+                .map_err(bind_error)?;
             lines.push(format!(
                 "{} -> {}:{port}\n",
-                listener.local_addr().map_err(taken)?,
+                listener.local_addr().map_err(bind_error)?,
                 args.sandbox
             ));
-            inwards.push(self.inwards(listener, *port));
+            inbound.push(self.forward_inbound(listener, *port));
         }
-        for (port, here) in &args.reverse {
-            inside.push(self.open(Endpoint::Listen(*port)).await?);
-            lines.push(format!("{}:{port} -> localhost:{here}\n", args.sandbox));
+        for (port, local_port) in &args.reverse {
+            remote_listeners.push(self.open(Endpoint::Listen(*port)).await?);
+            lines.push(format!(
+                "{}:{port} -> localhost:{local_port}\n",
+                args.sandbox
+            ));
         }
         self.out.print(&lines.concat())?;
-        let mut outwards: FuturesUnordered<_> = inside
+        let mut outbound: FuturesUnordered<_> = remote_listeners
             .iter_mut()
             .zip(&args.reverse)
-            .map(|(listener, ports)| self.outwards(listener, *ports))
+            .map(|(listener, ports)| self.forward_outbound(listener, *ports))
             .collect();
         let watch = async {
             loop {
-                tokio::time::sleep(LOOK).await;
-                self.runs().await?;
+                tokio::time::sleep(POLL_INTERVAL).await;
+                self.check_running().await?;
             }
         };
         tokio::select! {
-            Some(()) = inwards.next() => Ok(()),
-            Some(()) = outwards.next() => Ok(()),
-            ended = watch => ended,
+            Some(()) = inbound.next() => Ok(()),
+            Some(()) = outbound.next() => Ok(()),
+            result = watch => result,
         }
     }
 
-    async fn inwards(&self, listener: TcpListener, port: u16) {
+    async fn forward_inbound(&self, listener: TcpListener, port: u16) {
         let connections = futures::stream::repeat(()).then(|()| listener.accept());
         connections
             .for_each_concurrent(256, |accepted| async {
                 let Ok((socket, _)) = accepted else {
-                    return tokio::time::sleep(LOOK).await;
+                    return tokio::time::sleep(POLL_INTERVAL).await;
                 };
                 match self.open(Endpoint::Connect(port)).await {
-                    Ok(channel) => carry(socket, channel).await,
+                    Ok(channel) => relay(socket, channel).await,
                     Err(e) => self.out.note(Failure::from(e).message()),
                 }
             })
             .await;
     }
 
-    async fn outwards(&self, listener: &mut Channel, (port, here): (u16, u16)) {
+    async fn forward_outbound(&self, listener: &mut Channel, (port, local_port): (u16, u16)) {
         loop {
             let Ok(channel) = listener.accept().await else {
-                // Its node was restarted, or this machine slept.
-                tokio::time::sleep(LOOK).await;
+                // The sandbox's node restarted, or this machine was suspended.
+                tokio::time::sleep(POLL_INTERVAL).await;
                 if let Ok(new) = self.open(Endpoint::Listen(port)).await {
                     *listener = new;
                 }
                 continue;
             };
-            match TcpStream::connect(("localhost", here)).await {
-                Ok(socket) => drop(prism_spawn::task(carry(socket, channel))),
+            match TcpStream::connect(("localhost", local_port)).await {
+                Ok(socket) => drop(prism_spawn::task(relay(socket, channel))),
                 Err(e) => {
                     self.out
-                        .note(&format!("cannot connect to local port {here}: {e}"));
-                    let _closed_already = channel.close().await;
+                        .note(&format!("cannot connect to local port {local_port}: {e}"));
+                    // The channel may already be closed.
+                    let _ = channel.close().await;
                 }
             }
         }
     }
 }
 
-/// One connection, until both directions have ended. One that breaks is reset, so that half an answer does not look whole.
-async fn carry(mut socket: TcpStream, channel: Channel) {
-    let _only_slower = socket.set_nodelay(true);
+/// Relays one connection until both directions close. A broken connection is reset, so that a
+/// truncated response does not look complete.
+async fn relay(mut socket: TcpStream, channel: Channel) {
+    // A failure only adds latency.
+    let _ = socket.set_nodelay(true);
     let (mut from, mut to) = socket.split();
     let up = async {
         loop {
-            let mut piece = BytesMut::with_capacity(256 << 10);
-            let read = tokio::time::timeout(REMIND, from.read_buf(&mut piece)).await;
+            let mut chunk = BytesMut::with_capacity(256 << 10);
+            let read = tokio::time::timeout(KEEPALIVE_INTERVAL, from.read_buf(&mut chunk)).await;
             let last = read.ok().transpose().map_err(drop)? == Some(0);
-            match channel.write(Bytes::from(piece), last).await {
+            match channel.write(Bytes::from(chunk), last).await {
                 Ok(()) if !last => {}
-                // What the far end said before it closed is still on its way.
+                // Data that the peer sent before closing is still in flight.
                 Err(e) if e.reason() == Some(Reason::WrongState) => return Ok(()),
                 sent => return sent.map_err(drop),
             }
@@ -229,14 +240,16 @@ async fn carry(mut socket: TcpStream, channel: Channel) {
     };
     let down = async {
         let mut bytes = channel.read().await.map_err(drop)?;
-        while let Some(piece) = bytes.next().await.map_err(drop)? {
-            to.write_all(&piece).await.map_err(drop)?;
+        while let Some(chunk) = bytes.next().await.map_err(drop)? {
+            to.write_all(&chunk).await.map_err(drop)?;
         }
         to.shutdown().await.map_err(drop)
     };
     if tokio::try_join!(up, down).is_err() {
-        let _reset_already = rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO));
+        // The socket may already be reset.
+        let _ = rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO));
     }
     drop(socket);
-    let _closed_already = channel.close().await;
+    // The channel may already be closed.
+    let _ = channel.close().await;
 }

@@ -11,34 +11,34 @@ use prism_types::Backoff;
 use crate::output::CliOutput;
 use crate::server::Server;
 
-/// With less free than this, output may wait.
-const FULL: u64 = 1 << 20;
+/// Output may stall when fewer than this many bytes are free.
+const FREE_BYTES_MIN: u64 = 1 << 20;
 /// Delays between disk checks while a command prints nothing.
 const POLL_BACKOFF: Backoff = Backoff::from_millis(2_000, 60_000);
 
-/// Says so once the disk is full while nothing is `heard`.
-pub(super) async fn tell(
+/// Warns once per silent period if the node's disk is full. The caller sets `saw_output` whenever output arrives.
+pub(super) async fn warn_when_full(
     server: &Server,
     target: ExecTarget<'_>,
-    heard: &Cell<bool>,
+    saw_output: &Cell<bool>,
     out: &CliOutput,
 ) -> Infallible {
-    let (mut pause, mut told) = (POLL_BACKOFF.first, false);
+    let (mut pause, mut warned) = (POLL_BACKOFF.first, false);
     loop {
         tokio::time::sleep(pause).await;
         pause = POLL_BACKOFF.after(pause);
-        if heard.replace(false) {
-            told = false;
-        } else if !told && let Some(node) = full_node(server, target).await {
+        if saw_output.replace(false) {
+            warned = false;
+        } else if !warned && let Some(node) = full_node(server, target).await {
             out.note(&format!(
                 "the data disk of node {node} is full or over quota: the command's output and exit status are delayed until space is freed"
             ));
-            told = true;
+            warned = true;
         }
     }
 }
 
-/// The command's node, if its disk is full. A server that does not say leaves the note out.
+/// Returns the command's node if its disk is full. Returns `None` if the server does not report disk usage.
 pub(super) async fn full_node(server: &Server, target: ExecTarget<'_>) -> Option<String> {
     let client = server.client();
     let node = match target {
@@ -56,5 +56,5 @@ pub(super) async fn full_node(server: &Server, target: ExecTarget<'_>) -> Option
         .await
         .ok()?
         .readings?;
-    (readings.disk_total?.saturating_sub(readings.disk_used?) < FULL).then_some(node)
+    (readings.disk_total?.saturating_sub(readings.disk_used?) < FREE_BYTES_MIN).then_some(node)
 }

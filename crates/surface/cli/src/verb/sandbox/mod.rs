@@ -269,7 +269,8 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         }
         SandboxCommand::Rm { sandboxes } => {
             let remove = async |sandbox: &str| remove(sandbox, server, out).await;
-            bulk::each(&sandboxes, ("removed", "prismctl sandbox ls"), out, remove).await?;
+            bulk::for_each_name(&sandboxes, ("removed", "prismctl sandbox ls"), out, remove)
+                .await?;
         }
     }
     Ok(Exit::Ok)
@@ -296,7 +297,7 @@ async fn logs(
         Stream::Stdout
     };
     let full_id = match exec {
-        Some(exec) => execs::ExecSelector::whole_id(sandbox, exec, server).await,
+        Some(exec) => execs::ExecSelector::resolve_id(sandbox, exec, server).await,
         None => None,
     };
     let exec = full_id.as_deref().or(exec);
@@ -367,7 +368,7 @@ async fn stop(sandboxes: &[String], server: &Server, out: &CliOutput) -> Result<
         ));
         Ok(())
     };
-    bulk::each(sandboxes, ("stopped", "prismctl sandbox ls"), out, stop).await
+    bulk::for_each_name(sandboxes, ("stopped", "prismctl sandbox ls"), out, stop).await
 }
 
 fn retention_text(sandbox: &SandboxView) -> String {

@@ -10,8 +10,8 @@ use crate::listing::fetch_all;
 use crate::output::CliOutput;
 use crate::server::Server;
 
-/// So many are named in a note.
-const NAMED: usize = 8;
+/// Maximum number of names listed in a note.
+const NAMES_MAX: usize = 8;
 
 /// Summarizes the names that `select` returns for the items of a list.
 async fn names<R: Paged>(
@@ -23,19 +23,19 @@ async fn names<R: Paged>(
     let names: Vec<String> = items.into_iter().filter_map(select).collect();
     match names.len() {
         0 => None,
-        1..=NAMED => Some(names.join(", ")),
+        1..=NAMES_MAX => Some(names.join(", ")),
         all => Some(format!(
             "{} and {} more",
-            names[..NAMED].join(", "),
-            all - NAMED
+            names[..NAMES_MAX].join(", "),
+            all - NAMES_MAX
         )),
     }
 }
 
-/// Lists what would go with a node, for servers that have no preview.
-pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
-    let known = server.call(routes::NodeGet.at(node)).await;
-    let snapshots = match &known {
+/// Lists the data that would be lost with a node, for servers that cannot preview a removal.
+pub async fn note_data_on_node(node: &str, server: &Server, out: &CliOutput) {
+    let node_view = server.call(routes::NodeGet.at(node)).await;
+    let snapshots = match &node_view {
         Ok(view) if view.labels.contains_key(BUCKET) => {
             "these snapshots, apart from any copies in the bucket"
         }
@@ -63,20 +63,22 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
         "these volumes",
         names(server, routes::VolumeList, volume).await,
     );
-    if known.as_ref().is_ok_and(|it| it.pool.is_none()) {
+    if node_view.as_ref().is_ok_and(|it| it.pool.is_none()) {
         out.note("task logs on this node are lost if it is removed; save them with: prismctl job logs JOB --out DIR");
     }
-    if known.is_ok_and(|it| {
+    if node_view.is_ok_and(|it| {
         it.labels.get(BUCKET).is_none_or(|sent| sent != ALL_SENT) && it.pool.is_none()
     }) {
         out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");
     }
 }
 
-/// Says what follows from it if some nodes do not answer, and which.
-pub(super) async fn note_absent(what: &str, server: &Server, out: &CliOutput) {
-    let absent = |node: NodeView| (node.state != NodeState::Healthy).then_some(node.name);
-    if let Some(names) = names(server, routes::NodeList, absent).await {
-        out.note(&format!("snapshots on unreachable nodes {what}: {names}"));
+/// Warns about snapshots on unreachable nodes, if there are such nodes, and names the nodes.
+pub(super) async fn note_unreachable(consequence: &str, server: &Server, out: &CliOutput) {
+    let unreachable = |node: NodeView| (node.state != NodeState::Healthy).then_some(node.name);
+    if let Some(names) = names(server, routes::NodeList, unreachable).await {
+        out.note(&format!(
+            "snapshots on unreachable nodes {consequence}: {names}"
+        ));
     }
 }

@@ -37,7 +37,7 @@ impl PauseArgs {
             out.note(&format!("{done} sandbox {sandbox}"));
             Ok(())
         };
-        bulk::each(&self.sandboxes, (done, "prismctl sandbox ls"), out, one).await
+        bulk::for_each_name(&self.sandboxes, (done, "prismctl sandbox ls"), out, one).await
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn run(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    // Alone, `rm` is the name of a sandbox as it always was.
+    // For compatibility, `rm` without further arguments is a sandbox name.
     if let Some(first) = args.after_rm.first() {
         if args.sandbox.take().as_deref() != Some("rm") {
             let why = format!("unexpected argument {first:?}; use --name to name a snapshot");
@@ -52,18 +52,18 @@ pub(super) async fn run(
     }
     if args.ls {
         if args.sandbox.is_none() {
-            super::node_storage::note_absent("are not listed", server, out).await;
+            super::node_storage::note_unreachable("are not listed", server, out).await;
         }
-        let ask = args.sandbox.map_or(routes::SnapshotListAll, |sandbox| {
+        let request = args.sandbox.map_or(routes::SnapshotListAll, |sandbox| {
             routes::SnapshotList.at(sandbox)
         });
         return show(
             server,
             out,
-            ask,
+            request,
             1_000_000,
             WatchArgs { watch: args.watch },
-            |items| snapshots(&items),
+            |items| snapshot_table(&items),
         )
         .await;
     }
@@ -75,7 +75,7 @@ pub(super) async fn run(
             out.note(&format!("removed snapshot {snapshot}"));
             Ok(())
         };
-        return bulk::each(
+        return bulk::for_each_name(
             &args.rm,
             ("removed", "prismctl sandbox snapshot --ls"),
             out,
@@ -83,16 +83,16 @@ pub(super) async fn run(
         )
         .await;
     };
-    let ask = routes::SnapshotCreate
+    let request = routes::SnapshotCreate
         .at(sandbox)
         .maybe("name", args.name)
         .maybe("memory", args.memory.then_some(true))
         .extra_timeout(create::START_TIMEOUT);
-    let (saved, answer) = server.fetch(ask).await?;
-    out.doc(&answer, || snapshots(std::slice::from_ref(&saved)))?;
+    let (saved, response) = server.fetch(request).await?;
+    out.doc(&response, || snapshot_table(std::slice::from_ref(&saved)))?;
     if saved.name.is_some() {
-        let what = "may have the same name, in which case you must use IDs";
-        super::node_storage::note_absent(what, server, out).await;
+        let consequence = "may have the same name, in which case you must use IDs";
+        super::node_storage::note_unreachable(consequence, server, out).await;
     }
     out.note(&format!(
         "create a sandbox from it with `prismctl sandbox create --snapshot {}`",
@@ -101,7 +101,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-fn snapshots(all: &[SnapshotView]) -> Table {
+fn snapshot_table(all: &[SnapshotView]) -> Table {
     let mut t = Table::new([
         ("id", Column::Whole),
         ("sandbox", Column::Cut),

@@ -11,7 +11,7 @@ use prism_stack::BuildInput;
 use super::local_work::{blocking, cancel_flag};
 use crate::exit::Failure;
 use crate::output::CliOutput;
-use crate::project::upload::PATIENCE;
+use crate::project::upload::VERIFY_TIMEOUT;
 use crate::server::Server;
 use crate::{dirs, listing};
 
@@ -97,7 +97,8 @@ async fn local_nodes(server: &Server) -> Result<Vec<String>, Failure> {
         .collect())
 }
 
-/// The reference contains the image's ID, so a node that has the name has the same image.
+/// Loads the image on the nodes that lack it. The reference contains the image's ID, so a node that
+/// has the name has the same image.
 async fn load(
     image: BuiltImage,
     mut nodes: Vec<String>,
@@ -138,7 +139,7 @@ async fn load(
             node: Some(node),
         };
         server
-            .request(routes::ImageLoad.json(&body).extra_timeout(PATIENCE))
+            .request(routes::ImageLoad.json(&body).extra_timeout(VERIFY_TIMEOUT))
             .await?;
     }
     Ok(())

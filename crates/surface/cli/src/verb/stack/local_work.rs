@@ -35,7 +35,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 pub(super) async fn interruptible(command: impl Future<Output = CliResult>) -> CliResult {
     tokio::select! {
         biased;
-        () = crate::signals::ending() => {}
+        () = crate::signals::termination() => {}
         result = command => return result,
     }
     CANCELLED.store(true, Ordering::Relaxed);

@@ -15,12 +15,12 @@ use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Table, exact_numbers, human};
 use crate::verb::job;
 
-/// Fields of results that a table has unless it is told which.
+/// Maximum number of result fields that a table shows by default.
 const FIELDS_SHOWN: usize = 8;
 /// Fractions up to this many characters are shown exactly, since a user probably typed them.
 const EXACT_MAX: usize = 10;
-/// Names of what every beam has.
-const OWN: [(&str, Source<'_>); 8] = [
+/// Names of the built-in columns that every beam has.
+const BUILT_IN: [(&str, Source<'_>); 8] = [
     ("peak_memory", Source::Memory),
     ("index", Source::Index),
     ("beam", Source::Index),
@@ -31,9 +31,9 @@ const OWN: [(&str, Source<'_>); 8] = [
     ("why", Source::Why),
 ];
 
-/// How the rows are made.
+/// Options that select and sort the rows and columns.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
-pub struct ShownArgs {
+pub struct BeamTableArgs {
     /// Sort beams by this parameter or result field: best first for the objective, otherwise ascending; `-NAME` reverses
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     sort: Option<String>,
@@ -45,7 +45,7 @@ pub struct ShownArgs {
     pub(super) seeds: bool,
 }
 
-/// What a column shows.
+/// The source of a column's values.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source<'a> {
     Index,
@@ -59,14 +59,14 @@ enum Source<'a> {
     Why,
 }
 
-/// A beam that is over, or one that is not with its latest metrics.
+/// A finished beam, or an unfinished one with its latest metrics.
 struct Row<'a> {
     index: u32,
     runner: &'a str,
     point: &'a Map<String, Value>,
     status: String,
     result: Option<&'a Value>,
-    over: Option<&'a BeamView>,
+    finished: Option<&'a BeamView>,
 }
 
 impl Row<'_> {
@@ -74,9 +74,9 @@ impl Row<'_> {
         self.result?.get(name)
     }
 
-    /// Those that can be best come first, then those that may become it.
-    fn class(&self) -> u8 {
-        match self.over.map(|beam| beam.status) {
+    /// Sort rank: successful beams first, then unfinished ones, then the rest.
+    fn rank(&self) -> u8 {
+        match self.finished.map(|beam| beam.status) {
             Some(BeamStatus::Done | BeamStatus::EarlyStopped) => 0,
             None => 1,
             Some(BeamStatus::Withdrawn | BeamStatus::Failed | BeamStatus::Cancelled) => 2,
@@ -90,12 +90,18 @@ impl Row<'_> {
             Source::Point(name) => self.point.get(name)?.clone(),
             Source::Status => self.status.as_str().into(),
             Source::Result(name) => self.field(name)?.clone(),
-            Source::Time => (self.over?.wall_ms? as f64 / 1000.0).into(),
-            Source::Memory => self.over?.memory_peak.filter(|bytes| *bytes > 0)?.into(),
-            Source::Reason => self.over?.reason?.as_str().into(),
+            Source::Time => (self.finished?.wall_ms? as f64 / 1000.0).into(),
+            Source::Memory => self
+                .finished?
+                .memory_peak
+                .filter(|bytes| *bytes > 0)?
+                .into(),
+            Source::Reason => self.finished?.reason?.as_str().into(),
             Source::Why => {
-                let failed = self.over.filter(|beam| beam.status == BeamStatus::Failed)?;
-                why(
+                let failed = self
+                    .finished
+                    .filter(|beam| beam.status == BeamStatus::Failed)?;
+                failure_summary(
                     failed.reason?,
                     failed.message.as_deref().unwrap_or_default(),
                     failed.run_notes(),
@@ -105,17 +111,17 @@ impl Row<'_> {
         })
     }
 
-    /// The same for people.
-    fn shown(&self, source: Source<'_>) -> Option<String> {
+    /// Formats a cell's value for display.
+    fn display(&self, source: Source<'_>) -> Option<String> {
         match source {
             Source::Memory => self.value(source)?.as_u64().map(human::size),
-            Source::Time => Some(human::duration(Millis(self.over?.wall_ms?))),
+            Source::Time => Some(human::duration(Millis(self.finished?.wall_ms?))),
             Source::Result(name) => self.field(name).map(job::scalar),
             _ => self.value(source).as_ref().map(job::exact),
         }
     }
 
-    fn has_begun(&self) -> bool {
+    fn has_started(&self) -> bool {
         self.result.is_some() || !matches!(&*self.status, "queued" | "assigned" | "cancelled")
     }
 }
@@ -124,30 +130,30 @@ impl Row<'_> {
 pub(super) struct BeamTable<'a> {
     sweep: &'a SweepView,
     rows: Vec<Row<'a>>,
-    /// Of all results, the objective's first.
+    /// Field names from all results, starting with the objective's metric.
     fields: Vec<&'a str>,
     chosen: Vec<Source<'a>>,
 }
 
 impl<'a> BeamTable<'a> {
-    pub fn of(sweep: &'a SweepView, shown: &'a ShownArgs) -> Result<Self, Failure> {
-        let over = sweep.completed.iter().map(|b| Row {
+    pub fn of(sweep: &'a SweepView, args: &'a BeamTableArgs) -> Result<Self, Failure> {
+        let finished = sweep.completed.iter().map(|b| Row {
             index: b.index,
             runner: &b.runner,
             point: &b.point,
             status: b.status.to_string(),
             result: b.result.as_ref(),
-            over: Some(b),
+            finished: Some(b),
         });
-        let others = sweep.pending.iter().map(|b| Row {
+        let pending = sweep.pending.iter().map(|b| Row {
             index: b.index,
             runner: &b.runner,
             point: &b.point,
             status: b.status.clone(),
             result: b.metrics.as_ref(),
-            over: None,
+            finished: None,
         });
-        let rows: Vec<Row<'a>> = over.chain(others).collect();
+        let rows: Vec<Row<'a>> = finished.chain(pending).collect();
         let results = rows.iter().filter_map(|row| row.result?.as_object());
         let fields = sweep
             .objective
@@ -165,12 +171,12 @@ impl<'a> BeamTable<'a> {
             fields,
             chosen: Vec::new(),
         };
-        beams.chosen = shown
+        beams.chosen = args
             .columns
             .iter()
             .map(|name| beams.find(name.trim()))
             .collect::<Result<_, _>>()?;
-        let by = match &shown.sort {
+        let by = match &args.sort {
             Some(name) => Some((
                 beams.find(name.trim_start_matches('-'))?,
                 name.starts_with('-'),
@@ -181,7 +187,7 @@ impl<'a> BeamTable<'a> {
         Ok(beams)
     }
 
-    /// A column by its name, or by its heading.
+    /// Finds a column by name or heading.
     fn find(&self, name: &'a str) -> Result<Source<'a>, Failure> {
         let parameters = self
             .sweep
@@ -190,7 +196,7 @@ impl<'a> BeamTable<'a> {
             .map(|p| (p.as_str(), Source::Point(p)));
         let all = parameters
             .chain(self.fields.iter().map(|f| (*f, Source::Result(f))))
-            .chain(OWN)
+            .chain(BUILT_IN)
             .chain([("memory", Source::Memory)]);
         let found = all.clone().find(|(known, _)| *known == name);
         match found.or_else(|| {
@@ -209,47 +215,49 @@ impl<'a> BeamTable<'a> {
         }
     }
 
-    /// Each has one of its own.
+    /// Returns a column's heading, prefixed if needed to make it unique.
     fn heading(&self, source: Source<'_>) -> String {
-        let is_own = |name: &str| OWN.iter().any(|(own, _)| *own == name);
+        let is_built_in = |name: &str| BUILT_IN.iter().any(|(built_in, _)| *built_in == name);
         match source {
-            Source::Point(name) if is_own(name) => format!("point.{name}"),
+            Source::Point(name) if is_built_in(name) => format!("point.{name}"),
             Source::Result(name)
-                if is_own(name)
+                if is_built_in(name)
                     || name.starts_with("result.")
                     || self.sweep.parameters.iter().any(|p| p == name) =>
             {
                 format!("result.{name}")
             }
             Source::Point(name) | Source::Result(name) => name.to_owned(),
-            _ => OWN
+            _ => BUILT_IN
                 .iter()
-                .find(|(_, own)| *own == source)
+                .find(|(_, built_in)| *built_in == source)
                 .map_or("", |(name, _)| name)
                 .to_owned(),
         }
     }
 
-    /// By the objective, and before that by a column, which may be reversed.
+    /// Sorts by the column in `by`, reversed if its flag is set, and breaks ties by the objective.
     fn sort(&mut self, mut by: Option<(Source<'a>, bool)>) {
         if let Some(objective) = &self.sweep.objective {
             let source = Source::Result(&objective.metric);
             let reversed = by.take_if(|(by, _)| *by == source).is_some_and(|(_, r)| r);
-            let falling = (objective.direction == "maximize") != reversed;
+            let descending = (objective.direction == "maximize") != reversed;
             let value = |row: &Row<'_>| row.value(source).filter(|v| number(v).is_some());
             self.rows.sort_by(|a, b| {
-                a.class()
-                    .cmp(&b.class())
-                    .then_with(|| order(value(a), value(b), falling))
+                a.rank()
+                    .cmp(&b.rank())
+                    .then_with(|| compare_cells(value(a), value(b), descending))
             });
         }
-        if let Some((source, falling)) = by {
+        if let Some((source, descending)) = by {
             let value = |row: &Row<'_>| row.value(source).filter(|v| !v.is_null());
-            self.rows.sort_by(|a, b| order(value(a), value(b), falling));
+            self.rows
+                .sort_by(|a, b| compare_cells(value(a), value(b), descending));
         }
     }
 
-    /// Those that were chosen, or all parameters with these fields and with what any row has of `last`. No row is without its number and status.
+    /// Returns the user's chosen columns. The default is all parameters, `fields`, and the
+    /// non-empty columns of `last`. The index and status are always included.
     fn columns(&self, fields: &[&'a str], last: &[Source<'a>]) -> Vec<Source<'a>> {
         let mut columns = vec![Source::Index];
         columns.extend((self.sweep.runners.len() > 1).then_some(Source::Runner));
@@ -277,7 +285,7 @@ impl<'a> BeamTable<'a> {
         let is_new = |name: &&str| {
             let differs = |row: &Row<'_>| {
                 row.field(name).is_some()
-                    && order(
+                    && compare_cells(
                         row.value(Source::Result(name)),
                         row.value(Source::Point(name)),
                         false,
@@ -304,7 +312,7 @@ impl<'a> BeamTable<'a> {
             (self.heading(*source), column)
         };
         let mut table = Table::with_columns(columns.iter().map(head).collect::<Vec<_>>());
-        for row in self.rows.iter().filter(|row| row.has_begun()) {
+        for row in self.rows.iter().filter(|row| row.has_started()) {
             table.row(columns.iter().map(|source| {
                 let short = match source {
                     Source::Point(_) | Source::Result(_) if width.is_some() => {
@@ -312,7 +320,7 @@ impl<'a> BeamTable<'a> {
                     }
                     _ => None,
                 };
-                short.or_else(|| row.shown(*source)).unwrap_or_default()
+                short.or_else(|| row.display(*source)).unwrap_or_default()
             }));
         }
         let hidden = if is_default { hidden.len() } else { 0 };
@@ -320,13 +328,13 @@ impl<'a> BeamTable<'a> {
         (table, hidden + dropped)
     }
 
-    /// Headings, then a row for each, with all fields.
+    /// Returns the headings followed by one row per beam, with all result fields.
     pub fn cells(&self) -> Vec<Vec<String>> {
         let columns = self.columns(&self.fields, &[Source::Time, Source::Memory, Source::Why]);
         let rows = self.rows.iter().map(|row| {
             columns
                 .iter()
-                .map(|source| row.shown(*source).unwrap_or_default())
+                .map(|source| row.display(*source).unwrap_or_default())
                 .collect()
         });
         std::iter::once(columns.iter().map(|source| self.heading(*source)).collect())
@@ -334,14 +342,14 @@ impl<'a> BeamTable<'a> {
             .collect()
     }
 
-    /// Prints all that have a point. Times are seconds.
+    /// Prints every beam that has a point as CSV. Times are in seconds.
     pub fn csv(&self, out: &CliOutput) -> Result<(), Failure> {
         let columns = match self.sweep.repeat {
             Some(_) => self.columns(
                 &self.fields,
                 &[Source::Reason, Source::Time, Source::Memory],
             ),
-            // Programs read these columns.
+            // Keep these columns stable, because scripts parse them.
             None => self.columns(&self.fields, &[Source::Reason]),
         };
         let print = |cell: &dyn Fn(Source<'_>) -> String| {
@@ -366,28 +374,32 @@ impl<'a> BeamTable<'a> {
     }
 }
 
-/// Why a task failed, in a line.
-pub(super) fn why(reason: Reason, message: &str, notes: RunNotes) -> String {
+/// Summarizes a task's failure in one line.
+pub(super) fn failure_summary(reason: Reason, message: &str, notes: RunNotes) -> String {
     format!(
         "{reason}: {}",
         summarize_failure(Some(reason), None, message, notes)
     )
 }
 
-/// Numbers, then texts; what is not there comes last either way.
-fn order(a: Option<Value>, b: Option<Value>, falling: bool) -> Ordering {
+/// Compares two cells. In both directions, numbers come first, then strings, then missing values.
+fn compare_cells(a: Option<Value>, b: Option<Value>, descending: bool) -> Ordering {
     let (Some(a), Some(b)) = (&a, &b) else {
         return b.is_some().cmp(&a.is_some());
     };
-    let rising = match (number(a), number(b)) {
+    let ascending = match (number(a), number(b)) {
         (Some(a), Some(b)) => a.total_cmp(&b),
         (None, None) => job::exact(a).cmp(&job::exact(b)),
         (a, b) => return b.is_some().cmp(&a.is_some()),
     };
-    if falling { rising.reverse() } else { rising }
+    if descending {
+        ascending.reverse()
+    } else {
+        ascending
+    }
 }
 
-/// A metric as the server takes it: also as text, and as a list of one.
+/// Parses a metric as the server does, also accepting a numeric string or a one-element list.
 pub(super) fn number(value: &Value) -> Option<f64> {
     let number = match value {
         Value::Array(one) if one.len() == 1 => number(&one[0]),

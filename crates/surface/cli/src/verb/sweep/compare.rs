@@ -14,27 +14,27 @@ use crate::settings;
 use crate::verb::job::{exact, state_label};
 use crate::verb::run::{self, RunAccess};
 
-/// Shows them.
+/// Prints a comparison of the named sweeps.
 ///
 /// # Errors
-/// When one is neither on the server nor ran here, or the output cannot be written.
+/// Fails if a sweep exists neither on the server nor locally, or the output cannot be written.
 pub async fn compare(names: &[String], server: Option<&Server>, out: &CliOutput) -> CliResult {
     let mut sweeps = Vec::new();
     for name in names {
         sweeps.push(typed::<SweepView>(&find(name, server, out).await?)?);
     }
     for sweep in &sweeps {
-        for doubt in super::warnings::all(sweep) {
-            out.note(&format!("{}: {doubt}", sweep.name));
+        for warning in super::warnings::all(sweep) {
+            out.note(&format!("{}: {warning}", sweep.name));
         }
     }
     let items = sweeps.iter().map(|s| json!({
         "id": s.id, "name": s.name, "status": s.status, "objective": s.objective, "best": s.best,
-        "aggregate": s.aggregate, "counts": s.counts, "beams_ms": beams_time(s).0,
+        "aggregate": s.aggregate, "counts": s.counts, "beams_ms": total_beam_time(s).0,
     }));
     let items = items.zip(&sweeps).map(|(mut item, sweep)| {
         if let Some(seeds) = sweep.best.as_ref().and_then(|best| best.seeds.as_ref()) {
-            let (mean, spread) = prism_spec::mean_and_spread(seeds);
+            let (mean, spread) = prism_spec::mean_and_std_dev(seeds);
             (item["best"]["mean"], item["best"]["std"]) = (mean.into(), spread.into());
         }
         item
@@ -44,29 +44,29 @@ pub async fn compare(names: &[String], server: Option<&Server>, out: &CliOutput)
 }
 
 async fn find(name: &str, server: Option<&Server>, out: &CliOutput) -> Result<Value, Failure> {
-    let ask = || routes::SweepGet.at(name);
+    let request = || routes::SweepGet.at(name);
     let missing = match server {
-        Some(server) => match server.request(ask()).await {
+        Some(server) => match server.request(request()).await {
             Err(e) if e.reason() == Some(Reason::NotFound) && !server.target().explicit => e,
-            answer => return answer,
+            response => return response,
         },
         None => settings::no_server(Some(name)),
     };
     let mut found = Value::Null;
-    let here = run::of_last(name, RunAccess::Peek, out, async |server| {
-        found = server.request(ask()).await?;
+    let local = run::with_latest_run(name, RunAccess::Peek, out, async |server| {
+        found = server.request(request()).await?;
         Ok(Exit::Ok)
     });
-    Box::pin(here).await.unwrap_or(Err(missing))?;
+    Box::pin(local).await.unwrap_or(Err(missing))?;
     Ok(found)
 }
 
-fn beams_time(sweep: &SweepView) -> Millis {
+fn total_beam_time(sweep: &SweepView) -> Millis {
     Millis(sweep.completed.iter().filter_map(|beam| beam.wall_ms).sum())
 }
 
-/// The mean and spread of a field at the best point.
-fn over_seeds(sweep: &SweepView, field: &str) -> Option<String> {
+/// Formats the mean and standard deviation of a field across the seeds of the best point.
+fn seed_summary(sweep: &SweepView, field: &str) -> Option<String> {
     let best = sweep.best.as_ref()?;
     let first = best.index.checked_sub(
         best.point
@@ -85,7 +85,7 @@ fn over_seeds(sweep: &SweepView, field: &str) -> Option<String> {
             flatten(&mut result);
             super::beams::number(result.get(field)?)
         });
-    let (mean, spread) = prism_spec::mean_and_spread(&values.collect::<Option<Vec<_>>>()?);
+    let (mean, spread) = prism_spec::mean_and_std_dev(&values.collect::<Option<Vec<_>>>()?);
     Some(format!("{} +/-{}", mean as f32, spread as f32))
 }
 
@@ -132,10 +132,10 @@ fn table(sweeps: &[SweepView]) -> Table {
         .collect();
     for metric in metrics {
         let is_taken = sweeps.iter().any(|s| s.parameters.contains(metric));
-        let of = if is_taken { "result." } else { "" };
-        row(&format!("  {of}{metric}"), &|s| {
+        let prefix = if is_taken { "result." } else { "" };
+        row(&format!("  {prefix}{metric}"), &|s| {
             if s.repeat.is_some() {
-                return over_seeds(s, metric);
+                return seed_summary(s, metric);
             }
             let mut result = s.best.as_ref()?.result.clone();
             flatten(&mut result);
@@ -154,7 +154,7 @@ fn table(sweeps: &[SweepView]) -> Table {
     }
     row("aggregate", &aggregate);
     row("beams", &|s| Some(beam_counts(s)));
-    row("beam time", &|s| Some(human::duration(beams_time(s))));
+    row("beam time", &|s| Some(human::duration(total_beam_time(s))));
     row("took", &|s| {
         Some(human::duration(s.finished?.since(s.started?)))
     });

@@ -10,7 +10,7 @@ mod warnings;
 
 use std::path::{Path, PathBuf};
 
-use beams::ShownArgs;
+use beams::BeamTableArgs;
 use clap::{Args, Subcommand};
 pub use compare::compare;
 use prism_api::{ApiRequest, SweepView, Untyped, routes};
@@ -54,7 +54,7 @@ pub enum SweepCommand {
         /// Sweep ID or name
         sweep: String,
         #[command(flatten)]
-        shown: ShownArgs,
+        shown: BeamTableArgs,
     },
     /// List or download the output files of beams
     Files(job::files::FilesArgs),
@@ -250,7 +250,7 @@ fn read(file: &Path, server: &Server, out: &CliOutput) -> Result<Submission, Fai
     spec_file::apply_namespace(&mut submission, server.target().namespace.as_ref());
     if server.is_embedded {
         crate::offload_args::make_local(&mut submission.spec, out)?;
-        super::run::settle_after(&mut submission.spec)?;
+        super::run::resolve_after(&mut submission.spec)?;
     }
     Ok(submission)
 }
@@ -258,7 +258,7 @@ fn read(file: &Path, server: &Server, out: &CliOutput) -> Result<Submission, Fai
 async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliResult {
     let mut submission = read(&args.file, server, out)?;
     args.offload.apply(&mut submission.spec)?;
-    crate::lints::doubts(&submission)
+    crate::lints::warnings(&submission)
         .iter()
         .for_each(|warning| out.note(warning));
     let response = job::send(server, &submission, None, args.queue).await?;
@@ -282,7 +282,7 @@ async fn wait_and_print(id: JobId, detach: bool, server: &Server, out: &CliOutpu
         return Ok(Exit::Ok);
     }
     if server.is_embedded {
-        super::run::take_work(server).await?;
+        super::run::uncordon_nodes(server).await?;
     }
     let mut follower = job::JobFollower::new(out);
     let finished = job::interruptible(follower.until_finished(server, &id, job::POLL_MIN)).await?;

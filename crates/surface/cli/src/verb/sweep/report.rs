@@ -5,28 +5,29 @@ use prism_api::{SweepView, routes};
 use prism_charts::{SCRIPT, escape_html};
 use sha2::{Digest, Sha256};
 
-use super::beams::{BeamTable, ShownArgs};
+use super::beams::{BeamTable, BeamTableArgs};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::CliOutput;
 use crate::server::Server;
 use crate::verb::job::{self, files};
 
-/// Of all pictures together, in bytes.
-const PICTURES_MAX: u64 = 64 << 20;
+/// Maximum total size of embedded images, in bytes.
+const IMAGE_BYTES_MAX: u64 = 64 << 20;
 /// The start of every report, including those of earlier versions. It ends inside the policy.
 const HEAD: &str = r#"<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; img-src data:; style-src 'unsafe-inline'"#;
 const STYLE: &str = include_str!("report.css");
 
-/// Whether a file is a report, which is no part of the project that it lies in.
+/// Whether a file is a generated report, and so does not count as part of the surrounding project.
 pub fn is_report(path: &std::path::Path) -> bool {
-    let mut begin = [0; HEAD.len()];
-    path.extension().is_some_and(|ending| ending == "html")
+    let mut prefix = [0; HEAD.len()];
+    path.extension()
+        .is_some_and(|extension| extension == "html")
         && path.is_file()
         && std::fs::File::open(path)
-            .and_then(|mut file| std::io::Read::read_exact(&mut file, &mut begin))
+            .and_then(|mut file| std::io::Read::read_exact(&mut file, &mut prefix))
             .is_ok()
-        && begin == HEAD.as_bytes()
+        && prefix == HEAD.as_bytes()
 }
 
 /// The document up to its heading. Its policy allows the chart script and no requests.
@@ -47,7 +48,7 @@ fn table(sweep: &SweepView) -> Result<String, Failure> {
     };
     Ok(format!(
         "<table>{}</table>\n",
-        BeamTable::of(sweep, &ShownArgs::default())?
+        BeamTable::of(sweep, &BeamTableArgs::default())?
             .cells()
             .iter()
             .enumerate()
@@ -56,17 +57,26 @@ fn table(sweep: &SweepView) -> Result<String, Failure> {
     ))
 }
 
-/// Those of each beam, the best first.
-async fn pictures(sweep: &SweepView, server: &Server) -> Result<String, Failure> {
-    let (id, mut room, mut html) = (sweep.id.to_string(), PICTURES_MAX, String::new());
+/// Renders each beam's output images as HTML, starting with the best beam.
+async fn images_html(sweep: &SweepView, server: &Server) -> Result<String, Failure> {
+    let (id, mut budget, mut html) = (sweep.id.to_string(), IMAGE_BYTES_MAX, String::new());
     let mut all = match files::list(server, &id, None).await {
         Err(e) if e.reason() == Some(prism_types::Reason::Invalid) => return Ok(html),
         listed => listed?,
     };
-    all.sort_by_key(|of| sweep.best.as_ref().is_none_or(|best| best.index != of.task));
-    for of in all {
-        let mut figures = of.problem.as_deref().map(escape_html).unwrap_or_default();
-        for file in &of.files {
+    all.sort_by_key(|outputs| {
+        sweep
+            .best
+            .as_ref()
+            .is_none_or(|best| best.index != outputs.task)
+    });
+    for outputs in all {
+        let mut figures = outputs
+            .problem
+            .as_deref()
+            .map(escape_html)
+            .unwrap_or_default();
+        for file in &outputs.files {
             let kind = file
                 .path
                 .rsplit('.')
@@ -78,18 +88,19 @@ async fn pictures(sweep: &SweepView, server: &Server) -> Result<String, Failure>
             if !matches!(&*kind, "png" | "jpeg" | "gif" | "webp" | "svg+xml") {
                 continue;
             }
-            let (name, Some(left)) = (escape_html(&file.path), room.checked_sub(file.size)) else {
+            let (name, Some(left)) = (escape_html(&file.path), budget.checked_sub(file.size))
+            else {
                 figures += &format!(
                     "<p>{} omitted: the report reached its size limit</p>",
                     escape_html(&file.path)
                 );
                 continue;
             };
-            room = left;
+            budget = left;
             let data = base64::engine::general_purpose::STANDARD.encode(
                 server
                     .client()
-                    .stream(files::ask(&id, of.task, file))
+                    .stream(files::file_request(&id, outputs.task, file))
                     .await?
                     .all()
                     .await?,
@@ -102,7 +113,7 @@ async fn pictures(sweep: &SweepView, server: &Server) -> Result<String, Failure>
             let point = sweep
                 .completed
                 .iter()
-                .find(|beam| beam.index == of.task)
+                .find(|beam| beam.index == outputs.task)
                 .into_iter()
                 .flat_map(|beam| &beam.point);
             let point =
@@ -110,7 +121,7 @@ async fn pictures(sweep: &SweepView, server: &Server) -> Result<String, Failure>
                     .join(" ");
             html += &format!(
                 "<h3>Beam {} {}</h3>{figures}\n",
-                of.task,
+                outputs.task,
                 escape_html(&point)
             );
         }
@@ -154,7 +165,7 @@ pub(super) async fn run(
     html += &format!(
         "<h2>Beams</h2>{}{}",
         table(&sweep)?,
-        pictures(&sweep, server).await?
+        images_html(&sweep, server).await?
     );
     let file = file.unwrap_or_else(|| format!("{}.html", sweep.name).into());
     std::fs::write(&file, html)

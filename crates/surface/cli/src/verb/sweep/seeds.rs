@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use prism_api::{BeamStatus, BeamView, SweepView};
-use prism_spec::{SEED, mean_and_spread};
+use prism_spec::{SEED, mean_and_std_dev};
 use serde_json::{Map, Value};
 
 use super::beams::number;
 
-/// Of a sweep whose results are flat. A point is the sweep's best beam, its first, or one that has not ended well.
+/// Merges the beams of each point into one. Results must already be flattened. A point is
+/// represented by an unsuccessful beam if it has one, otherwise by the sweep's best beam or its own
+/// first beam.
 pub(super) fn by_point(sweep: &SweepView) -> Option<SweepView> {
     let (repeat, mut groups) = (
         sweep.repeat? as usize,
@@ -31,7 +33,7 @@ pub(super) fn by_point(sweep: &SweepView) -> Option<SweepView> {
     let mut points = SweepView {
         completed: groups
             .values()
-            .map(|seeds| joined(seeds, repeat, objective))
+            .map(|seeds| merge_seeds(seeds, repeat, objective))
             .collect(),
         ..sweep.clone()
     };
@@ -39,12 +41,12 @@ pub(super) fn by_point(sweep: &SweepView) -> Option<SweepView> {
     Some(points)
 }
 
-fn joined(seeds: &[&BeamView], repeat: usize, objective: Option<&String>) -> BeamView {
-    let is_good =
+fn merge_seeds(seeds: &[&BeamView], repeat: usize, objective: Option<&String>) -> BeamView {
+    let succeeded =
         |beam: &BeamView| matches!(beam.status, BeamStatus::Done | BeamStatus::EarlyStopped);
     let results: Vec<_> = seeds
         .iter()
-        .filter(|beam| is_good(beam))
+        .filter(|beam| succeeded(beam))
         .filter_map(|beam| beam.result.as_ref()?.as_object())
         .collect();
     let values = |name: &String| {
@@ -60,18 +62,20 @@ fn joined(seeds: &[&BeamView], repeat: usize, objective: Option<&String>) -> Bea
         .chain(results.iter().flat_map(|result| result.keys()))
         .filter(|name| *name != SEED)
     {
-        // A mean of the seeds that went well would flatter the point.
+        // Require all seeds: averaging only the successful ones would bias the result.
         if !result.contains_key(name) && values(name).len() == repeat {
-            let (mean, spread) = mean_and_spread(&values(name));
+            let (mean, spread) = mean_and_std_dev(&values(name));
             result.insert(name.clone(), mean.into());
-            let own = format!("{name}_std");
-            let is_taken = results.iter().any(|result| result.contains_key(&own));
-            let own = if is_taken {
+            let std_name = format!("{name}_std");
+            let is_taken = results.iter().any(|result| result.contains_key(&std_name));
+            let std_name = if is_taken {
                 format!("{name}_seed_std")
             } else {
-                own
+                std_name
             };
-            result.extend((!seeds[0].point.contains_key(name)).then(|| (own, Value::from(spread))));
+            result.extend(
+                (!seeds[0].point.contains_key(name)).then(|| (std_name, Value::from(spread))),
+            );
         } else if let Some(text) = results
             .first()
             .and_then(|first| first.get(name))
@@ -87,10 +91,10 @@ fn joined(seeds: &[&BeamView], repeat: usize, objective: Option<&String>) -> Bea
             .map_or(results.len(), |name| values(name).len())
             .into(),
     );
-    let shown = seeds
+    let representative = seeds
         .iter()
         .copied()
-        .find(|beam| !is_good(beam))
+        .find(|beam| !succeeded(beam))
         .unwrap_or(seeds[0]);
     BeamView {
         result: Some(result.into()),
@@ -98,6 +102,6 @@ fn joined(seeds: &[&BeamView], repeat: usize, objective: Option<&String>) -> Bea
             seeds.iter().filter_map(|beam| beam.wall_ms).sum::<u64>() / seeds.len() as u64,
         ),
         memory_peak: seeds.iter().filter_map(|beam| beam.memory_peak).max(),
-        ..shown.clone()
+        ..representative.clone()
     }
 }

@@ -4,7 +4,7 @@ use prism_api::{BeamStatus, BeamView, SweepSummary, SweepView};
 use prism_client::ViewNotes;
 use serde_json::Value;
 
-use super::beams::{BeamTable, ShownArgs};
+use super::beams::{BeamTable, BeamTableArgs};
 use super::warnings;
 use crate::exit::{Exit, Failure};
 use crate::output::{CliOutput, Column, Format, Table, human};
@@ -16,12 +16,12 @@ use crate::verb::job::{self, compact, state_label};
 /// # Errors
 /// Fails if the response is not a sweep, or the output cannot be written.
 pub fn print_sweep(response: &Value, out: &CliOutput) -> Result<(), Failure> {
-    show_as(response, &ShownArgs::default(), out)
+    show_as(response, &BeamTableArgs::default(), out)
 }
 
 pub(super) fn show_as(
     response: &Value,
-    options: &ShownArgs,
+    options: &BeamTableArgs,
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let mut sweep: SweepView = typed(response)?;
@@ -29,7 +29,7 @@ pub(super) fn show_as(
         out.note(&warning);
     }
     if !matches!(out.format, Format::Table | Format::Csv) {
-        if *options != ShownArgs::default() {
+        if *options != BeamTableArgs::default() {
             return Err(Failure::usage(
                 "--sort and --columns require table or CSV output",
             ));
@@ -94,7 +94,10 @@ pub(super) fn aggregate(sweep: &SweepView) -> Option<String> {
     let text = a.message.as_deref().unwrap_or_default();
     Some(match (a.reason, &a.result) {
         (Some(reason), _) if a.status == "failed" => {
-            format!("failed, {}", super::beams::why(reason, text, a.run_notes()))
+            format!(
+                "failed, {}",
+                super::beams::failure_summary(reason, text, a.run_notes())
+            )
         }
         (None, Some(result)) => compact(result),
         _ if text.is_empty() && a.status == "done" => format!(
@@ -172,8 +175,8 @@ pub fn exit_status(sweep: &SweepView) -> Exit {
         // The sweep has an objective but found no best beam.
         Exit::Ok if sweep.objective.is_some() && sweep.best.is_none() => Exit::Partial,
         Exit::Ok
-            if warnings::unsure(sweep).is_some()
-                || warnings::none_came_through(sweep).is_some() =>
+            if warnings::missed_value(sweep).is_some()
+                || warnings::no_survivors(sweep).is_some() =>
         {
             Exit::Partial
         }
@@ -308,7 +311,7 @@ mod tests {
                 beam(3, "done", json!("text"))
             ]),
         );
-        let (table, _) = BeamTable::of(&s, &ShownArgs::default())
+        let (table, _) = BeamTable::of(&s, &BeamTableArgs::default())
             .unwrap()
             .table(Some(80));
         let shown = table.render(Some(80), |_| None);
@@ -347,7 +350,7 @@ mod tests {
         wide["point"] = json!({"lr": 0.001_234_567_891});
         wide["result"] = json!({"accuracy": 0.977_777_777_7, "notes": "x".repeat(70)});
         let sweep = sample("COMPLETED", json!([wide]));
-        let args = ShownArgs::default();
+        let args = BeamTableArgs::default();
         let beams = BeamTable::of(&sweep, &args).unwrap();
         for (width, dropped) in [(80, 1), (20, 3)] {
             let (table, hidden) = beams.table(Some(width));

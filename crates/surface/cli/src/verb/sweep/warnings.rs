@@ -8,37 +8,38 @@ use prism_types::RunNote;
 
 use super::beams::number;
 
-/// Beams that are named in one line.
-const NAMED_MAX: usize = 10;
+/// Maximum number of beams listed in one warning.
+const LISTED_BEAMS_MAX: usize = 10;
 
-/// A line for each. The sweep's own message tells of one thing only, and not after it has gone on.
+/// Returns one line per warning. The sweep's own message covers only one problem, and is lost when
+/// the sweep is continued.
 pub fn all(sweep: &SweepView) -> Vec<String> {
-    let of_beams = [
-        unsure(sweep),
+    let per_beam = [
+        missed_value(sweep),
         without_value(sweep),
-        said_of(sweep, RunNote::MetricIgnored),
+        first_with_note(sweep, RunNote::MetricIgnored),
     ];
     let is_new = |(beam, _): &(u32, String)| message_beam(sweep) != Some(*beam);
-    let of_beams: BTreeMap<u32, String> = of_beams
+    let per_beam: BTreeMap<u32, String> = per_beam
         .into_iter()
         .rev()
         .flatten()
         .filter(is_new)
         .collect();
-    let of_beams = of_beams
+    let per_beam = per_beam
         .into_iter()
-        .map(|(beam, said)| format!("beam {beam}: {said}"));
+        .map(|(beam, message)| format!("beam {beam}: {message}"));
     let others = [
         stopped_best(sweep),
-        none_came_through(sweep),
+        no_survivors(sweep),
         cut_off(sweep),
-        without_effect(sweep),
+        ineffective_parameters(sweep),
     ];
-    of_beams.chain(others.into_iter().flatten()).collect()
+    per_beam.chain(others.into_iter().flatten()).collect()
 }
 
-/// The first beam that may have a value which was not counted, and why.
-pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, String)> {
+/// Finds the first beam whose objective value may have been missed, with an explanation.
+pub(super) fn missed_value(sweep: &SweepView) -> Option<(u32, String)> {
     let metric = &sweep.objective.as_ref()?.metric;
     let misnamed = |beam: &BeamView| {
         let result = beam
@@ -55,10 +56,10 @@ pub(super) fn unsure(sweep: &SweepView) -> Option<(u32, String)> {
         .completed
         .iter()
         .filter(|beam| beam.status == BeamStatus::Done);
-    said_of(sweep, RunNote::MaybeMissing).or_else(|| done.find_map(misnamed))
+    first_with_note(sweep, RunNote::MaybeMissing).or_else(|| done.find_map(misnamed))
 }
 
-/// The first beam that ran to its end and has nothing for the objective, or what is neither a number nor NaN.
+/// Finds the first completed beam whose objective value is missing, or is neither a number nor NaN.
 fn without_value(sweep: &SweepView) -> Option<(u32, String)> {
     let metric = &sweep.objective.as_ref()?.metric;
     let mut done = sweep
@@ -75,70 +76,74 @@ fn without_value(sweep: &SweepView) -> Option<(u32, String)> {
     })
 }
 
-/// The first beam that counts and has this note, with its message.
-fn said_of(sweep: &SweepView, note: RunNote) -> Option<(u32, String)> {
-    let mut counted = sweep.completed.iter().filter(|beam| counts(beam));
-    let beam = counted.find(|beam| beam.run_notes().has(note))?;
+/// Returns the index and message of the first successful beam that has this note.
+fn first_with_note(sweep: &SweepView, note: RunNote) -> Option<(u32, String)> {
+    let mut successful = sweep.completed.iter().filter(|beam| succeeded(beam));
+    let beam = successful.find(|beam| beam.run_notes().has(note))?;
     Some((beam.index, beam.message.clone()?))
 }
 
-fn counts(beam: &BeamView) -> bool {
+fn succeeded(beam: &BeamView) -> bool {
     matches!(beam.status, BeamStatus::Done | BeamStatus::EarlyStopped)
 }
 
-/// Beams that a budget or `finish` ended, also where the sweep has gone on since.
+/// Warns about beams that a budget or `finish` cut off, even if the sweep was continued later.
 fn cut_off(sweep: &SweepView) -> Option<String> {
-    let is_so = |beam: &&BeamView| counts(beam) && beam.run_notes().has(RunNote::BeamCutOff);
+    let was_cut_off =
+        |beam: &&BeamView| succeeded(beam) && beam.run_notes().has(RunNote::BeamCutOff);
     let beams: Vec<String> = sweep
         .completed
         .iter()
-        .filter(is_so)
+        .filter(was_cut_off)
         .map(|beam| beam.index.to_string())
         .collect();
-    let more = if beams.len() > NAMED_MAX {
+    let more = if beams.len() > LISTED_BEAMS_MAX {
         " and more"
     } else {
         ""
     };
     (!beams.is_empty()).then(|| format!(
         "cut off by a budget or `finish`, and so ranked on partial results: beam {}{more}; to rerun these beams, start a new sweep (--new)",
-        beams[..beams.len().min(NAMED_MAX)].join(", ")
+        beams[..beams.len().min(LISTED_BEAMS_MAX)].join(", ")
     ))
 }
 
-/// Parameters by which alone no two beams differ in their value, as when they never reach the program.
-fn without_effect(sweep: &SweepView) -> Option<String> {
+/// Warns about parameters that never change the objective when varied alone, for example because
+/// the program does not receive them.
+fn ineffective_parameters(sweep: &SweepView) -> Option<String> {
     let metric = &sweep
         .objective
         .as_ref()
         .filter(|_| sweep.pending.is_empty())?
         .metric;
     let value = |beam: &BeamView| Some(number(beam.result.as_ref()?.get(metric)?)?.to_bits());
-    let counted = sweep.completed.iter().filter(|beam| counts(beam));
-    let valued: Vec<_> = counted
+    let successful = sweep.completed.iter().filter(|beam| succeeded(beam));
+    let scored: Vec<_> = successful
         .filter_map(|beam| Some((beam, value(beam)?)))
         .collect();
-    let is_so = |name: &&String| {
+    let has_no_effect = |name: &&String| {
         let (mut first, mut is_compared) = (BTreeMap::new(), false);
-        let same = valued.iter().all(|(beam, value)| {
+        let same = scored.iter().all(|(beam, value)| {
             let others: Vec<String> = beam
                 .point
                 .iter()
                 .filter(|(other, _)| other != name)
                 .map(|(_, v)| v.to_string())
                 .collect();
-            let own = beam.point.get(*name);
-            let (theirs, before) = *first.entry((&beam.runner, others)).or_insert((own, *value));
-            is_compared |= theirs != own;
-            theirs == own || before == *value
+            let setting = beam.point.get(*name);
+            let (first_setting, first_value) = *first
+                .entry((&beam.runner, others))
+                .or_insert((setting, *value));
+            is_compared |= first_setting != setting;
+            first_setting == setting || first_value == *value
         });
         same && is_compared
     };
-    let all_alike = valued.len() > 1 && valued.windows(2).all(|two| two[0].1 == two[1].1);
+    let all_equal = scored.len() > 1 && scored.windows(2).all(|two| two[0].1 == two[1].1);
     let names = sweep
         .parameters
         .iter()
-        .filter(|name| all_alike || is_so(name));
+        .filter(|name| all_equal || has_no_effect(name));
     let names: Vec<&str> = names.map(String::as_str).collect();
     if sweep.repeat.is_some() && names == [prism_spec::SEED] {
         return Some(format!(
@@ -151,8 +156,9 @@ fn without_effect(sweep: &SweepView) -> Option<String> {
     ))
 }
 
-/// Says so where all that an early stop let go on diverged or failed afterwards: the best is one that it had given up.
-pub(super) fn none_came_through(sweep: &SweepView) -> Option<String> {
+/// Warns if every beam that survived early stopping later diverged or failed, so the best beam is
+/// one that was stopped.
+pub(super) fn no_survivors(sweep: &SweepView) -> Option<String> {
     let (best, metric) = (sweep.best.as_ref()?, &sweep.objective.as_ref()?.metric);
     let has_lagged = |beam: &BeamView| beam.run_notes().has(RunNote::BeamLagged);
     let has_value = |beam: &BeamView| {
@@ -161,17 +167,17 @@ pub(super) fn none_came_through(sweep: &SweepView) -> Option<String> {
             .and_then(|r| number(r.get(metric)?))
             .is_some()
     };
-    let mut valued = sweep
+    let mut scored = sweep
         .completed
         .iter()
-        .filter(|beam| counts(beam) && has_value(beam));
-    (sweep.pending.is_empty() && valued.all(has_lagged)).then(|| format!(
+        .filter(|beam| succeeded(beam) && has_value(beam));
+    (sweep.pending.is_empty() && scored.all(has_lagged)).then(|| format!(
         "no beam completed with a value: the leading beams diverged or failed after the others were stopped early, so beam {} is only the best of the stopped beams; rerun without the failing points, or with a later `first`",
         best.index
     ))
 }
 
-/// Says so where the best was stopped while others ran to their end: models that overfit end worse than they begin.
+/// Warns if the best beam was stopped early while others completed. Models that overfit get worse over time.
 fn stopped_best(sweep: &SweepView) -> Option<String> {
     let (best, objective) = (sweep.best.as_ref()?, sweep.objective.as_ref()?);
     sweep
@@ -182,14 +188,14 @@ fn stopped_best(sweep: &SweepView) -> Option<String> {
         .completed
         .iter()
         .filter(|beam| beam.status == BeamStatus::Done);
-    let valued =
+    let scored =
         done.filter_map(|b| Some((number(b.result.as_ref()?.get(&objective.metric)?)?, b.index)));
     let sign = if objective.direction == "minimize" {
         1.0
     } else {
         -1.0
     };
-    let (value, beam) = valued.min_by(|a, b| (a.0 * sign).total_cmp(&(b.0 * sign)))?;
+    let (value, beam) = scored.min_by(|a, b| (a.0 * sign).total_cmp(&(b.0 * sign)))?;
     Some(format!(
         "the best beam was stopped early; among completed beams, beam {beam} is best, with {}={value}",
         objective.metric

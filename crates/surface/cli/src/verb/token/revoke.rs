@@ -9,8 +9,8 @@ use crate::listing::fetch_all;
 use crate::output::{CliOutput, human};
 use crate::server::Server;
 
-/// Names in one sentence.
-const NAMED: usize = 8;
+/// Maximum number of tokens named in one message.
+const NAMES_MAX: usize = 8;
 
 /// Revoke a token and the tokens created with it; its running work continues.
 #[derive(Args, Debug)]
@@ -29,36 +29,36 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let id = prism_api::without_secret(&args.id);
     let before = tokens(server).await;
-    let ask = routes::TokenRevoke.at(id);
+    let request = routes::TokenRevoke.at(id);
     server
-        .request(ask.maybe("made", args.made.as_ref()))
+        .request(request.maybe("made", args.made.as_ref()))
         .await?;
     out.note(&format!("token {id} is revoked"));
-    // A token that has revoked itself is told no more.
+    // This fails if the caller has just revoked its own token.
     let after = tokens(server).await;
-    let is_made = |t: &&TokenView| t.owner_token.is_some_and(|by| by.to_string() == id);
+    let is_child = |t: &&TokenView| t.owner_token.is_some_and(|by| by.to_string() == id);
     let Some((before, after)) = before.as_ref().zip(after) else {
-        let made = before.iter().flatten().filter(is_made);
-        if let Some(names) = names(made.map(|t| &*t.name)) {
+        let children = before.iter().flatten().filter(is_child);
+        if let Some(names) = names(children.map(|t| &*t.name)) {
             out.note(&format!("tokens it created, also revoked unless it was a server's own token or --made keep was used: {names}"));
         }
         return Ok(());
     };
-    let gone = before
+    let revoked = before
         .iter()
         .filter(|t| after.iter().all(|left| left.id != t.id));
-    let gone: Vec<&TokenView> = gone.collect();
-    let with_it = gone.iter().filter(|t| t.id.to_string() != id);
-    if let Some(names) = names(with_it.map(|t| &*t.name)) {
+    let revoked: Vec<&TokenView> = revoked.collect();
+    let also_revoked = revoked.iter().filter(|t| t.id.to_string() != id);
+    if let Some(names) = names(also_revoked.map(|t| &*t.name)) {
         out.note(&format!("also revoked the tokens it created: {names}"));
     }
-    if let Some(names) = names(after.iter().filter(is_made).map(|t| &*t.name)) {
+    if let Some(names) = names(after.iter().filter(is_child).map(|t| &*t.name)) {
         out.note(&format!(
             "tokens it created that are still valid: {names}; these must now be revoked individually"
         ));
     }
-    // Makers are on record only since this version.
-    let old = gone
+    // Older versions did not record a token's creator.
+    let old = revoked
         .iter()
         .find(|t| t.id.to_string() == id && t.owner_token.is_none() && t.role == Role::Admin);
     let unknown = after
@@ -69,8 +69,8 @@ pub(super) async fn run(
             "newer tokens with no recorded creator are still valid: {names}"
         ));
     }
-    for token in gone.into_iter().take(NAMED) {
-        note_work(token, server, out).await;
+    for token in revoked.into_iter().take(NAMES_MAX) {
+        note_active_work(token, server, out).await;
     }
     Ok(())
 }
@@ -81,20 +81,24 @@ async fn tokens(server: &Server) -> Option<Vec<TokenView>> {
 
 fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
     let all: Vec<&str> = all.collect();
-    let more = if all.len() > NAMED { ", and more" } else { "" };
-    let first = all[..all.len().min(NAMED)].join(", ");
+    let more = if all.len() > NAMES_MAX {
+        ", and more"
+    } else {
+        ""
+    };
+    let first = all[..all.len().min(NAMES_MAX)].join(", ");
     (!all.is_empty()).then(|| format!("{first}{more}"))
 }
 
-async fn note_work(token: &TokenView, server: &Server, out: &CliOutput) {
-    let count = async |ask: ApiRequest| {
-        let ask = ask
+async fn note_active_work(token: &TokenView, server: &Server, out: &CliOutput) {
+    let count = async |request: ApiRequest| {
+        let request = request
             .query("owner", token.id)
             .query("limit", prism_api::LIMIT_MAX);
-        // In all namespaces, whichever is worked in.
+        // Count across all namespaces, regardless of the current one.
         let client = server.client().clone().in_namespace(None);
         let page = client
-            .call(ask.returning::<Page<serde::de::IgnoredAny>>())
+            .call(request.returning::<Page<serde::de::IgnoredAny>>())
             .await;
         page.map_or(0, |page| page.items.len() as u64)
     };

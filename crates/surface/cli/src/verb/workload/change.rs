@@ -107,7 +107,7 @@ impl BulkArgs {
         if self.change.if_match.is_some() && self.workloads.len() > 1 {
             return Err(Failure::usage("--if-match needs exactly one workload"));
         }
-        bulk::each(&self.workloads, (verb, "prismctl workload ls"), out, one).await
+        bulk::for_each_name(&self.workloads, (verb, "prismctl workload ls"), out, one).await
     }
 
     pub(super) async fn run(

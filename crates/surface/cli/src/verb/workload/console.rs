@@ -33,7 +33,7 @@ pub(super) async fn run(
     let result = tokio::select! {
         shown = show_output(&channel, raw_mode.is_some(), out) => shown.map(|()| "the console was closed"),
         sent = send_input(&channel) => sent.map(|()| "detached"),
-        () = crate::signals::ending() => Ok("detached"),
+        () = crate::signals::termination() => Ok("detached"),
     };
     drop(raw_mode);
     let _else_closed_when_idle = tokio::time::timeout(CLOSE_WAIT, channel.close()).await;

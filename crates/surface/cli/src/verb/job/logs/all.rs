@@ -150,7 +150,7 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult
     };
     let logs = futures::stream::iter(0..total).map(|task| async move {
         let mut buffer = BufferedOutput::default();
-        let written = match unavailable.why(task, &reader.id) {
+        let written = match unavailable.error(task, &reader.id) {
             Some(why) => Err(why),
             None => reader.task(task, &mut buffer).await,
         };

@@ -7,79 +7,82 @@ use std::io::{BufRead, BufReader, Read, Seek};
 use crate::exit::Failure;
 use crate::output::{CliOutput, spool};
 
-/// Whose output may be printed as it comes.
+/// The task whose output may be printed without buffering.
 pub(super) type PrintTurn = Cell<Option<u32>>;
 
-/// What a task printed before its turn.
+/// Output that a task produced before its turn to print.
 #[derive(Default)]
 pub(super) struct BufferedOutput {
-    first: Vec<u8>,
-    rest: Option<File>,
+    memory: Vec<u8>,
+    spill: Option<File>,
     bytes: u64,
-    /// Each with the bytes that come before it.
+    /// Notes, each with its byte offset in the output.
     notes: Vec<(u64, String)>,
 }
 
-/// So much of it needs no file.
-const IN_MEMORY: usize = 1 << 20;
+/// Output beyond this size spills to a file.
+const MEMORY_BYTES_MAX: usize = 1 << 20;
 
 impl BufferedOutput {
-    /// Takes what is to be said at this place.
+    /// Queues notes at the current position.
     pub(super) fn note(&mut self, notes: impl Iterator<Item = String>) {
         self.notes.extend(notes.map(|note| (self.bytes, note)));
     }
 
-    /// Takes a piece; an empty one begins another attempt.
+    /// Prints or buffers a chunk. An empty chunk marks a new attempt and discards the buffered output.
     pub(super) fn write(
         &mut self,
-        piece: &[u8],
+        chunk: &[u8],
         has_turn: bool,
         out: &CliOutput,
     ) -> Result<(), Failure> {
-        if piece.is_empty() {
+        if chunk.is_empty() {
             let before = std::mem::take(self);
             self.note(before.notes.into_iter().map(|(_, note)| note));
             return Ok(());
         }
         if has_turn {
             self.print(out)?;
-            return out.print_remote(piece);
+            return out.print_remote(chunk);
         }
-        self.bytes += piece.len() as u64;
-        if self.first.len() < IN_MEMORY {
-            self.first.extend_from_slice(piece);
+        self.bytes += chunk.len() as u64;
+        if self.memory.len() < MEMORY_BYTES_MAX {
+            self.memory.extend_from_slice(chunk);
             return Ok(());
         }
-        let file = match &mut self.rest {
+        let file = match &mut self.spill {
             Some(file) => file,
             none => none.insert(spool::unnamed_file()?),
         };
-        Ok(spool::write(file, piece)?)
+        Ok(spool::write(file, chunk)?)
     }
 
     pub(super) fn print(&mut self, out: &CliOutput) -> Result<(), Failure> {
         let Self {
-            first, rest, notes, ..
+            memory,
+            spill,
+            notes,
+            ..
         } = std::mem::take(self);
-        let mut all: Box<dyn BufRead> = Box::new(first.as_slice());
-        if let Some(mut file) = rest {
+        let mut reader: Box<dyn BufRead> = Box::new(memory.as_slice());
+        if let Some(mut file) = spill {
             file.rewind()?;
-            all = Box::new(all.chain(BufReader::with_capacity(256 << 10, file)));
+            reader = Box::new(reader.chain(BufReader::with_capacity(256 << 10, file)));
         }
-        let mut at = 0;
-        for (place, note) in notes {
-            print(all.by_ref().take(place - at), out)?;
+        let mut printed = 0;
+        for (offset, note) in notes {
+            print(reader.by_ref().take(offset - printed), out)?;
             out.note(&note);
-            at = place;
+            printed = offset;
         }
-        print(all, out)
+        print(reader, out)
     }
 }
 
 fn print(mut part: impl BufRead, out: &CliOutput) -> Result<(), Failure> {
-    while let piece @ [_, ..] = part.fill_buf()? {
-        out.print_remote(piece)?;
-        let length = piece.len();
+    while let chunk @ [_, ..] = part.fill_buf()? {
+        out.print_remote(chunk)?;
+        let length = chunk.len();
         part.consume(length);
     }
     Ok(())

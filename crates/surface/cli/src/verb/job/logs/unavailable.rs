@@ -11,22 +11,24 @@ use crate::listing::fetch_all;
 use crate::server::Server;
 
 pub(super) struct UnavailableLogs {
-    away: BTreeMap<u32, String>,
+    on_offline_nodes: BTreeMap<u32, String>,
     not_run: BTreeSet<u32>,
 }
 
 impl UnavailableLogs {
-    /// What cannot be found out here is found when the task is asked for.
+    /// Ignores errors. Anything missed here shows up when the task's log is requested.
     pub(super) async fn find(server: &Server, job: &JobView, args: &LogsArgs) -> Self {
         Self {
-            away: away(server, &job.id.to_string()).await.unwrap_or_default(),
+            on_offline_nodes: on_offline_nodes(server, &job.id.to_string())
+                .await
+                .unwrap_or_default(),
             not_run: not_run(server, job, args).await.unwrap_or_default(),
         }
     }
 
-    /// What the server would answer for such a task.
-    pub(super) fn why(&self, task: u32, job: &str) -> Option<Failure> {
-        let (why, reason) = match self.away.get(&task) {
+    /// Returns the error that the server would give for this task, if its log is unavailable.
+    pub(super) fn error(&self, task: u32, job: &str) -> Option<Failure> {
+        let (error, reason) = match self.on_offline_nodes.get(&task) {
             Some(node) => (
                 format!("ran on {node}, which is not connected"),
                 Reason::Lost,
@@ -37,19 +39,19 @@ impl UnavailableLogs {
             ),
             None => return None,
         };
-        Some(Failure::internal(format!("task {task} {why}")).with_reason(reason, ""))
+        Some(Failure::internal(format!("task {task} {error}")).with_reason(reason, ""))
     }
 }
 
-/// Tasks that were cancelled before they began, where they are too many to ask for each.
+/// Returns the tasks cancelled before they started, if there are too many to request individually.
 async fn not_run(
     server: &Server,
     job: &JobView,
     args: &LogsArgs,
 ) -> Result<BTreeSet<u32>, Failure> {
-    const MANY: u64 = 1_000;
+    const BULK_THRESHOLD: u64 = 1_000;
     let mut found = BTreeSet::new();
-    if job.counts.cancelled >= MANY && !args.follow {
+    if job.counts.cancelled >= BULK_THRESHOLD && !args.follow {
         let client = server.client();
         let mut cancelled = client
             .job_results(&job.id.to_string(), Some("CANCELLED"), false)
@@ -61,24 +63,24 @@ async fn not_run(
     Ok(found)
 }
 
-/// Tasks that are over and whose node is not there, with its name.
-async fn away(server: &Server, job: &str) -> Result<BTreeMap<u32, String>, Failure> {
+/// Returns the finished tasks whose node is offline, each with the node's name.
+async fn on_offline_nodes(server: &Server, job: &str) -> Result<BTreeMap<u32, String>, Failure> {
     let nodes = fetch_all(server, routes::NodeList, u32::MAX).await?;
-    let gone: BTreeSet<String> = nodes
+    let offline: BTreeSet<String> = nodes
         .into_iter()
         .filter(|n| n.state == NodeState::Offline)
         .map(|n| n.name)
         .collect();
-    let mut away = BTreeMap::new();
-    if !gone.is_empty() {
+    let mut on_offline_nodes = BTreeMap::new();
+    if !offline.is_empty() {
         let mut results = server.client().job_results(job, None, false).await?;
         while let Some(task) = results.next().await? {
-            away.extend(
+            on_offline_nodes.extend(
                 task.node
-                    .filter(|node| gone.contains(node))
+                    .filter(|node| offline.contains(node))
                     .map(|node| (task.index, node)),
             );
         }
     }
-    Ok(away)
+    Ok(on_offline_nodes)
 }

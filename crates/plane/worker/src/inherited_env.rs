@@ -9,8 +9,8 @@ use prism_types::Env;
 
 use crate::version_files::resolve_mise_shims;
 
-/// Variables that say who this is, where programs and libraries are, which GPUs are theirs, and how the network is reached.
-const PASSED_ON: &[&str] = &[
+/// Inherited variables: user identity, program and library paths, visible GPUs and network settings.
+const INHERITED_NAMES: &[&str] = &[
     "ALL_PROXY",
     "BUNDLE_PATH",
     "CARGO_HOME",
@@ -70,8 +70,9 @@ const PASSED_ON: &[&str] = &[
     "no_proxy",
 ];
 
-/// The same for what is looked for beneath the home unless said: a task has a home of its own.
-const IN_HOME: &[(&str, &str)] = &[
+/// Inherited variables that default to a directory under the user's home. They must be explicit,
+/// because a task has its own home.
+const HOME_DEFAULTS: &[(&str, &str)] = &[
     ("ASDF_DATA_DIR", ".asdf"),
     ("PYENV_ROOT", ".pyenv"),
     ("PYTHONUSERBASE", ".local"),
@@ -79,32 +80,33 @@ const IN_HOME: &[(&str, &str)] = &[
     ("VOLTA_HOME", ".volta"),
 ];
 
-/// Where Ruby, R and Julia look beneath a home for libraries, as their variables say it; an empty last part keeps their other places.
+/// Returns variables that point Ruby, R and Julia to their default library directories under
+/// `home`. A trailing `:` keeps their other search paths.
 fn libraries_in(home: &Path) -> [(&'static str, Option<String>); 3] {
-    let of_versions = |folder| std::fs::read_dir(home.join(folder)).into_iter().flatten();
+    let version_dirs = |dir| std::fs::read_dir(home.join(dir)).into_iter().flatten();
     let gems = [".gem/ruby", ".local/share/gem/ruby"]
         .into_iter()
-        .flat_map(of_versions);
+        .flat_map(version_dirs);
     let gems: String = gems
         .flatten()
         .map(|gems| gems.path().display().to_string() + ":")
         .collect();
-    let if_there = |folder: &str, rest: &str| {
-        let path = home.join(folder);
+    let if_exists = |dir: &str, rest: &str| {
+        let path = home.join(dir);
         path.is_dir().then(|| format!("{}{rest}", path.display()))
     };
     [
         ("GEM_PATH", Some(gems).filter(|gems| !gems.is_empty())),
-        ("JULIA_DEPOT_PATH", if_there(".julia", ":")),
+        ("JULIA_DEPOT_PATH", if_exists(".julia", ":")),
         (
             "R_LIBS_USER",
-            in_renviron(home).or_else(|| if_there("R", "/%p-library/%v")),
+            renviron_libraries(home).or_else(|| if_exists("R", "/%p-library/%v")),
         ),
     ]
 }
 
-/// The libraries that `~/.Renviron` names; the last line counts, as for R.
-fn in_renviron(home: &Path) -> Option<String> {
+/// Returns the library path set in `~/.Renviron`. As in R, the last assignment wins.
+fn renviron_libraries(home: &Path) -> Option<String> {
     let text = std::fs::read_to_string(home.join(".Renviron")).ok()?;
     let value = text.lines().rev().find_map(|line| {
         let (name, value) = line.split_once('=')?;
@@ -125,13 +127,14 @@ fn chooses_version(name: &str) -> bool {
         .is_some_and(|manager| manager.ends_with("ENV") || manager.starts_with("ASDF_"))
 }
 
-/// A list of folders as it is meant from this process's directory: a task has another. Any other value stays.
-fn from_anywhere(name: &str, value: String) -> String {
+/// Makes the entries of a search path absolute, because a task has a different working directory.
+/// Other variables are unchanged.
+fn absolute_search_path(name: &str, value: String) -> String {
     if value.is_empty() || !name.ends_with("PATH") && !name.contains("LIB") {
         return value;
     }
-    let whole = value.split(':').map(|part| {
-        // Bash reads it so in its PATH.
+    let resolved = value.split(':').map(|part| {
+        // Bash expands `~/` in PATH.
         if let Some((rest, home)) = part.strip_prefix("~/").zip(std::env::home_dir()) {
             return home.join(rest).display().to_string();
         }
@@ -140,53 +143,58 @@ fn from_anywhere(name: &str, value: String) -> String {
         }
         let part = if part.is_empty() { "." } else { part };
         let is_relative = !part.starts_with(['/', '~']);
-        let whole = std::path::absolute(part).ok().filter(|_| is_relative);
-        whole.map_or(part.to_owned(), |path| path.display().to_string())
+        let resolved = std::path::absolute(part).ok().filter(|_| is_relative);
+        resolved.map_or(part.to_owned(), |path| path.display().to_string())
     });
-    whole.map(of_machine).collect::<Vec<_>>().join(":")
+    resolved.map(escape_host_work).collect::<Vec<_>>().join(":")
 }
 
-/// A path in the machine's own `/work`, spelt so that it is not taken for one in the task's directory.
-fn of_machine(path: String) -> String {
+/// Prefixes a path in the host's `/work` with a second slash, so that it is not rewritten to the task's directory.
+fn escape_host_work(path: String) -> String {
     match Path::new(&path).starts_with(TASK_DIR) {
         true => format!("/{path}"),
         false => path,
     }
 }
 
-/// This process's `PATH`, as tasks get it.
+/// This process's `PATH`, adjusted for tasks.
 static PATH: LazyLock<Option<String>> = LazyLock::new(|| {
-    let own = std::env::var("PATH").ok()?;
-    Some(from_anywhere("PATH", resolve_mise_shims(&own)))
+    let search_path = std::env::var("PATH").ok()?;
+    Some(absolute_search_path(
+        "PATH",
+        resolve_mise_shims(&search_path),
+    ))
 });
 
-/// Its other variables that they get; of two with one name the first holds.
-static OTHERS: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
-    let own = |name: &str| std::env::var(name).ok();
-    let in_home = |folder: &str| {
-        let path = Path::new(&own("HOME")?).join(folder);
+/// The other variables that tasks inherit. If a name occurs twice, the first value wins.
+static INHERITED_VARS: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
+    let env_var = |name: &str| std::env::var(name).ok();
+    let in_home = |dir: &str| {
+        let path = Path::new(&env_var("HOME")?).join(dir);
         path.is_dir().then(|| path.display().to_string())
     };
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let versions: Vec<String> = names.filter(|name| chooses_version(name)).collect();
-    let said = PASSED_ON.iter().copied();
-    let said = said.chain(versions.iter().map(String::as_str));
-    let said = said.map(|name| (name, own(name)));
-    let defaults = IN_HOME
+    let explicit = INHERITED_NAMES.iter().copied();
+    let explicit = explicit.chain(versions.iter().map(String::as_str));
+    let explicit = explicit.map(|name| (name, env_var(name)));
+    let defaults = HOME_DEFAULTS
         .iter()
-        .map(|(name, folder)| (*name, own(name).or_else(|| in_home(folder))));
-    let libraries = own("HOME").map(|home| libraries_in(Path::new(&home)));
-    let all = said.chain(defaults).chain(libraries.into_iter().flatten());
-    all.filter_map(|(name, value)| Some((name.to_owned(), from_anywhere(name, value?))))
+        .map(|(name, dir)| (*name, env_var(name).or_else(|| in_home(dir))));
+    let libraries = env_var("HOME").map(|home| libraries_in(Path::new(&home)));
+    let all = explicit
+        .chain(defaults)
+        .chain(libraries.into_iter().flatten());
+    all.filter_map(|(name, value)| Some((name.to_owned(), absolute_search_path(name, value?))))
         .collect()
 });
 
-/// Adds the variables of this process to a task's.
-pub(crate) fn pass_on(env: &mut Env) {
-    if let Some(own) = PATH.as_ref().filter(|_| env.get("PATH") == Some(TASK_PATH)) {
-        env.set("PATH", own);
+/// Adds the inherited variables to a task's environment.
+pub(crate) fn inherit(env: &mut Env) {
+    if let Some(search_path) = PATH.as_ref().filter(|_| env.get("PATH") == Some(TASK_PATH)) {
+        env.set("PATH", search_path);
     }
-    for (name, value) in OTHERS.iter() {
+    for (name, value) in INHERITED_VARS.iter() {
         env.set_default(name, value);
     }
 }

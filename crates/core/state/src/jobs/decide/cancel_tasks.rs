@@ -6,22 +6,23 @@ use super::settle;
 use crate::decide::draft::ChangeBuilder;
 use crate::{Job, Reply, Subject};
 
-/// Refuses numbers that a job does not have.
-pub(crate) fn known(job: &Job, tasks: &[u32]) -> Result<(), Rejection> {
-    let all = job.record.tasks;
-    match tasks.iter().find(|index| **index >= all) {
+/// Rejects task indices that are out of range.
+pub(crate) fn check_indices(job: &Job, tasks: &[u32]) -> Result<(), Rejection> {
+    let total = job.record.tasks;
+    match tasks.iter().find(|index| **index >= total) {
         None => Ok(()),
         Some(index) => Err(Rejection::new(
             Reason::NotFound,
             format!(
-                "job {} has no task {index}: its {all} tasks are numbered from 0",
+                "job {} has no task {index}: its {total} tasks are numbered from 0",
                 job.id()
             ),
         )),
     }
 }
 
-/// What waits is over at once; what runs is stopped, and over when its node says so. Those that are over already stay as they are.
+/// Cancels queued tasks immediately. Running tasks are stopped, and finish when their node confirms
+/// it. Finished tasks are unchanged.
 pub(crate) fn cancel(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
@@ -29,12 +30,12 @@ pub(crate) fn cancel(
 ) -> Result<Reply, Rejection> {
     let job = d.require_job(id)?;
     crate::federation::decide::require_local(job, "cancel tasks of")?;
-    known(job, tasks)?;
+    check_indices(job, tasks)?;
     let Some(job) = d.job(id) else {
         return Ok(Reply::Ok);
     };
     let mut placed = Vec::new();
-    let mut any = false;
+    let mut cancelled_any = false;
     for index in tasks.iter().copied() {
         let Some(cell) = job.cell(index) else {
             continue;
@@ -52,24 +53,24 @@ pub(crate) fn cancel(
             }
             _ => continue,
         }
-        any = true;
+        cancelled_any = true;
     }
-    if !any {
-        let one = if tasks.len() == 1 {
+    if !cancelled_any {
+        let subject = if tasks.len() == 1 {
             "the task has"
         } else {
             "these tasks have"
         };
         return Err(Rejection::new(
             Reason::WrongState,
-            format!("{one} already finished; nothing was changed"),
+            format!("{subject} already finished; nothing was changed"),
         ));
     }
     settle::stop(d, id, placed, Reason::Cancelled);
-    let who = d
+    let caller = d
         .caller_name
         .as_ref()
-        .map_or_else(|| "by request".to_owned(), |who| format!("by {who}"));
+        .map_or_else(|| "by request".to_owned(), |caller| format!("by {caller}"));
     let listed: Vec<String> = tasks.iter().take(20).map(u32::to_string).collect();
     let more = if tasks.len() > listed.len() {
         ", …"
@@ -80,7 +81,7 @@ pub(crate) fn cancel(
         "job.tasks_cancelled",
         Subject::Job(id),
         Some(Reason::Cancelled),
-        format!("tasks {}{more} cancelled {who}", listed.join(", ")),
+        format!("tasks {}{more} cancelled {caller}", listed.join(", ")),
     );
     Ok(Reply::Ok)
 }

@@ -6,21 +6,22 @@ use std::time::Duration;
 
 use crate::notify;
 
-const LOOK: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Answers why the server is to end, where systemd will start it again; elsewhere it warns, and never answers.
+/// Watches for an address change. Under systemd, which restarts the server, returns the reason to
+/// exit. Otherwise logs a warning and never returns.
 pub(crate) async fn watch(chosen: Option<SocketAddr>) -> String {
     let Some(chosen) = chosen else {
         return std::future::pending().await;
     };
-    let (mut before, mut told) = (None, None);
+    let (mut previous, mut warned) = (None, None);
     loop {
-        tokio::time::sleep(LOOK).await;
-        let now = prism_daemon::replacement_address(chosen);
-        // Twice the same: the old one may be gone only while it is renewed.
-        let settled = now.filter(|_| before == now);
-        before = now;
-        let Some(ip) = settled.filter(|ip| told != Some(*ip)) else {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let current = prism_daemon::replacement_address(chosen);
+        // Require the same result twice, because the old address may vanish briefly during renewal.
+        let stable = current.filter(|_| previous == current);
+        previous = current;
+        let Some(ip) = stable.filter(|ip| warned != Some(*ip)) else {
             continue;
         };
         let why = format!(
@@ -30,6 +31,6 @@ pub(crate) async fn watch(chosen: Option<SocketAddr>) -> String {
             return why;
         }
         tracing::warn!("{why}; restart prismd to advertise the new address");
-        told = Some(ip);
+        warned = Some(ip);
     }
 }

@@ -1,16 +1,17 @@
 //! Detects a metric object that shares a line with other text. It is not counted, because it could be either a baseline
 //! or the final score.
 
-use super::find::{SHOWN, begins_object, last_with};
+use super::find::{EXCERPT_MAX, last_with, object_offset};
 use super::object;
 
-/// The beginning of the last object with a metric and the value there, if it stands beside other text.
-pub fn last_beside_text(output: &[u8], metric: &str) -> Option<(String, String)> {
+/// If the last object with `metric` shares a line with other text, returns an excerpt of the line
+/// and the metric's value.
+pub fn last_embedded_metric(output: &[u8], metric: &str) -> Option<(String, String)> {
     let output = String::from_utf8_lossy(output);
     let name = metric.rsplit(['.', '/']).next()?;
     let names = ['"', '\''].map(|quote| format!("{name}{quote}:"));
     let at = names.iter().filter_map(|name| output.rfind(name)).max()?;
-    // The further lines of an object are indented.
+    // An object's continuation lines are indented.
     let mut starts = output[..at]
         .rmatch_indices(['\n', '\r'])
         .map(|(end, _)| end + 1);
@@ -23,23 +24,28 @@ pub fn last_beside_text(output: &[u8], metric: &str) -> Option<(String, String)>
             .filter(|_| line.trim_end().ends_with('['))
     };
     let open = line.find('{').or_else(in_list)?;
-    let text = &from[open..open + closed(&from[open..])?];
+    let text = &from[open..open + balanced_len(&from[open..])?];
     let after = from[open + text.len()..].split(['\n', '\r']).next()?;
-    if begins_object(line.as_bytes()).is_some() && after.trim().is_empty() {
+    if object_offset(line.as_bytes()).is_some() && after.trim().is_empty() {
         return None;
     }
-    let value = last_with(object::read(text).ok()?.text.as_bytes(), metric)?;
-    let shown = from[..open + text.len() + after.len()]
+    let value = last_with(object::parse(text).ok()?.text.as_bytes(), metric)?;
+    let excerpt = from[..open + text.len() + after.len()]
         .split_whitespace()
         .flat_map(|word| word.chars().chain([' ']));
     Some((
-        shown.take(SHOWN).collect::<String>().trim_end().to_owned(),
+        excerpt
+            .take(EXCERPT_MAX)
+            .collect::<String>()
+            .trim_end()
+            .to_owned(),
         value,
     ))
 }
 
-/// The last line with a number for a metric, if that line is no object and the number not the `counted` one, however rounded or in percent.
-pub fn last_in_words(output: &[u8], metric: &str, counted: f64) -> Option<String> {
+/// Returns the last line with a number for `metric`, if that line is plain text and the number
+/// differs from `recorded`, allowing for rounding and percentages.
+pub fn last_plain_text_metric(output: &[u8], metric: &str, recorded: f64) -> Option<String> {
     let output = String::from_utf8_lossy(output);
     let is_name = |c: char| c.is_alphanumeric() || "_./-".contains(c);
     let (at, number) = output.rmatch_indices(metric).find_map(|(at, _)| {
@@ -56,24 +62,24 @@ pub fn last_in_words(output: &[u8], metric: &str, counted: f64) -> Option<String
     let line = output[start..].split(['\n', '\r']).next()?;
     let (digits, exponent) = number.split_once('e').unwrap_or((number, "0"));
     let places = i32::try_from(digits.split_once('.').map_or(0, |(_, part)| part.len())).ok()?;
-    let last_place: f64 = format!("1e{}", exponent.parse::<i32>().ok()?.saturating_sub(places))
+    let tolerance: f64 = format!("1e{}", exponent.parse::<i32>().ok()?.saturating_sub(places))
         .parse()
         .ok()?;
     let value: f64 = number.parse().ok()?;
-    let is_same = [counted, counted * 100.0]
+    let is_same = [recorded, recorded * 100.0]
         .iter()
-        .any(|own| (own - value).abs() < last_place);
-    let is_object = line.starts_with([' ', '\t']) || begins_object(line.as_bytes()).is_some();
-    (!is_same && !is_object).then(|| line.chars().take(SHOWN).collect())
+        .any(|expected| (expected - value).abs() < tolerance);
+    let is_object = line.starts_with([' ', '\t']) || object_offset(line.as_bytes()).is_some();
+    (!is_same && !is_object).then(|| line.chars().take(EXCERPT_MAX).collect())
 }
 
-/// How long a text that begins with a brace is up to the one that closes it.
-fn closed(text: &str) -> Option<usize> {
-    let mut open = 0_usize;
+/// Returns the length of `text` from its opening brace through the matching closing brace.
+fn balanced_len(text: &str) -> Option<usize> {
+    let mut depth = 0_usize;
     let mut braces = text.match_indices(['{', '}']);
     let last = braces.find(|(_, brace)| {
-        open = if *brace == "{" { open + 1 } else { open - 1 };
-        open == 0
+        depth = if *brace == "{" { depth + 1 } else { depth - 1 };
+        depth == 0
     });
     last.map(|(at, _)| at + 1)
 }

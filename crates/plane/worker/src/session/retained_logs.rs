@@ -13,48 +13,48 @@ use prism_types::{AgentId, Bytes, Id, InstanceId, Name};
 use super::{Worker, WorkerShared};
 use crate::log_budget::LogSizes;
 
-/// How often the logs of the node are counted, unless that takes long.
-const COUNT: Duration = Duration::from_secs(60);
-/// How often the leader is asked about all of them: it tells of a removed job only where the last attempts ran.
-const ASK_ALL: Duration = Duration::from_secs(6 * 3_600);
-/// Ids in one question.
-const ASKED: usize = 4_096;
+/// Minimum interval between measurements of the node's logs. It grows if measuring is slow.
+const SCAN_INTERVAL: Duration = Duration::from_secs(60);
+/// How often to query the leader about all logs. It announces a job's removal only to the nodes of the last attempts.
+const FULL_QUERY_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
+/// Maximum number of IDs in one query.
+const QUERY_IDS_MAX: usize = 4_096;
 
-pub(super) struct KeptLogs {
+pub(super) struct RetainedLogs {
     owners: Arc<BTreeMap<Id, Name>>,
     sizes: LogSizes,
-    counting: Option<BlockingTask<(LogSizes, Duration)>>,
-    /// Separate from `counting`, so that a slow upload does not delay trimming.
+    scan: Option<BlockingTask<(LogSizes, Duration)>>,
+    /// Separate from `scan`, so that a slow upload does not delay trimming.
     snapshot_upload: Option<BlockingTask<()>>,
-    next: Instant,
-    /// In this session.
-    asked_all: Option<Instant>,
-    /// Until the leader was asked once nobody knows whose they are, and nothing is trimmed.
-    has_asked: bool,
-    /// With how often. Of any other the leader speaks because it has removed it.
-    unanswered: BTreeMap<Id, u32>,
+    next_scan: Instant,
+    /// When all logs were last queried in this session.
+    last_full_query: Option<Instant>,
+    /// Nothing is trimmed before the first query, because the namespaces are unknown.
+    has_queried: bool,
+    /// Outstanding queries per ID. A message about any other ID means that the leader has removed it.
+    pending_queries: BTreeMap<Id, u32>,
 }
 
-impl KeptLogs {
+impl RetainedLogs {
     pub(super) fn new() -> Self {
         Self {
             owners: Arc::default(),
             sizes: LogSizes::default(),
-            counting: None,
+            scan: None,
             snapshot_upload: None,
-            next: Instant::now() + COUNT,
-            asked_all: None,
-            has_asked: false,
-            unanswered: BTreeMap::new(),
+            next_scan: Instant::now() + SCAN_INTERVAL,
+            last_full_query: None,
+            has_queried: false,
+            pending_queries: BTreeMap::new(),
         }
     }
 
-    /// What was removed while no session was there was told to nobody.
+    /// Schedules a full query, because removals that happened between sessions were missed.
     pub(super) fn on_session(&mut self) {
-        self.asked_all = None;
+        self.last_full_query = None;
     }
 
-    pub(super) fn note(&mut self, id: Id, namespace: Name) {
+    pub(super) fn set_namespace(&mut self, id: Id, namespace: Name) {
         Arc::make_mut(&mut self.owners).insert(id, namespace);
     }
 }
@@ -80,16 +80,16 @@ fn live(shared: &WorkerShared) -> BTreeSet<Id> {
     live
 }
 
-fn count_and_trim(
+fn measure_and_trim(
     shared: &WorkerShared,
     sizes: &mut LogSizes,
     owners: Option<&BTreeMap<Id, Name>>,
 ) {
     let _timer = Timer::start(&catalog::GC_DURATION, ["logs"]);
     let (logs, live) = (shared.config.data_dir.join("logs"), live(shared));
-    // On a large disk there is more room for them.
-    let part = crate::facts::disk(&logs).map_or(0, |(_, all)| all / 10);
-    let total = shared.config.logs_total.max(Bytes(part));
+    // Allow a larger budget on a large disk.
+    let disk_share = crate::facts::disk(&logs).map_or(0, |(_, size)| size / 10);
+    let total = shared.config.logs_total.max(Bytes(disk_share));
     let trimmed = sizes
         .measure(&logs, &live)
         .and_then(|()| owners.map_or(Ok(0), |owners| sizes.trim(&logs, total, &live, owners)));
@@ -110,28 +110,28 @@ fn count_and_trim(
 }
 
 impl Worker {
-    /// Takes up what the last count has found, and begins the next when it is due.
-    pub(super) fn keep_logs(&mut self) {
+    /// Collects the result of the last scan, or starts the next one when it is due.
+    pub(super) fn maintain_logs(&mut self) {
         let logs = &mut self.logs;
-        if let Some(counting) = &mut logs.counting {
-            let Some(counted) = futures::FutureExt::now_or_never(counting) else {
+        if let Some(scan) = &mut logs.scan {
+            let Some(scanned) = futures::FutureExt::now_or_never(scan) else {
                 return;
             };
-            let (sizes, took) = counted.unwrap_or_default();
-            logs.counting = None;
-            logs.next = Instant::now() + COUNT.max(took * 20);
+            let (sizes, elapsed) = scanned.unwrap_or_default();
+            logs.scan = None;
+            logs.next_scan = Instant::now() + SCAN_INTERVAL.max(elapsed * 20);
             logs.sizes = sizes;
-            self.ask_about_logs();
-        } else if logs.next <= Instant::now() {
+            self.query_log_owners();
+        } else if logs.next_scan <= Instant::now() {
             let (shared, mut sizes) = (self.shared.clone(), std::mem::take(&mut logs.sizes));
-            let owners = logs.has_asked.then(|| logs.owners.clone());
-            logs.counting = Some(prism_spawn::blocking(move || {
-                let began = Instant::now();
-                count_and_trim(&shared, &mut sizes, owners.as_deref());
-                let took = began.elapsed();
+            let owners = logs.has_queried.then(|| logs.owners.clone());
+            logs.scan = Some(prism_spawn::blocking(move || {
+                let started = Instant::now();
+                measure_and_trim(&shared, &mut sizes, owners.as_deref());
+                let elapsed = started.elapsed();
                 crate::staging::store(&shared.config).sweep();
-                crate::outputs::send_unsent(&shared.config);
-                (sizes, took)
+                crate::outputs::upload_pending(&shared.config);
+                (sizes, elapsed)
             }));
             self.upload_pending_snapshots();
         }
@@ -149,70 +149,73 @@ impl Worker {
         }
     }
 
-    fn ask_about_logs(&mut self) {
+    fn query_log_owners(&mut self) {
         let logs = &mut self.logs;
-        let there: BTreeSet<Id> = logs
+        let on_disk: BTreeSet<Id> = logs
             .sizes
             .ids()
             .chain(crate::staging::owners(&self.shared.config))
             .collect();
         let jobs = &self.jobs;
-        let is_wanted = |id: &Id| there.contains(id) || jobs.contains_key(&prism_types::JobId(*id));
+        let is_wanted =
+            |id: &Id| on_disk.contains(id) || jobs.contains_key(&prism_types::JobId(*id));
         Arc::make_mut(&mut logs.owners).retain(|id, _| is_wanted(id));
-        let all = logs.asked_all.is_none_or(|at| at.elapsed() >= ASK_ALL);
-        if all {
-            logs.asked_all = Some(Instant::now());
+        let is_full_query = logs
+            .last_full_query
+            .is_none_or(|at| at.elapsed() >= FULL_QUERY_INTERVAL);
+        if is_full_query {
+            logs.last_full_query = Some(Instant::now());
         }
-        logs.has_asked = true;
-        let asked = there
+        logs.has_queried = true;
+        let queried = on_disk
             .into_iter()
-            .filter(|id| all || !logs.owners.contains_key(id));
-        for ids in asked.collect::<Vec<Id>>().chunks(ASKED) {
+            .filter(|id| is_full_query || !logs.owners.contains_key(id));
+        for ids in queried.collect::<Vec<Id>>().chunks(QUERY_IDS_MAX) {
             for id in ids {
-                *logs.unanswered.entry(*id).or_default() += 1;
+                *logs.pending_queries.entry(*id).or_default() += 1;
             }
             self.reports.push(ToControl::LogsHeld(ids.to_vec()));
         }
     }
 
-    pub(super) fn on_log_owners(&mut self, told: Vec<(Id, Option<Name>)>) {
-        let (owners, mut gone) = (Arc::make_mut(&mut self.logs.owners), Vec::new());
-        let mut answers = BTreeMap::new();
-        for (id, namespace) in told {
-            if let Some(times) = self.logs.unanswered.remove(&id) {
+    pub(super) fn on_log_owners(&mut self, updates: Vec<(Id, Option<Name>)>) {
+        let (owners, mut removed) = (Arc::make_mut(&mut self.logs.owners), Vec::new());
+        let mut responses = BTreeMap::new();
+        for (id, namespace) in updates {
+            if let Some(count) = self.logs.pending_queries.remove(&id) {
                 self.logs
-                    .unanswered
-                    .extend((times > 1).then(|| (id, times - 1)));
-                answers.insert(id, namespace.is_some());
+                    .pending_queries
+                    .extend((count > 1).then(|| (id, count - 1)));
+                responses.insert(id, namespace.is_some());
             }
             match namespace {
                 Some(namespace) => owners.insert(id, namespace),
                 None => {
-                    gone.push(id);
+                    removed.push(id);
                     owners.remove(&id)
                 }
             };
         }
-        if gone.is_empty() && answers.is_empty() {
+        if removed.is_empty() && responses.is_empty() {
             return;
         }
         let shared = self.shared.clone();
         prism_spawn::blocking(move || {
             let live = live_jobs_and_agents(&shared);
             let is_live = |id: Id| live.contains(&id) || shared.table.is_active(InstanceId(id));
-            for id in gone.into_iter().filter(|id| !is_live(*id)) {
+            for id in removed.into_iter().filter(|id| !is_live(*id)) {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
-                // What stays has no owner now, so the next count asks about it again.
+                // If removal fails, the directory has no owner, so the next scan queries it again.
                 if std::fs::remove_dir_all(dir).is_ok() {
                     global().add(&catalog::GC_REMOVED, ["logs"], 1);
                 }
                 shared.agents.host.remove_streams(AgentId(id));
-                if !answers.contains_key(&id) {
+                if !responses.contains_key(&id) {
                     crate::staging::forget(&shared, id);
                 }
             }
-            for (id, is_known) in answers {
-                crate::staging::on_answer(&shared, id, is_known || is_live(id));
+            for (id, is_known) in responses {
+                crate::staging::on_owner_status(&shared, id, is_known || is_live(id));
             }
         });
     }

@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Cgroup v1 says that there is no limit by a number above this.
-const NONE_OF_V1: u64 = 1 << 62;
+/// Cgroup v1 reports "unlimited" as a number above this.
+const V1_UNLIMITED: u64 = 1 << 62;
 
-/// The directories of those groups for a controller, the innermost first. A container sees only some of them.
-fn own_groups(controller: &str) -> Vec<PathBuf> {
-    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+/// Returns the enclosing cgroup directories for a controller, innermost first. A container sees only some of them.
+fn enclosing_cgroups(controller: &str) -> Vec<PathBuf> {
+    let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let mut groups = Vec::new();
-    for line in own.lines() {
+    for line in membership.lines() {
         let (_, group) = line.split_once(':').unwrap_or_default();
         let root = Path::new("/sys/fs/cgroup");
         let (root, path) = match group.split_once(':') {
@@ -26,37 +26,37 @@ fn own_groups(controller: &str) -> Vec<PathBuf> {
     groups
 }
 
-/// How many more processes they allow; nothing where none has such a limit.
+/// Returns how many more processes the enclosing cgroups allow, or `None` if they set no limit.
 pub fn free_processes() -> Option<u64> {
-    let groups = own_groups("pids");
+    let groups = enclosing_cgroups("pids");
     groups.iter().filter_map(|group| free_in(group)).min()
 }
 
 fn free_in(group: &Path) -> Option<u64> {
-    let most = super::read_number(&group.join("pids.max"))?;
-    let now = super::read_number(&group.join("pids.current"))?;
-    Some(most.saturating_sub(now))
+    let max = super::read_number(&group.join("pids.max"))?;
+    let current = super::read_number(&group.join("pids.current"))?;
+    Some(max.saturating_sub(current))
 }
 
-/// A limit of those groups, which all runs share where they have no groups of their own.
+/// A limit of the enclosing cgroups, shared by all runs that have no cgroup of their own.
 #[derive(Debug)]
 pub struct SharedLimit {
-    /// The lowest that is set.
+    /// The lowest configured limit.
     pub limit: Option<u64>,
-    /// The files that count its hits, and the count's name in them.
+    /// The files that count limit events. `key` names the counter in them.
     counters: Vec<PathBuf>,
     key: &'static str,
-    seen: u64,
+    last_count: u64,
 }
 
 impl SharedLimit {
-    /// On memory; a hit is a program that the kernel killed.
+    /// Tracks the memory limit. Each OOM kill counts as a hit.
     pub fn memory() -> Self {
         let limits = ["memory.max", "memory.limit_in_bytes"];
         let counters = ["memory.events", "memory.oom_control"];
-        let groups = own_groups("memory");
+        let groups = enclosing_cgroups("memory");
         let mut found = Self::find(&groups, &limits, &counters, "oom_kill");
-        // That of a group above the container, as an ECS task has it.
+        // Include the limit of a cgroup above the container, as in an ECS task.
         let stats = groups
             .iter()
             .filter_map(|group| super::read(&group.join("memory.stat")));
@@ -64,18 +64,24 @@ impl SharedLimit {
         found.limit = above
             .chain(found.limit)
             .min()
-            .filter(|limit| *limit < NONE_OF_V1);
+            .filter(|limit| *limit < V1_UNLIMITED);
         found
     }
 
-    /// On processes; a hit is one that was refused.
+    /// Tracks the process limit. Each rejected fork counts as a hit.
     pub fn processes() -> Self {
-        Self::find(&own_groups("pids"), &["pids.max"], &["pids.events"], "max")
+        Self::find(
+            &enclosing_cgroups("pids"),
+            &["pids.max"],
+            &["pids.events"],
+            "max",
+        )
     }
 
-    /// The same beside runs that have groups. From Linux 6.11 on a refusal is counted only where the limit is.
-    pub fn processes_above() -> Self {
-        let groups = own_groups("pids").into_iter();
+    /// Tracks the enclosing process limit when runs have their own cgroups. Since Linux 6.11, a
+    /// rejected fork is counted only in the cgroup that sets the limit.
+    pub fn ancestor_processes() -> Self {
+        let groups = enclosing_cgroups("pids").into_iter();
         let counters = groups.map(|group| group.join("pids.events.local"));
         let mut found = Self {
             counters: counters.filter(|file| file.exists()).collect(),
@@ -94,21 +100,21 @@ impl SharedLimit {
         let limits = limits.iter().filter_map(|file| super::read_number(file));
         let counter = files(counters).into_iter().find(|file| file.exists());
         let mut found = Self {
-            limit: limits.min().filter(|limit| *limit < NONE_OF_V1),
+            limit: limits.min().filter(|limit| *limit < V1_UNLIMITED),
             counters: counter.into_iter().collect(),
             key,
-            seen: 0,
+            last_count: 0,
         };
         found.was_hit();
         found
     }
 
-    /// Whether it was hit since this was last asked.
+    /// Whether the limit was hit since the last call.
     pub fn was_hit(&mut self) -> bool {
         let count = |file: &PathBuf| super::field(&super::read(file)?, self.key);
-        let now: Option<u64> = self.counters.iter().map(count).sum();
-        let now = now.unwrap_or(self.seen);
-        std::mem::replace(&mut self.seen, now) < now
+        let current: Option<u64> = self.counters.iter().map(count).sum();
+        let current = current.unwrap_or(self.last_count);
+        std::mem::replace(&mut self.last_count, current) < current
     }
 }
 
@@ -129,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hit_of_a_shared_limit_is_told_once() {
+    fn a_shared_limit_hit_is_reported_once() {
         let outer = tempfile::tempdir().unwrap();
         let groups = [outer.path().join("unseen"), outer.path().to_owned()];
         let write = |name: &str, text: &str| std::fs::write(groups[1].join(name), text).unwrap();

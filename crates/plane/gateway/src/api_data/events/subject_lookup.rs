@@ -8,18 +8,18 @@ use super::{EventSelector, RANGE_ITEMS, within};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// Why a thing may be meant, the best reason first.
+/// How well a resource matches a name, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum MatchRank {
-    /// The event that a client goes on from is about it.
-    Last,
-    /// It had the name at that event.
-    Then,
-    Now,
-    Gone,
+    /// The resource is the subject of the event that the client resumes from.
+    CursorSubject,
+    /// The resource had the name at the time of that event.
+    NamedAtCursor,
+    Current,
+    Removed,
 }
 
-/// The id is an error where several namespaces have the name.
+/// A match's rank and ID. The ID is an error if the name exists in several namespaces.
 type NameMatch = Option<(MatchRank, Result<String, Rejection>)>;
 
 struct Lookup<'a> {
@@ -29,8 +29,8 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    fn of_last(&self, noun: &str, name: &str) -> Option<Id> {
-        let (id, kept) = match (noun, &self.last?.subject) {
+    fn cursor_subject(&self, noun: &str, name: &str) -> Option<Id> {
+        let (id, existing) = match (noun, &self.last?.subject) {
             ("job", Subject::Job(id) | Subject::Task(id, _)) => (
                 id.0,
                 self.state
@@ -54,8 +54,9 @@ impl Lookup<'_> {
         let removed = self
             .state
             .find_removed(noun, &id.to_string(), self.visibility);
-        let (own, namespace) = kept.or(removed.map(|it| (it.name.as_ref(), &it.namespace)))?;
-        (own?.as_str() == name && self.visibility.searches(namespace)).then_some(id)
+        let (actual_name, namespace) =
+            existing.or(removed.map(|it| (it.name.as_ref(), &it.namespace)))?;
+        (actual_name?.as_str() == name && self.visibility.searches(namespace)).then_some(id)
     }
 
     fn job(&self, text: &str) -> NameMatch {
@@ -65,17 +66,17 @@ impl Lookup<'_> {
             None => (text, String::new()),
         };
         let (rank, id) = self
-            .of_last("job", name)
-            .map(|id| (MatchRank::Last, Ok(id)))
+            .cursor_subject("job", name)
+            .map(|id| (MatchRank::CursorSubject, Ok(id)))
             .or_else(|| {
                 Some((
-                    MatchRank::Then,
+                    MatchRank::NamedAtCursor,
                     Ok(state.job_as_of(name, visibility, self.last?.at)?),
                 ))
             })
             .or_else(|| {
                 Some((
-                    MatchRank::Now,
+                    MatchRank::Current,
                     state
                         .lookup_job(name, visibility)
                         .transpose()?
@@ -84,7 +85,7 @@ impl Lookup<'_> {
             })
             .or_else(|| {
                 Some((
-                    MatchRank::Gone,
+                    MatchRank::Removed,
                     Ok(state.find_removed("job", name, visibility)?.id),
                 ))
             })?;
@@ -93,48 +94,51 @@ impl Lookup<'_> {
 
     fn sandbox(&self, name: &str) -> NameMatch {
         let (state, visibility) = (self.state, self.visibility);
-        let (rank, id) = self
-            .of_last("sandbox", name)
-            .map(|id| (MatchRank::Last, Ok(id)))
-            .or_else(|| {
-                Some((
-                    MatchRank::Then,
-                    Ok(state.sandbox_as_of(name, visibility, self.last?.at)?),
-                ))
-            })
-            .or_else(|| match state.find_kept_sandbox(name, visibility) {
-                Ok(it) => Some((MatchRank::Now, Ok(it.id.0))),
-                Err(why) => (why.reason == Reason::Conflict).then_some((MatchRank::Now, Err(why))),
-            })
-            .or_else(|| {
-                Some((
-                    MatchRank::Gone,
-                    Ok(state.last_sandbox(name, visibility)?.id.0),
-                ))
-            })
-            .or_else(|| {
-                Some((
-                    MatchRank::Gone,
-                    Ok(state.find_removed("sandbox", name, visibility)?.id),
-                ))
-            })?;
+        let (rank, id) =
+            self.cursor_subject("sandbox", name)
+                .map(|id| (MatchRank::CursorSubject, Ok(id)))
+                .or_else(|| {
+                    Some((
+                        MatchRank::NamedAtCursor,
+                        Ok(state.sandbox_as_of(name, visibility, self.last?.at)?),
+                    ))
+                })
+                .or_else(|| match state.find_kept_sandbox(name, visibility) {
+                    Ok(it) => Some((MatchRank::Current, Ok(it.id.0))),
+                    Err(error) => (error.reason == Reason::Conflict)
+                        .then_some((MatchRank::Current, Err(error))),
+                })
+                .or_else(|| {
+                    Some((
+                        MatchRank::Removed,
+                        Ok(state.last_sandbox(name, visibility)?.id.0),
+                    ))
+                })
+                .or_else(|| {
+                    Some((
+                        MatchRank::Removed,
+                        Ok(state.find_removed("sandbox", name, visibility)?.id),
+                    ))
+                })?;
         Some((rank, id.map(|id| id.to_string())))
     }
 
     fn workload(&self, name: &str) -> NameMatch {
-        if let Some(id) = self.of_last("workload", name) {
-            return Some((MatchRank::Last, Ok(id.to_string())));
+        if let Some(id) = self.cursor_subject("workload", name) {
+            return Some((MatchRank::CursorSubject, Ok(id.to_string())));
         }
         let found = crate::handler::workload_lookup::search(self.state, name, self.visibility)
             .transpose()?;
-        Some((MatchRank::Now, found.map(|id| id.to_string())))
+        Some((MatchRank::Current, found.map(|id| id.to_string())))
     }
 
     fn agent(&self, name: &str) -> NameMatch {
         let found = self.state.search_agent(name, self.visibility).transpose()?;
         let rank = match (&found, self.last) {
-            (Ok(agent), Some(last)) if last.subject == Subject::Agent(agent.id) => MatchRank::Last,
-            _ => MatchRank::Now,
+            (Ok(agent), Some(last)) if last.subject == Subject::Agent(agent.id) => {
+                MatchRank::CursorSubject
+            }
+            _ => MatchRank::Current,
         };
         Some((rank, found.map(|agent| agent.id.to_string())))
     }
@@ -147,20 +151,20 @@ impl Lookup<'_> {
                     .last
                     .is_some_and(|last| last.subject == Subject::Schedule(it.id)) =>
             {
-                Some((MatchRank::Last, Ok(it.id.to_string())))
+                Some((MatchRank::CursorSubject, Ok(it.id.to_string())))
             }
-            Err(why) if why.reason == Reason::NotFound => None,
-            found => Some((MatchRank::Gone, found.map(|it| it.id.to_string()))),
+            Err(error) if error.reason == Reason::NotFound => None,
+            found => Some((MatchRank::Removed, found.map(|it| it.id.to_string()))),
         }
     }
 
-    /// Each sort in the order in which it is preferred, with the families of its events.
-    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 8] {
-        let lasting = |id: Option<String>| {
+    /// Looks up the name in each resource type, in order of preference. Includes each type's event families.
+    fn candidates(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 8] {
+        let stable_match = |id: Option<String>| {
             let rank = match self.last {
-                Some(last) if Some(super::subject(&last.subject)) == id => MatchRank::Last,
-                Some(_) => MatchRank::Then,
-                None => MatchRank::Now,
+                Some(last) if Some(super::subject(&last.subject)) == id => MatchRank::CursorSubject,
+                Some(_) => MatchRank::NamedAtCursor,
+                None => MatchRank::Current,
             };
             Some((rank, Ok(id?)))
         };
@@ -178,43 +182,48 @@ impl Lookup<'_> {
             (
                 "cluster",
                 &["cluster", "ca", "gossip", "member"],
-                lasting((name == "cluster").then(|| name.to_owned())),
+                stable_match((name == "cluster").then(|| name.to_owned())),
             ),
             ("job", &["job", "task", "sweep"], self.job(name)),
             ("sandbox", &["sandbox"], self.sandbox(name)),
             ("workload", &["workload", "instance"], self.workload(name)),
             ("agent", &["agent"], self.agent(name)),
             ("schedule", &["schedule"], self.schedule(name)),
-            ("node", &["node", "member", "server"], lasting(node)),
+            ("node", &["node", "member", "server"], stable_match(node)),
             (
                 "namespace",
                 &["namespace", "secret", "webhook"],
-                lasting(namespace),
+                stable_match(namespace),
             ),
         ]
     }
 
     fn choose(&self, name: &str, kinds: &[String]) -> ApiResult<String> {
-        let asks_for = |family: &&str| kinds.iter().any(|kind| within(kind, family));
-        let any_fits = kinds.is_empty() || ["audit", "events"].iter().any(asks_for);
-        let mut all: Vec<_> = self
-            .sorts(name)
+        let is_requested = |family: &&str| kinds.iter().any(|kind| within(kind, family));
+        let any_type_matches = kinds.is_empty() || ["audit", "events"].iter().any(is_requested);
+        let mut matches: Vec<_> = self
+            .candidates(name)
             .into_iter()
             .filter_map(|(noun, families, found)| {
                 let (rank, id) = found?;
-                Some(((!families.iter().any(asks_for), rank), noun, families, id))
+                Some((
+                    (!families.iter().any(is_requested), rank),
+                    noun,
+                    families,
+                    id,
+                ))
             })
             .collect();
-        all.sort_by_key(|(order, ..)| *order);
-        let why = match all.as_slice() {
+        matches.sort_by_key(|(order, ..)| *order);
+        let message = match matches.as_slice() {
             [] => return Err(self.unknown(name)),
-            [((true, _), noun, families, _), ..] if !any_fits => format!(
+            [((true, _), noun, families, _), ..] if !any_type_matches => format!(
                 "{name:?} is a {noun}, so nothing can match: its event kinds are {}",
                 families.join(", ")
             ),
             [
-                ((false, MatchRank::Now), one, ..),
-                ((false, MatchRank::Now), other, ..),
+                ((false, MatchRank::Current), one, ..),
+                ((false, MatchRank::Current), other, ..),
                 ..,
             ] => {
                 format!(
@@ -223,7 +232,7 @@ impl Lookup<'_> {
             }
             [(.., id), ..] => return Ok(id.clone()?),
         };
-        Err(ApiError::invalid(why).detail("field", "kind"))
+        Err(ApiError::invalid(message).detail("field", "kind"))
     }
 
     fn unknown(&self, name: &str) -> ApiError {
@@ -234,25 +243,28 @@ impl Lookup<'_> {
             .take(1_000)
             .filter(|job| self.visibility.can_access(&job.spec().namespace));
         let nodes = self.state.nodes().map(|node| node.record().name.as_str());
-        let near = nearest(name, jobs.map(|job| job.spec().name.as_str()).chain(nodes));
-        let near = near.map_or(String::new(), |near| format!("; did you mean {near:?}?"));
+        let suggestion = nearest(name, jobs.map(|job| job.spec().name.as_str()).chain(nodes));
+        let suggestion = suggestion.map_or(String::new(), |suggestion| {
+            format!("; did you mean {suggestion:?}?")
+        });
         ApiError::not_found(format!(
-            "there is no job, task, sandbox, node or namespace {name:?}{near}"
+            "there is no job, task, sandbox, node or namespace {name:?}{suggestion}"
         ))
     }
 }
 
-/// Of an id nothing has to be left but its events.
+/// Whether `text` is an ID, which needs no lookup and works even after the resource is removed.
 pub(super) fn is_id(text: &str) -> bool {
     text.split('.')
         .next()
         .is_some_and(|head| head.parse::<Id>().is_ok())
 }
 
-/// The subject as events name it. Who goes on from the event `last` means what the name meant there.
+/// Resolves a name to the subject used in events. When resuming from event `last`, the name keeps
+/// the meaning that it had then.
 pub(super) async fn resolve(
     app: &App,
-    wanted: &EventSelector,
+    selector: &EventSelector,
     name: &str,
     last: Option<u64>,
 ) -> ApiResult<String> {
@@ -272,26 +284,27 @@ pub(super) async fn resolve(
         .read(|state| {
             Lookup {
                 state,
-                visibility: &wanted.visibility,
+                visibility: &selector.visibility,
                 last: last.as_ref(),
             }
-            .choose(name, &wanted.kinds)
+            .choose(name, &selector.kinds)
         })
         .await
 }
 
-/// Whether who goes on from this event stays with the same subject.
-pub(super) async fn holds_at(app: &App, wanted: &EventSelector, seq: u64) -> bool {
-    match &wanted.name {
-        Some(name) => resolve(app, wanted, name, Some(seq)).await.ok() == wanted.subject,
+/// Whether a client that resumes from event `seq` would resolve the same subject.
+pub(super) async fn same_subject_at(app: &App, selector: &EventSelector, seq: u64) -> bool {
+    match &selector.name {
+        Some(name) => resolve(app, selector, name, Some(seq)).await.ok() == selector.subject,
         None => true,
     }
 }
 
-/// The last such event up to `seq`. Each of the subject's own is one, so none of those comes twice.
-pub(super) async fn position(app: &App, wanted: &EventSelector, seq: u64) -> u64 {
+/// Returns the latest event up to `seq` from which a client can resume with the same subject. The
+/// subject's own events all qualify, so none is repeated.
+pub(super) async fn resume_position(app: &App, selector: &EventSelector, seq: u64) -> u64 {
     for earlier in (0..=seq).rev().take(RANGE_ITEMS) {
-        if holds_at(app, wanted, earlier).await {
+        if same_subject_at(app, selector, earlier).await {
             return earlier;
         }
     }

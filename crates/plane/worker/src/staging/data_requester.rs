@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use prism_protocol::{DataAnswer, DataRequest, PeerLinks};
 use tokio::sync::mpsc;
 
-const PATIENCE: Duration = Duration::from_secs(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A question, and where its answer goes.
+/// A request and the channel for its response.
 pub(crate) type PendingRequest = (DataRequest, SyncSender<Result<DataAnswer, String>>);
 
 /// Sends requests through the session's loop.
@@ -30,12 +30,12 @@ impl DataRequester {
         }
     }
 
-    pub(crate) fn ask(&self, want: DataRequest) -> io::Result<DataAnswer> {
-        let (answer, answered) = sync_channel(1);
+    pub(crate) fn call(&self, request: DataRequest) -> io::Result<DataAnswer> {
+        let (sender, receiver) = sync_channel(1);
         // If the loop has ended, receiving fails.
-        let _ = self.requests.blocking_send((want, answer));
-        answered
-            .recv_timeout(PATIENCE)
+        let _ = self.requests.blocking_send((request, sender));
+        receiver
+            .recv_timeout(RESPONSE_TIMEOUT)
             .map_err(|_| io::Error::other("no server responded"))?
             .map_err(io::Error::other)
     }

@@ -12,11 +12,11 @@ use rustix::thread::CapabilitySet;
 
 /// Whether a supervisor started by this process stays in the host's user namespace.
 pub fn is_full_root() -> bool {
-    crate::slots::own_ids().0 == 0 && crate::subids::has_all() && has_capabilities()
+    crate::slots::own_ids().0 == 0 && crate::subids::maps_all_ids() && has_capabilities()
 }
 
-/// Whether root has the powers to make sandboxes with the machine's own ids. With only some, as in a container that was given
-/// `SYS_ADMIN`, it gets all of them in a user namespace, as an account does.
+/// Whether root has the capabilities to create sandboxes with host IDs. With only some, as in a
+/// container granted `SYS_ADMIN`, it uses a user namespace like a regular user.
 pub fn has_capabilities() -> bool {
     let needed = CapabilitySet::SYS_ADMIN
         | CapabilitySet::NET_ADMIN
@@ -29,15 +29,15 @@ pub fn has_capabilities() -> bool {
     rustix::thread::capabilities(None).is_ok_and(|own| own.effective.contains(needed))
 }
 
-/// Whether this is root, who may read, remove and give away the files of any user: a container may have taken that from it.
-pub fn has_powers_over_files() -> bool {
+/// Whether this is root with the capabilities to read, remove and chown any file. A container may have dropped them.
+pub fn has_file_capabilities() -> bool {
     let needed = CapabilitySet::CHOWN | CapabilitySet::DAC_OVERRIDE | CapabilitySet::FOWNER;
     rustix::process::geteuid().is_root()
         && rustix::thread::capabilities(None).is_ok_and(|own| own.effective.contains(needed))
 }
 
-/// Whether files beneath a directory take a key of this login, which a supervisor of sandboxes gives up.
-pub fn takes_login_key(proof: SingleThread, dir: &Path) -> bool {
+/// Whether files under `dir` need a key from the login session's keyring, which a sandbox supervisor leaves.
+pub fn needs_login_key(proof: SingleThread, dir: &Path) -> bool {
     /// `FS_ENCRYPT_FL`.
     const ENCRYPTED: u32 = 0x800;
     let Some(dir) = dir.ancestors().find_map(|dir| File::open(dir).ok()) else {
@@ -49,31 +49,32 @@ pub fn takes_login_key(proof: SingleThread, dir: &Path) -> bool {
     match process::fork(proof, 0, None) {
         Ok(Fork::Child) => {
             let _ = process::new_session_keyring();
-            let made = rustix::fs::openat(&dir, ".", OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR);
-            process::exit(i32::from(made.err() == Some(Errno::NOKEY)))
+            let created =
+                rustix::fs::openat(&dir, ".", OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR);
+            process::exit(i32::from(created.err() == Some(Errno::NOKEY)))
         }
         Ok(Fork::Parent(pid)) => {
-            matches!(process::reap(Some(pid), true), Ok(Some(ended)) if ended.status != 0)
+            matches!(process::reap(Some(pid), true), Ok(Some(exit)) if exit.status != 0)
         }
         Err(_) => false,
     }
 }
 
-/// Why nothing can be mounted in new namespaces of these kinds, if they can be made: AppArmor and filters of system calls allow the
-/// one and forbid the other.
-pub fn refused_mounts(proof: SingleThread, kinds: i32) -> Option<String> {
+/// Returns an error message if these namespaces can be created but mounting in them is denied, as
+/// under AppArmor or seccomp.
+pub fn mount_denial(proof: SingleThread, kinds: i32) -> Option<String> {
     const STEPS: [&str; 2] = ["mount in a new namespace", "change the root (pivot_root)"];
-    let is_refused =
-        |done: io::Result<()>| done.is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied);
+    let is_denied =
+        |result: io::Result<()>| result.is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied);
     match process::fork(proof, 0, None).ok()? {
         Fork::Child => {
             let slave = libc::MS_REC | libc::MS_SLAVE;
             let step = if process::unshare(proof, kinds).is_err() {
                 0
-            } else if is_refused(mounts::mount("none", Path::new("/"), "none", slave, "")) {
+            } else if is_denied(mounts::mount("none", Path::new("/"), "none", slave, "")) {
                 1
-            } else if is_refused(mounts::pivot_here()) {
-                // Where it is allowed, the kernel says that this is the root already.
+            } else if is_denied(mounts::pivot_here()) {
+                // If `pivot_root` is allowed, it fails with a different error because this is already the root.
                 2
             } else {
                 0
@@ -81,8 +82,8 @@ pub fn refused_mounts(proof: SingleThread, kinds: i32) -> Option<String> {
             process::exit(step)
         }
         Fork::Parent(pid) => {
-            let ended = process::reap(Some(pid), true).ok()??;
-            let step = usize::try_from(libc::WEXITSTATUS(ended.status)).ok()?;
+            let exit = process::reap(Some(pid), true).ok()??;
+            let step = usize::try_from(libc::WEXITSTATUS(exit.status)).ok()?;
             Some(format!(
                 "{}: not permitted here",
                 STEPS.get(step.checked_sub(1)?)?

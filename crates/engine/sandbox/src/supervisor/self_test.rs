@@ -22,10 +22,10 @@ use crate::owners::OwnershipMode;
 use crate::slots::SlotNeeds;
 use crate::{hints, probe, subids};
 
-/// Longest that it may take. Nothing else happens here meanwhile.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Time limit for the test program. The supervisor is blocked while it runs.
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What ordinary programs do with files: read and change those that were sent, modes, and moves between directories.
+/// Exercises common file operations: reading and changing uploaded files, `chmod`, and moves between directories.
 const SCRIPT: &str = "set -e
 grep -q sent sent/file; echo more >> sent/file
 mkdir one two; echo x > one/file; chmod 750 one/file; mv one/file two/file; mv two /tmp/two; rm -r /tmp/two";
@@ -37,7 +37,7 @@ struct TrialFailure {
 }
 
 impl TrialFailure {
-    fn of_start(kind: StartErrorKind, message: String) -> Self {
+    fn from_start_error(kind: StartErrorKind, message: String) -> Self {
         let lacks_shell = matches!(
             kind,
             StartErrorKind::ProgramAbsent | StartErrorKind::ProgramUnresolved
@@ -47,7 +47,7 @@ impl TrialFailure {
     }
 
     /// Classifies what the shell printed on standard error.
-    fn of_shell(stderr: &str) -> Self {
+    fn from_stderr(stderr: &str) -> Self {
         let message = stderr.trim().replace('\n', "; ");
         let advice = match message.contains("not found") {
             true => Some(hints::NO_TOOLS),
@@ -67,71 +67,74 @@ impl From<String> for TrialFailure {
 }
 
 impl Supervisor {
-    /// What works here. Once sandboxes do, that is remembered, because nothing else happens here while it is tried.
+    /// Returns the host's capabilities. The result is cached once sandboxes work, because probing
+    /// blocks the supervisor.
     pub(super) fn capabilities(&mut self) -> Vec<Capability> {
         if self.capabilities.is_empty() {
-            let all = self.try_all();
-            if all.iter().any(|c| c.required && !c.works) {
-                return all;
+            let checks = self.run_host_checks();
+            if checks.iter().any(|c| c.required && !c.works) {
+                return checks;
             }
-            self.capabilities = all;
+            self.capabilities = checks;
         }
         self.capabilities.clone()
     }
 
-    /// Of what sandboxes are made of, that is left out which one does without.
-    fn try_all(&mut self) -> Vec<Capability> {
+    /// Runs all checks. Omits failed checks of required kernel features if sandboxes work without them.
+    fn run_host_checks(&mut self) -> Vec<Capability> {
         let groups = match &self.driver {
             Some(driver) => driver.capabilities(),
             None => vec![probe::no_cgroups(&self.no_cgroups)],
         };
-        let parts = probe::start(self.proof);
+        let features = probe::start(self.proof);
         let [memory, disk] = ["memory", "disk"].map(|on| self.try_sandbox(on == "disk"));
-        let parts = probe::collect_results(parts, groups);
+        let features = probe::collect_results(features, groups);
         let works = memory.is_ok();
         let advice = memory.as_ref().err().and_then(|failure| failure.advice);
         let lost = advice.map_or_else(hints::no_sandbox, str::to_owned);
-        let [memory, disk] = [memory, disk].map(|tried| tried.map_err(|failure| failure.message));
-        let mut all = vec![capability("sandbox", true, memory, &lost)];
+        let [memory, disk] = [memory, disk].map(|result| result.map_err(|failure| failure.message));
+        let mut checks = vec![capability("sandbox", true, memory, &lost)];
         if !works && hints::is_noexec(&self.home.dir) {
-            all.push(no_programs(&self.home.dir));
+            checks.push(noexec_check(&self.home.dir));
         }
         if works {
-            all.push(capability(ON_DISK, false, disk, hints::NO_DISK));
+            checks.push(capability(ON_DISK, false, disk, hints::NO_DISK));
         }
         if works && !self.slots.has_multiple_users() {
-            all.push(without_users(self.user.map(|(uid, _)| uid)));
+            checks.push(single_user_check(self.user.map(|(uid, _)| uid)));
         }
         if works && self.user.is_some() {
-            all.extend(subids::changed(&self.home.dir));
-            all.extend(crate::copied::owners_lost(&self.home.dir));
+            checks.extend(subids::check_unchanged(&self.home.dir));
+            checks.extend(crate::copied::owners_lost(&self.home.dir));
         }
         if works {
             let is_root = self.user.is_none();
-            all.extend(crate::copied::attributes_lost(&self.home.dir, is_root));
-            all.extend(crate::copied::powers_changed(&self.home.dir, is_root));
+            checks.extend(crate::copied::attributes_lost(&self.home.dir, is_root));
+            checks.extend(crate::copied::privileges_changed(&self.home.dir, is_root));
         }
         if works && self.template.shares_proc {
-            all.push(shared_proc());
+            checks.push(shared_proc_check());
         }
         if let Some(lost) = crate::oom_score::oom_score_warning().filter(|_| self.driver.is_none())
         {
             let found = Err("tasks cannot be given a higher OOM score than the server".to_owned());
-            all.push(capability("oom-score", false, found, lost));
+            checks.push(capability("oom-score", false, found, lost));
         }
-        all.extend(mapped_ids(self.template.owners).filter(|_| works));
-        // Each part is tried in a user namespace: without, the others only say the same again.
-        let no_users = parts.iter().any(|p| p.name == USERS && !p.works);
-        all.extend(
-            parts
+        checks.extend(idmap_check(self.template.owners).filter(|_| works));
+        // Each feature is probed in a user namespace. Without one, the other failures are redundant.
+        let lacks_userns = features.iter().any(|p| p.name == USERNS_CHECK && !p.works);
+        checks.extend(
+            features
                 .into_iter()
                 .filter(|p| !self.template.shares_proc || p.name != "proc")
-                .filter(|p| p.works || !p.required || !works && (!no_users || p.name == USERS)),
+                .filter(|p| {
+                    p.works || !p.required || !works && (!lacks_userns || p.name == USERNS_CHECK)
+                }),
         );
-        all
+        checks
     }
 
-    /// Makes a sandbox, with its files in memory or on disk, and runs a program in it.
+    /// Creates a sandbox, with its files in memory or on disk, and runs the test script in it.
     fn try_sandbox(&mut self, on_disk: bool) -> Result<String, TrialFailure> {
         if let Some(why) = &self.no_namespaces {
             return Err(TrialFailure {
@@ -139,19 +142,19 @@ impl Supervisor {
                 advice: (why == hints::NO_KEY).then_some(hints::NO_KEY_ADVICE),
             });
         }
-        let at = self.home.dir.join("trial");
-        let sent = at.join("sent/work/sent");
-        let made = fs::create_dir_all(&sent)
-            .and_then(|()| fs::write(sent.join("file"), "sent\n"))
-            .and_then(|()| open_to_all(&sent));
-        let tried = made
-            .map_err(|e| TrialFailure::from(format!("create {}: {e}", sent.display())))
-            .and_then(|()| self.run_to_end(&launch(&at, on_disk)?));
+        let test_dir = self.home.dir.join("trial");
+        let upload_dir = test_dir.join("sent/work/sent");
+        let created = fs::create_dir_all(&upload_dir)
+            .and_then(|()| fs::write(upload_dir.join("file"), "sent\n"))
+            .and_then(|()| set_world_readable(&upload_dir));
+        let result = created
+            .map_err(|e| TrialFailure::from(format!("create {}: {e}", upload_dir.display())))
+            .and_then(|()| self.run_test_sandbox(&launch(&test_dir, on_disk)?));
         if let Ok(home) = fs::File::open(&self.home.dir) {
-            // What is left is tried again with the next.
+            // The next check tries again to remove any leftovers.
             let _ = remove_tree(home, "trial".as_ref());
         }
-        let place = if on_disk {
+        let location = if on_disk {
             self.home
                 .dir
                 .parent()
@@ -161,14 +164,14 @@ impl Supervisor {
         } else {
             "memory".to_owned()
         };
-        match tried {
-            Ok(()) => Ok(format!("created and tested, with its files in {place}")),
-            Err(why) if on_disk => Err(format!("in {place}: {}", why.message).into()),
+        match result {
+            Ok(()) => Ok(format!("created and tested, with its files in {location}")),
+            Err(why) if on_disk => Err(format!("in {location}: {}", why.message).into()),
             Err(why) => Err(why),
         }
     }
 
-    fn run_to_end(&mut self, launch: &Launch) -> Result<(), TrialFailure> {
+    fn run_test_sandbox(&mut self, launch: &Launch) -> Result<(), TrialFailure> {
         let index = self
             .allocate_index()
             .ok_or_else(|| "too many tasks and sandboxes are running".to_owned())?;
@@ -184,27 +187,27 @@ impl Supervisor {
                 return Err(why.into());
             }
         };
-        let said = std::io::pipe().and_then(|(from, to)| {
+        let stderr = std::io::pipe().and_then(|(reader, writer)| {
             let stdio = Stdio {
-                error: Some(to.into()),
+                error: Some(writer.into()),
                 ..Stdio::default()
             };
             let flags = u64::from(libc::CLONE_NEWPID.cast_unsigned());
             let group = driver.zip(slot.group.as_ref());
-            let born_in = group.and_then(|(driver, group)| driver.clone_into(group));
-            match process::fork(self.proof, flags, born_in)? {
+            let cgroup_fd = group.and_then(|(driver, group)| driver.clone_into(group));
+            match process::fork(self.proof, flags, cgroup_fd)? {
                 Fork::Child => {
-                    let place = SlotHandles::of(driver, &slot);
-                    child::init(&self.context(index), &place, launch, stdio, None)
+                    let handles = SlotHandles::of(driver, &slot);
+                    child::init(&self.context(index), &handles, launch, stdio, None)
                 }
                 Fork::Parent(pid) => {
                     drop(stdio);
-                    let said = hear(from);
-                    if said.is_none() {
+                    let stderr = read_with_timeout(reader);
+                    if stderr.is_none() {
                         process::kill(pid.cast_signed(), libc::SIGKILL)?;
                     }
                     process::reap(Some(pid), true)?;
-                    Ok(said.unwrap_or_else(|| "the test program timed out".into()))
+                    Ok(stderr.unwrap_or_else(|| "the test program timed out".into()))
                 }
             }
         });
@@ -212,24 +215,24 @@ impl Supervisor {
         let kind = self.table[index].failure_kind();
         self.slots.release(slot, self.driver.as_deref());
         self.free_indexes.push(index);
-        match (said.map_err(|e| format!("start a process: {e}"))?, state) {
+        match (stderr.map_err(|e| format!("start a process: {e}"))?, state) {
             (_, State::Exited { status: 0, .. }) => Ok(()),
-            (_, State::Failed(why)) => Err(TrialFailure::of_start(kind, why)),
-            (said, _) if !said.is_empty() => Err(TrialFailure::of_shell(&said)),
+            (_, State::Failed(why)) => Err(TrialFailure::from_start_error(kind, why)),
+            (stderr, _) if !stderr.is_empty() => Err(TrialFailure::from_stderr(&stderr)),
             _ => Err("the test program was killed".to_owned().into()),
         }
     }
 }
 
-/// The part that the others need.
-const USERS: &str = "user-namespaces";
+/// Name of the check that the other feature checks depend on.
+const USERNS_CHECK: &str = "user-namespaces";
 
-/// How root's sandboxes come to own their files; others have nothing to map.
-fn mapped_ids(owners: OwnershipMode) -> Option<Capability> {
+/// Reports whether ID-mapped mounts work. Applies only to sandboxes started by root.
+fn idmap_check(owners: OwnershipMode) -> Option<Capability> {
     let found = match owners {
-        OwnershipMode::Same => return None,
-        OwnershipMode::Shown { .. } => Ok("mounted".to_owned()),
-        OwnershipMode::Given(_) => {
+        OwnershipMode::SingleUser => return None,
+        OwnershipMode::IdMapped { .. } => Ok("mounted".to_owned()),
+        OwnershipMode::Chowned(_) => {
             Err("overlayfs cannot use an ID-mapped mount of the data directory".to_owned())
         }
     };
@@ -239,23 +242,23 @@ fn mapped_ids(owners: OwnershipMode) -> Option<Capability> {
     Some(capability("idmapped-mounts", false, found, lost))
 }
 
-/// What is lost where root is the only user of a sandbox.
-fn without_users(uid: Option<u32>) -> Capability {
+/// Builds the failed check for sandboxes whose only user is root.
+fn single_user_check(uid: Option<u32>) -> Capability {
     let is_root = uid == Some(0);
-    let given = is_root || uid.is_some_and(subids::were_given);
-    let found = match given {
+    let has_subids = is_root || uid.is_some_and(subids::has_subuid_range);
+    let found = match has_subids {
         true => "this account's subordinate IDs could not be used",
         false => "this account has no subordinate IDs",
     };
-    let hint = match given {
-        true if is_root => subids::FOR_ROOT,
+    let hint = match has_subids {
+        true if is_root => subids::ROOT_HINT,
         true if rustix::thread::no_new_privs().unwrap_or(false) => {
             "newuidmap and newgidmap do not work under no-new-privileges: remove that \
              option from docker run, `allowPrivilegeEscalation: false` from the pod, or \
              NoNewPrivileges= from the service"
         }
-        true if subids::has_other_group() => subids::OWN_GROUP,
-        // There the kernel does not heed that these two belong to root.
+        true if subids::has_other_group() => subids::PRIMARY_GROUP_HINT,
+        // In a container, setuid root is not enough for these two programs.
         true if crate::in_container() && Path::new("/usr/bin/newuidmap").exists() => {
             "give newuidmap and newgidmap file capabilities in this container: chmod \
              u-s /usr/bin/newuidmap /usr/bin/newgidmap && setcap cap_setuid+ep \
@@ -288,13 +291,13 @@ fn without_users(uid: Option<u32>) -> Capability {
     }
 }
 
-/// What is lost where sandboxes see the `/proc` of their container, which covers parts of it.
-fn shared_proc() -> Capability {
-    let covered = crate::host_mounts::in_proc();
-    // Engines make this read-only unless they are told not to.
-    let mend = match covered.is_empty() || covered.iter().any(|point| point == "/proc/sys") {
+/// Builds the failed check for sandboxes that must share their container's partly masked `/proc`.
+fn shared_proc_check() -> Capability {
+    let masked = crate::host_mounts::in_proc();
+    // Container engines mount `/proc/sys` read-only by default.
+    let fix = match masked.is_empty() || masked.iter().any(|point| point == "/proc/sys") {
         true => "start the container with docker run --security-opt systempaths=unconfined, or set `hostUsers: false` and `procMount: Unmasked` in the pod".to_owned(),
-        false => format!("no flag can unmask these mounts from lxcfs, a GPU runtime or a volume: {}", covered.join(", ")),
+        false => format!("no flag can unmask these mounts from lxcfs, a GPU runtime or a volume: {}", masked.join(", ")),
     };
     Capability {
         name: "proc".into(),
@@ -303,14 +306,14 @@ fn shared_proc() -> Capability {
             "this container masks parts of /proc, so the kernel does not allow a new /proc mount"
                 .into(),
         lost: format!(
-            "sandboxes see the container's processes instead of their own and can read their command lines; tools such as `ps` fail or show wrong results; {mend}"
+            "sandboxes see the container's processes instead of their own and can read their command lines; tools such as `ps` fail or show wrong results; {fix}"
         ),
         required: false,
     }
 }
 
-/// What is lost where plain processes are all there is, and those that were sent may not be run.
-fn no_programs(dir: &Path) -> Capability {
+/// Builds the failed check for a `noexec` data directory on a host without sandboxes.
+fn noexec_check(dir: &Path) -> Capability {
     Capability {
         name: "exec".into(),
         works: false,
@@ -320,55 +323,56 @@ fn no_programs(dir: &Path) -> Capability {
         ),
         lost: format!(
             "programs and scripts uploaded with a job cannot be executed directly; {}",
-            hints::ELSEWHERE
+            hints::NOEXEC_ADVICE
         ),
         required: false,
     }
 }
 
-/// All that is said in time; `None` if it goes on for longer.
-fn hear(mut from: std::io::PipeReader) -> Option<String> {
-    let until = Instant::now() + PATIENCE;
-    let mut said = Vec::new();
+/// Reads the pipe to EOF. Returns `None` on timeout.
+fn read_with_timeout(mut reader: std::io::PipeReader) -> Option<String> {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    let mut stderr = Vec::new();
     loop {
-        let left = until.saturating_duration_since(Instant::now());
-        let left = Timespec {
-            tv_sec: i64::try_from(left.as_secs()).ok()?,
-            tv_nsec: i64::from(left.subsec_nanos()),
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let remaining = Timespec {
+            tv_sec: i64::try_from(remaining.as_secs()).ok()?,
+            tv_nsec: i64::from(remaining.subsec_nanos()),
         };
-        let fd = from.as_fd();
-        let ready = poll(&mut [PollFd::new(&fd, PollFlags::IN)], Some(&left));
+        let fd = reader.as_fd();
+        let ready = poll(&mut [PollFd::new(&fd, PollFlags::IN)], Some(&remaining));
         if !matches!(ready, Ok(1..)) {
             return None;
         }
-        let mut some = [0; 1024];
-        match from.read(&mut some) {
-            Ok(0) | Err(_) => return Some(String::from_utf8_lossy(&said).into_owned()),
-            Ok(n) => said.extend(&some[..n]),
+        let mut buffer = [0; 1024];
+        match reader.read(&mut buffer) {
+            Ok(0) | Err(_) => return Some(String::from_utf8_lossy(&stderr).into_owned()),
+            Ok(n) => stderr.extend(&buffer[..n]),
         }
     }
 }
 
-/// A directory and those that it is in, up to the layer, which this process makes for itself only.
-fn open_to_all(sent: &Path) -> std::io::Result<()> {
-    sent.ancestors()
+/// Makes the directory and its parents up to the layer root world-readable. This process creates them as private.
+fn set_world_readable(upload_dir: &Path) -> std::io::Result<()> {
+    upload_dir
+        .ancestors()
         .take(3)
         .try_for_each(|dir| fs::set_permissions(dir, fs::Permissions::from_mode(0o755)))
 }
 
-fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
+fn launch(test_dir: &Path, on_disk: bool) -> Result<Launch, String> {
     let memory = Bytes(64 << 20);
     Ok(Launch {
         id: RunId::new("trial").map_err(|e| e.to_string())?,
         isolation: Isolation::Sandboxed,
         image: Image::Host,
-        layers: vec![at.join("sent")],
+        layers: vec![test_dir.join("sent")],
         volumes: Vec::new(),
         devices: Vec::new(),
         network: None,
         service: None,
         scratch: if on_disk {
-            let dir = at.join("scratch");
+            let dir = test_dir.join("scratch");
             fs::create_dir_all(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
             Scratch::Disk { dir, bytes: memory }
         } else {
@@ -393,7 +397,7 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
         },
         workload: None,
         hostname: "trial".into(),
-        logs: at.join("logs"),
+        logs: test_dir.join("logs"),
         lanes: 0,
         reuses_scratch: false,
         monitor: None,
@@ -401,16 +405,21 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
     })
 }
 
-fn capability(name: &str, required: bool, tried: Result<String, String>, lost: &str) -> Capability {
+fn capability(
+    name: &str,
+    required: bool,
+    result: Result<String, String>,
+    lost: &str,
+) -> Capability {
     Capability {
         name: name.into(),
-        works: tried.is_ok(),
-        lost: if tried.is_ok() {
+        works: result.is_ok(),
+        lost: if result.is_ok() {
             String::new()
         } else {
             lost.into()
         },
-        found: tried.unwrap_or_else(|why| why),
+        found: result.unwrap_or_else(|why| why),
         required,
     }
 }

@@ -9,36 +9,38 @@ use prism_runtime::{Launch, Program, Volume};
 
 use super::{SetupResult, StepContext, program};
 use crate::short_path;
-use crate::work_paths::{is_in, is_in_machines_work, moved, work_paths};
+use crate::work_paths::{exists_in, exists_in_host_work, rewrite, work_paths};
 
-/// Makes it beneath `scratch`, fills it and enters it. Answers the program as it is there: where it was told of `/work`, it is told of this.
+/// Creates, populates and enters the working directory under `scratch`. Returns the program with
+/// its `/work` paths rewritten to that directory.
 pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<Program> {
-    let program = make(scratch, launch, program)?;
+    let program = prepare(scratch, launch, program)?;
     program::enter_working_dir(Some(&program), &launch.files)?;
     Ok(program)
 }
 
-/// The same without entering it, nor what is written there then.
-pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<Program> {
+/// Like [`enter`], but does not change directory or write the launch's inline files.
+pub fn prepare(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<Program> {
     let [work, temporary] = crate::scratch::UNSANDBOXED_DIRS.map(|name| scratch.join(name));
     for dir in [&work, &temporary] {
         fs::create_dir_all(dir).step(format_args!("create directory {}", dir.display()))?;
     }
     // The topmost layer comes last and wins.
     for layer in launch.layers.iter().rev() {
-        let sent = layer.join("work");
-        copy(&sent, &work).step(format_args!("copy the files in {}", sent.display()))?;
+        let uploaded = layer.join("work");
+        copy(&uploaded, &work).step(format_args!("copy the files in {}", uploaded.display()))?;
     }
     for volume in &launch.volumes {
-        show(volume, &work)?;
+        link_volume(volume, &work)?;
         if !volume.read_only {
-            show(volume, &scratch.join(Volume::LINKS))?;
+            link_volume(volume, &scratch.join(Volume::LINKS))?;
         }
     }
-    // The link is to the folder above: `cp -r` and `tar` would take one at the end of a path for all that there is.
-    let short = short_path::make(scratch, &launch.logs);
+    // The short link points to the parent directory, because `cp -r` and `tar` would copy only the
+    // link if it were the last path component.
+    let short = short_path::create(scratch, &launch.logs);
     let temporary = short.join("tmp");
-    let work = match short_path::is_one_word(&work) {
+    let work = match short_path::is_shell_safe(&work) {
         true => work,
         false => short.join("work"),
     };
@@ -50,37 +52,39 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<P
     if program.cwd.is_empty() {
         program.cwd.clone_from(&work);
     }
-    // What only the machine has in a `/work` of its own is meant as it stands.
-    let is_ours = |name: &str| is_in(Path::new(&work), name) || !is_in_machines_work(name);
+    // Do not rewrite paths that exist only in the host's own `/work`.
+    let should_rewrite =
+        |name: &str| exists_in(Path::new(&work), name) || !exists_in_host_work(name);
     if let Some(home) = program.env.get("HOME") {
-        // Not by the short link: once that is removed, what is written to a volume beneath it would be lost.
-        program.env.set("HOME", moved(home, &work, |_| true));
+        // Avoid the short link: after its removal, writes to a volume beneath it would be lost.
+        program.env.set("HOME", rewrite(home, &work, |_| true));
     }
-    program.cwd = moved(&program.cwd, &work, |_| true);
-    let names_it = |told: &String| work_paths(told).any(|(_, name)| is_ours(name));
-    if !short_path::is_one_word(Path::new(&work)) && program.argv.iter().any(names_it) {
+    program.cwd = rewrite(&program.cwd, &work, |_| true);
+    let uses_work_dir = |arg: &String| work_paths(arg).any(|(_, name)| should_rewrite(name));
+    if !short_path::is_shell_safe(Path::new(&work)) && program.argv.iter().any(uses_work_dir) {
         return Err(format!(
             "the command uses /work, which is {work:?} here, and a shell-safe link to it cannot be created in /tmp: use relative paths"
         ).into());
     }
     let pairs = program.env.iter();
     program.env = pairs
-        .map(|(name, value)| (name, moved(value, &work, is_ours)))
+        .map(|(name, value)| (name, rewrite(value, &work, should_rewrite)))
         .collect();
-    for told in &mut program.argv {
-        *told = moved(told, &work, is_ours);
+    for arg in &mut program.argv {
+        *arg = rewrite(arg, &work, should_rewrite);
     }
     program.env.set_default("TMPDIR", temporary);
     Ok(program)
 }
 
-/// A volume for a process that sees the machine as it is: a link in its working directory. That it is to be read only binds nobody there.
-fn show(volume: &Volume, work: &Path) -> SetupResult<()> {
+/// Exposes a volume to an unsandboxed process as a symlink in its working directory. Read-only access is not enforced.
+fn link_volume(volume: &Volume, work: &Path) -> SetupResult<()> {
     let failed = |e| super::volumes::source_error(&volume.path, e);
     fs::metadata(&volume.path).map_err(failed)?;
-    let Ok(beneath) = volume.at.strip_prefix(program::DEFAULT_DIRECTORY) else {
-        let leads_there = || fs::canonicalize(&volume.at).is_ok_and(|real| real == volume.path);
-        return match volume.at == volume.path || leads_there() {
+    let Ok(relative) = volume.at.strip_prefix(program::DEFAULT_DIRECTORY) else {
+        let resolves_to_source =
+            || fs::canonicalize(&volume.at).is_ok_and(|real| real == volume.path);
+        return match volume.at == volume.path || resolves_to_source() {
             true => Ok(()),
             false => Err(format!(
                 "cannot mount {} at {} for an unsandboxed process: use a path in the working directory",
@@ -89,29 +93,30 @@ fn show(volume: &Volume, work: &Path) -> SetupResult<()> {
             ).into()),
         };
     };
-    let at = work.join(beneath);
+    let at = work.join(relative);
     if let Some(parent) = at.parent() {
         fs::create_dir_all(parent).map_err(failed)?;
     }
-    // It covers what was sent for its place, as in a sandbox; never what is beneath another volume, which is the machine's.
+    // As in a sandbox, the volume hides uploaded files at its path. Never delete inside another
+    // volume, whose files belong to the host.
     let real = |path: &Path| fs::canonicalize(path).ok();
-    let is_own = real(work).is_some_and(|work| real(&at) == Some(work.join(beneath)));
-    if is_own && !at.is_symlink() && beneath.file_name().is_some() {
-        let covered = if at.is_dir() {
+    let is_inside_work = real(work).is_some_and(|work| real(&at) == Some(work.join(relative)));
+    if is_inside_work && !at.is_symlink() && relative.file_name().is_some() {
+        let removed = if at.is_dir() {
             fs::remove_dir_all(&at)
         } else {
             fs::remove_file(&at)
         };
-        covered.map_err(failed)?;
+        removed.map_err(failed)?;
     }
     match std::os::unix::fs::symlink(&volume.path, &at) {
-        // After a restart.
+        // The link already exists after a restart.
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists && at.is_symlink() => Ok(()),
         linked => linked.map_err(failed),
     }
 }
 
-/// Copies what is in a directory that this node has written itself: files, links and directories.
+/// Recursively copies the files, symlinks and subdirectories of a directory that this node wrote.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
@@ -126,9 +131,10 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
             copy(&entry.path(), &target)?;
         } else {
             fs::copy(entry.path(), &target)?;
-            // Build tools go by it. Who may not write the file that it copied has the time of now.
-            let changed = entry.metadata()?.modified()?;
-            let _ = fs::File::open(&target).and_then(|file| file.set_modified(changed));
+            // Preserve the modification time for build tools. If that is not permitted, the copy
+            // keeps the current time.
+            let mtime = entry.metadata()?.modified()?;
+            let _ = fs::File::open(&target).and_then(|file| file.set_modified(mtime));
         }
     }
     Ok(())

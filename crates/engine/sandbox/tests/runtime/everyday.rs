@@ -8,41 +8,41 @@ use crate::support::{Case, Node, id, is_root};
 
 pub const CASES: &[Case] = &[
     (
-        "programs_find_what_every_machine_has",
+        "standard_system_facilities_are_available",
         standard_system_facilities_are_available,
     ),
     (
-        "what_a_program_leaves_running_may_go_on_printing",
+        "background_processes_can_keep_writing_output",
         background_processes_can_keep_writing_output,
     ),
     (
-        "what_is_installed_later_is_found",
+        "newly_installed_host_programs_are_visible",
         newly_installed_host_programs_are_visible,
     ),
     (
-        "folders_that_were_sent_can_be_renamed",
+        "uploaded_directories_can_be_renamed",
         uploaded_directories_can_be_renamed,
     ),
     (
-        "only_who_was_killed_for_memory_is_said_to_be",
+        "only_the_oom_victim_reports_out_of_memory",
         only_the_oom_victim_reports_out_of_memory,
     ),
     (
-        "shared_memory_is_no_file_on_disk",
+        "shared_memory_does_not_count_as_disk",
         shared_memory_does_not_count_as_disk,
     ),
     (
-        "a_file_that_was_cut_off_is_no_success",
+        "a_truncated_write_fails_the_task",
         a_truncated_write_fails_the_task,
     ),
-    ("packages_may_make_users", packages_can_create_users),
-    ("what_a_script_lacks_is_named", a_bad_shebang_is_explained),
+    ("packages_can_create_users", packages_can_create_users),
+    ("a_bad_shebang_is_explained", a_bad_shebang_is_explained),
     (
         "streams_can_be_opened_by_name",
         streams_can_be_opened_by_name,
     ),
     (
-        "programs_out_of_sight_are_told_of",
+        "a_program_outside_the_sandbox_gets_a_hint",
         a_program_outside_the_sandbox_gets_a_hint,
     ),
 ];

@@ -12,15 +12,15 @@ use super::support::{Case, Node};
 
 pub const CASES: &[Case] = &[
     (
-        "files_that_others_left_in_memory_take_none_of_a_tasks",
+        "earlier_tmpfs_files_do_not_count_against_a_task",
         earlier_tmpfs_files_do_not_count_against_a_task,
     ),
     (
-        "tasks_in_one_sandbox_have_all_their_own",
+        "each_task_has_its_own_pid_hostname_and_files",
         each_task_has_its_own_pid_hostname_and_files,
     ),
     (
-        "nothing_that_a_task_leaves_meets_the_next",
+        "no_state_leaks_to_the_next_task",
         no_state_leaks_to_the_next_task,
     ),
     (
@@ -28,7 +28,7 @@ pub const CASES: &[Case] = &[
         clearing_a_sandbox_spares_its_volumes,
     ),
     (
-        "an_end_in_a_used_sandbox_is_one_tasks",
+        "a_failure_or_stop_affects_only_one_task",
         a_failure_or_stop_affects_only_one_task,
     ),
 ];

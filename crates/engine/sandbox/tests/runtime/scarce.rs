@@ -11,22 +11,22 @@ use crate::support::{Case, Node, id, is_root};
 
 pub const CASES: &[Case] = &[
     (
-        "many_run_where_an_account_may_have_few_processes",
+        "many_tasks_run_under_a_low_process_limit",
         many_tasks_run_under_a_low_process_limit,
     ),
     (
-        "many_run_where_few_files_may_be_open",
+        "many_tasks_run_under_a_low_open_file_limit",
         many_tasks_run_under_a_low_open_file_limit,
     ),
     (
-        "what_finds_no_room_is_told_whose_limit_it_is",
+        "a_failed_start_names_the_exhausted_limit",
         a_failed_start_names_the_exhausted_limit,
     ),
     (
-        "what_finds_no_room_waits_for_it",
+        "starts_wait_for_process_capacity",
         starts_wait_for_process_capacity,
     ),
-    ("a_chroot_is_told_of", a_chroot_is_diagnosed),
+    ("a_chroot_is_diagnosed", a_chroot_is_diagnosed),
 ];
 
 /// Sets a soft limit on the node's supervisor and its children. Returns the previous limit.

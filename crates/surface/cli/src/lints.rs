@@ -265,10 +265,8 @@ fn check_home_paths(spec: &JobSpec, line: &str) -> Option<String> {
 fn check_work(submission: &Submission) -> Vec<String> {
     let spec = &submission.spec;
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
-        return spec
-            .sweep()
-            .map(|sweep| sweep::warnings(submission, sweep))
-            .unwrap_or_default();
+        let warnings = spec.sweep().map(|sweep| sweep::warnings(submission, sweep));
+        return warnings.unwrap_or_default();
     };
     let line = command.join(" ");
     let files_named_in = |text: &str| -> Vec<String> {

@@ -100,12 +100,7 @@ impl JobSpec {
         use SpecChange::{Command, Env, Other, Project};
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         let time = |spec: &Self| spec.timeout.filter(|_| spec.time_counts);
-        let names = |work: &SweepWork| {
-            work.runners
-                .iter()
-                .map(|r| r.name.clone())
-                .collect::<Vec<_>>()
-        };
+        let names = |work: &SweepWork| Vec::from_iter(work.runners.iter().map(|r| r.name.clone()));
         let same = [
             (
                 Other,

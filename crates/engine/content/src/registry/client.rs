@@ -193,13 +193,16 @@ impl Repository {
     }
 
     /// Resolves a redirect target. Rejects TLS downgrades, redirects from a remote registry to
-    /// loopback, and IPv4 link-local or unspecified addresses.
+    /// loopback, and link-local or unspecified addresses.
     fn check_redirect(&self, from: &Url, to: &str) -> io::Result<Url> {
         let url = from
             .join(to)
             .map_err(|_| invalid("the registry redirected to an invalid URL"))?;
         let is_forbidden = http::is_loopback(&url) && !http::is_loopback(&self.base)
-            || matches!(http::address_of(&url), Some(std::net::IpAddr::V4(address)) if address.is_link_local() || address.is_unspecified());
+            || http::address_of(&url).is_some_and(|address| match address {
+                std::net::IpAddr::V4(v4) => v4.is_link_local() || v4.is_unspecified(),
+                std::net::IpAddr::V6(v6) => v6.is_unicast_link_local() || v6.is_unspecified(),
+            });
         match is_forbidden || !["https", self.base.scheme()].contains(&url.scheme()) {
             true => Err(invalid(format!(
                 "the registry redirected to {}://{}, which is not allowed",
@@ -287,6 +290,16 @@ impl Repository {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn redirects_to_local_ipv6_addresses_are_rejected() {
+        let base = Url::parse("https://registry.test").unwrap();
+        let registry = Repository::new(base.clone(), "registry.test", "app");
+        assert!(registry.check_redirect(&base, "/blob").is_ok());
+        for target in ["https://[::]/", "https://[fe80::1]/"] {
+            assert!(registry.check_redirect(&base, target).is_err(), "{target}");
+        }
+    }
 
     #[test]
     fn an_https_login_is_not_sent_to_an_http_realm() {

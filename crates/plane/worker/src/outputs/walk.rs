@@ -120,10 +120,8 @@ pub(super) fn collect(
     while let Some((dir, relative)) = dirs.pop() {
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;
-            let (path, is_link) = (
-                relative.join(entry.file_name()),
-                entry.file_type()?.is_symlink(),
-            );
+            let path = relative.join(entry.file_name());
+            let is_link = entry.file_type()?.is_symlink();
             let matched: Vec<&String> = patterns
                 .iter()
                 .filter(|(text, pattern)| matches_path(text, pattern.as_ref(), &path))

@@ -235,11 +235,8 @@ pub(super) fn stage(
         };
         replace(&dir.join("values").join(&secret.name), &value)?;
         // Keep every version for redaction, because running tasks may have an earlier value.
-        replace(
-            &dir.join("given")
-                .join(prism_objects::sha256_of(&value[..])?.0),
-            &value,
-        )?;
+        let digest = prism_objects::sha256_of(&value[..])?.0;
+        replace(&dir.join("given").join(digest), &value)?;
         if let Some(at) = &secret.file {
             let path = dir.join("files").join(n.to_string());
             replace(&path, &value)?;

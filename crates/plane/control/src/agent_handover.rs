@@ -21,8 +21,8 @@ impl Control {
             return Ok(());
         }
         self.blobs().repair(Some(leaving)).await?;
-        let mut staying = self.data_nodes().await;
-        staying.retain(|node| node.is_server && node.id != leaving);
+        let mut staying = self.data_servers().await;
+        staying.retain(|node| node.id != leaving);
         let mut at_risk = Digests::new();
         for tree in self.read(program_trees).await {
             let mut is_safe = false;

@@ -103,11 +103,7 @@ impl Control {
             return Ok(DataAnswer::Done);
         }
         let call = DataCall::StoreResults(Box::new(RelayedUpload { from, part }));
-        let servers = self
-            .data_nodes()
-            .await
-            .into_iter()
-            .filter(|node| node.is_server);
+        let servers = self.data_servers().await.into_iter();
         let calls = Vec::from_iter(servers.map(|server| (server.id, call.clone())));
         let answers = self.call_nodes(calls, STORE_WAIT).await;
         let stored = answers.iter().filter(|(_, answer)| answer.is_ok()).count();

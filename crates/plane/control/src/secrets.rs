@@ -32,7 +32,7 @@ impl Control {
     /// Fetches a key from any server. On failure, returns how many servers confirmed that they lack it.
     async fn key(&self, id: u64) -> Result<SealingKey, usize> {
         let mut lacking = 0;
-        for server in self.data_nodes().await.iter().filter(|node| node.is_server) {
+        for server in self.data_servers().await {
             let bytes = match server.service.call(rpc::ReadKey(id)).await {
                 Err(error) if error.reason == Reason::Lost => continue,
                 response => response.unwrap_or_default(),
@@ -65,10 +65,9 @@ impl Control {
     /// Sends a key to all connected servers. Returns how many stored it.
     async fn replicate_key(&self, key: &SealingKey) -> usize {
         let call = DataCall::KeepKey(key.id(), RedactedBytes(Bytes::copy_from_slice(&key.0)));
-        let nodes = self.data_nodes().await;
+        let nodes = self.data_servers().await;
         let calls: Vec<_> = nodes
             .iter()
-            .filter(|node| node.is_server)
             .map(|node| node.service.call(call.clone()))
             .collect();
         futures::future::join_all(calls)

@@ -40,6 +40,19 @@ impl Control {
         self.first_data_nodes(usize::MAX, None).await
     }
 
+    /// The servers among [`Self::data_nodes`], without visiting every worker.
+    pub async fn data_servers(&self) -> Vec<DataNode> {
+        let mut nodes = self.servers_and_a_worker().await;
+        nodes.retain(|node| node.is_server);
+        nodes
+    }
+
+    async fn servers_and_a_worker(&self) -> Vec<DataNode> {
+        // One more for a standalone node, which has no server record.
+        let limit = self.read(|state| state.servers().count()).await + 2;
+        self.first_data_nodes(limit, None).await
+    }
+
     /// The first `limit` of [`Self::data_nodes`], without visiting the rest. With an `image` digest,
     /// only nodes that report that image count.
     pub async fn first_data_nodes(&self, limit: usize, image: Option<&str>) -> Vec<DataNode> {
@@ -162,10 +175,8 @@ impl Control {
             let Some(call) = control.read(hold).await else {
                 return;
             };
-            for node in control.data_nodes().await {
-                if node.is_server
-                    && let Err(error) = node.service.call(call.clone()).await
-                {
+            for node in control.data_servers().await {
+                if let Err(error) = node.service.call(call.clone()).await {
                     tracing::warn!(%job, node = %node.id, %error, "could not pin a scheduled job's files");
                 }
             }
@@ -262,7 +273,7 @@ impl Control {
 
     /// Returns one server and one worker that pull images from registries for other nodes.
     pub async fn pullers(&self) -> Vec<DataNode> {
-        let mut nodes = self.data_nodes().await;
+        let mut nodes = self.servers_and_a_worker().await;
         nodes.dedup_by_key(|node| node.is_server);
         nodes
     }

@@ -119,13 +119,7 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
         return;
     }
     let mut copies = Vec::new();
-    for server in app
-        .control
-        .data_nodes()
-        .await
-        .into_iter()
-        .filter(|node| node.is_server)
-    {
+    for server in app.control.data_servers().await {
         let call = DataCall::hold(spec, Some(job));
         copies.push(prism_spawn::task(async move {
             if let Err(e) = server.service.call(call).await {

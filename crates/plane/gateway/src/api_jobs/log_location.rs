@@ -178,12 +178,7 @@ pub(crate) async fn holder(app: &App, task: TaskRef) -> Option<NodeId> {
 
 /// Returns a connected server, preferring one with the attempt's output, and whether it has that output.
 async fn first_server(app: &App, task: TaskRef) -> Option<(NodeId, bool)> {
-    let servers = app
-        .control
-        .data_nodes()
-        .await
-        .into_iter()
-        .filter(|node| node.is_server);
+    let servers = app.control.data_servers().await.into_iter();
     let (servers, unreachable) =
         with_output_first(app, servers.map(|node| node.id).collect(), task).await;
     Some((*servers.first()?, unreachable.is_none()))

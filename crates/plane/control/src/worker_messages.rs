@@ -20,11 +20,9 @@ impl Control {
         for (node, delivery) in deliveries {
             match delivery {
                 Delivery::Message(message) => self.send_to_worker(node, *message),
-                Delivery::Assign {
-                    job,
-                    slots: slots,
-                    tasks,
-                } => self.assign(node, job, slots, tasks).await,
+                Delivery::Assign { job, slots, tasks } => {
+                    self.assign(node, job, slots, tasks).await
+                }
                 Delivery::Orders(ids) => {
                     self.trace_orders(node, &ids).await;
                     let orders = self.read(|s| instance_orders(s, &ids)).await;

@@ -50,14 +50,12 @@ impl Deliveries {
                 Action::Assign {
                     node,
                     job,
-                    slots: slots,
+                    slots,
                     tasks,
                 } => all.assign(&mut open, (node, job), slots, &tasks),
-                Action::SetSlots {
-                    node,
-                    job,
-                    slots: slots,
-                } => all.assign(&mut open, (node, job), slots, &[]),
+                Action::SetSlots { node, job, slots } => {
+                    all.assign(&mut open, (node, job), slots, &[])
+                }
                 Action::StopTasks {
                     node,
                     tasks,

@@ -187,10 +187,8 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             "a webhook definition must be at most {BODY_MAX} bytes"
         )));
     }
-    let ((namespace, name), body) = (
-        namespace_and_name(app, request).await?,
-        request.json_without::<WebhookBody>(READ_ONLY_FIELDS)?,
-    );
+    let (namespace, name) = namespace_and_name(app, request).await?;
+    let body = request.json_without::<WebhookBody>(READ_ONLY_FIELDS)?;
     if let Some(requested) = request.json::<serde_json::Value>()?["namespace"].as_str()
         && requested != namespace.as_str()
         && request.query.text("namespace").is_none()
@@ -202,10 +200,8 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     }
     // Validate the labels, because an invalid one would filter out every event.
     prism_spec::parse_sandbox_wire(&response::line(&serde_json::json!({"labels": body.labels})))?;
-    let (events, allow_private) = (
-        kinds(body.events)?,
-        authorize_destination(app, request, &body.url).await?,
-    );
+    let events = kinds(body.events)?;
+    let allow_private = authorize_destination(app, request, &body.url).await?;
 
     let secret_name = message::secret_name(&name);
     let key = match (&body.secret, find(app, request).await) {

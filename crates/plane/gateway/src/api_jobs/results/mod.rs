@@ -94,11 +94,7 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         job,
         spec,
         from: request.query.number("from").unwrap_or(0) as u32,
-        states: TaskState::ALL
-            .iter()
-            .copied()
-            .filter(is_requested)
-            .collect(),
+        states: Vec::from_iter(TaskState::ALL.iter().copied().filter(is_requested)),
         reported: ReportedTasks::default(),
         sent_first_item: false,
         has_next_pass: follow || resumed.is_some(),

@@ -4,7 +4,7 @@ import re
 
 from kit import SANDBOXES, check, main, run
 
-PROGRAM = "PRISM_TEST_ROOT_ONLY=1 /files/escape every_probe_fails leads_nowhere"
+PROGRAM = "PRISM_TEST_ROOT_ONLY=1 /files/escape every_probe_fails a_descriptor_as_working_directory"
 # Built where the tests run, it may ask for a newer C library than this machine's.
 STARTS = "GLIBC" not in run("/files/escape --list 2>&1", status=None)
 

@@ -74,7 +74,9 @@ impl TaskRig {
     /// Lets the jail launch, and returns its lease.
     fn finish_preparation(&self) -> Option<BootMs> {
         self.prepared.send(Ok(())).unwrap();
-        wait_for("the launch", || self.supervisor.leases.lock().pop())
+        wait_for("the launch", || {
+            self.supervisor.leases.lock().unwrap().pop()
+        })
     }
 }
 
@@ -88,7 +90,7 @@ fn other_tasks_do_not_wait_for_a_guest() {
         ..rig.task.clone()
     };
     rig.runtime.launch(vec![rig.task.clone(), other]).unwrap();
-    assert_eq!(*rig.supervisor.launched.lock(), [id]);
+    assert_eq!(*rig.supervisor.launched.lock().unwrap(), [id]);
     assert_eq!(rig.runtime.observe().unwrap()[0].id, rig.task.id);
 }
 
@@ -101,7 +103,7 @@ fn a_task_that_is_stopped_during_preparation_never_starts() {
     wait_for("the cleanup", || {
         rig.jails.registry.is_empty().then_some(())
     });
-    assert!(rig.supervisor.launched.lock().is_empty());
+    assert!(rig.supervisor.launched.lock().unwrap().is_empty());
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn opted_in(tasks: u32) -> JobSpec {
 
 fn lanes_by_node(w: &World, job: JobId) -> Vec<u32> {
     let nodes = w.state.nodes();
-    nodes.map(|n| w.job(job).lanes_on(n.record().no)).collect()
+    nodes.map(|n| w.job(job).slots_on(n.record().no)).collect()
 }
 
 #[test]

@@ -153,7 +153,7 @@ fn a_failing_node_is_excluded() {
     let mut failed = 0;
     for _ in 0..200 {
         round(&mut w, &v);
-        failed += w.job(job).lanes_on(bad);
+        failed += w.job(job).slots_on(bad);
         finish_one_per_slot_on(&mut w, 0, &exit(1));
         finish_one_per_slot_on(&mut w, 1, &success());
         w.advance(60_000);
@@ -161,7 +161,7 @@ fn a_failing_node_is_excluded() {
     }
     assert_eq!(w.job(job).record().state, JobState::Completed);
     assert!(failed <= 16, "{failed} attempts on the node that fails all");
-    assert_eq!(w.job(job).lanes_on(good), 0);
+    assert_eq!(w.job(job).slots_on(good), 0);
 }
 
 #[test]
@@ -176,13 +176,13 @@ fn the_last_schedulable_node_is_not_excluded() {
         finish_one_per_slot_on(&mut w, 1, &success());
     }
     round(&mut w, &v);
-    assert_eq!(w.job(job).lanes_on(node_no), 0);
+    assert_eq!(w.job(job).slots_on(node_no), 0);
     w.ok(Command::Cluster(ClusterCommand::Cordon {
         id: node_id(1),
         on: true,
     }));
     round(&mut w, &v);
-    assert_eq!(w.job(job).lanes_on(node_no), 4);
+    assert_eq!(w.job(job).slots_on(node_no), 4);
 }
 
 /// Submits `jobs` jobs of `tasks` tasks each to the namespace `many`. They are older than the test's other jobs.

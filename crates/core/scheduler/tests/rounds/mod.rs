@@ -30,7 +30,7 @@ pub fn round(w: &mut World, views: &Views) -> (u32, Plan) {
             for p in &plan.placements {
                 let job = w.job(p.job);
                 let no = w.state.node(p.node).unwrap().record().no;
-                assert_eq!(job.lanes_on(no), p.slots, "{p:?}");
+                assert_eq!(job.slots_on(no), p.slots, "{p:?}");
             }
             for (job, node) in &plan.recalls {
                 recall(w, *job, *node);
@@ -84,7 +84,7 @@ pub fn finish_one_per_slot_on(w: &mut World, n: u32, report: &RunReport) {
 }
 
 pub fn slot_count(w: &World, job: JobId) -> u32 {
-    w.job(job).lanes_total()
+    w.job(job).slots_total()
 }
 
 pub fn plan_is_empty(w: &World, views: &Views) -> bool {

@@ -173,7 +173,7 @@ async fn a_busy_port_is_reported_and_served_once_it_is_free() {
     };
     let dir = tempfile::tempdir().unwrap();
     let proxy = ProxyState::new(dir.path().into(), NodeId::default(), 1024).unwrap();
-    proxy.settings.write().unwrap().ingress = true;
+    proxy.settings.write().ingress = true;
     proxy
         .upstreams
         .apply(update([web(|web| web.publish = vec![port]), ready(11)]));
@@ -199,7 +199,7 @@ async fn a_ready_local_instance_without_a_link_is_reported() {
     };
     let dir = tempfile::tempdir().unwrap();
     let proxy = ProxyState::new(dir.path().into(), NodeId::default(), 1024).unwrap();
-    proxy.settings.write().unwrap().ingress = true;
+    proxy.settings.write().ingress = true;
     let mut listeners = HostListeners::default();
     for (node, state, is_reported) in [
         (NodeId::default(), EndpointState::Starting, false),

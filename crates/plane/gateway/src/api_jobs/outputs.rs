@@ -78,7 +78,11 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
     };
     let mut why = "the files are not in a bucket".to_owned();
     let mut none_saved = false;
-    for node in app.control.data_nodes_preferring(task_node, QUERIED_NODES_MAX).await {
+    for node in app
+        .control
+        .data_nodes_preferring(task_node, QUERIED_NODES_MAX)
+        .await
+    {
         match node.service.call(rpc::OutputManifest(task)).await {
             Ok(manifest) => {
                 return Ok(Some((

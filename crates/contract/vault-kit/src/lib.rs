@@ -106,7 +106,7 @@ pub struct FakeVault {
 
 impl std::fmt::Debug for FakeVault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StandIn")
+        f.debug_struct("FakeVault")
             .field("address", &self.address)
             .finish_non_exhaustive()
     }

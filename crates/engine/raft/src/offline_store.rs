@@ -37,7 +37,7 @@ pub struct OfflineStore {
 
 impl std::fmt::Debug for OfflineStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Remains")
+        f.debug_struct("OfflineStore")
             .field("server", &self.server)
             .field("last", &self.last)
             .finish_non_exhaustive()

@@ -51,7 +51,7 @@ impl Drop for Stack {
     }
 }
 
-/// The init program that a sibling executes after its setup. See [`first::become_it`].
+/// The init program that a sibling executes after its setup. See [`first::exec_init`].
 #[derive(Clone, Copy, Debug)]
 pub struct NextProgram {
     /// The descriptor of the executable.

@@ -52,7 +52,7 @@ pub(crate) struct ServerGrant {
 
 impl std::fmt::Debug for ServerGrant {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ForServer")
+        f.debug_struct("ServerGrant")
             .field("number", &self.number)
             .finish_non_exhaustive()
     }
@@ -131,7 +131,7 @@ pub struct VaultJoinGrant {
 
 impl std::fmt::Debug for VaultJoinGrant {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GivenByVault")
+        f.debug_struct("VaultJoinGrant")
             .field("number", &self.number)
             .finish_non_exhaustive()
     }

@@ -39,7 +39,7 @@ pub(crate) struct RootKeyResponse {
 
 impl std::fmt::Debug for RootKeyResponse {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("GivenRoot(..)")
+        f.write_str("RootKeyResponse(..)")
     }
 }
 

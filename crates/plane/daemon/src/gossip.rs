@@ -61,7 +61,7 @@ pub(crate) struct GossipService {
 
 impl std::fmt::Debug for GossipService {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Rumours").finish_non_exhaustive()
+        f.debug_struct("GossipService").finish_non_exhaustive()
     }
 }
 

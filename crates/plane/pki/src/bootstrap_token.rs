@@ -141,7 +141,7 @@ impl BootstrapToken {
 
 impl fmt::Debug for BootstrapToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "CommonToken({}, ..)", self.label())
+        write!(f, "BootstrapToken({}, ..)", self.label())
     }
 }
 

@@ -246,7 +246,7 @@ pub fn first(
 }
 
 /// Builds the sandbox around this process, starts the launch's program, if any, and returns its
-/// PID. Moves `keep` to [`program::KEPT`] and closes the other inherited descriptors.
+/// PID. Moves `keep` to [`program::KEPT_FD`] and closes the other inherited descriptors.
 fn build_and_start(
     ctx: &Context<'_>,
     slot: &SlotHandles<'_>,

@@ -151,7 +151,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Plain`.
+    /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Unsandboxed`.
     pub fn is_instance(&self) -> bool {
         self.kind == RunKind::Sandbox || self.id.is_instance()
     }

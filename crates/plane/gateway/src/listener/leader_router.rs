@@ -48,7 +48,7 @@ pub struct GatewayDeps {
 
 impl std::fmt::Debug for GatewayDeps {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Ground")
+        f.debug_struct("GatewayDeps")
             .field("seats", &self.leader_watch)
             .finish_non_exhaustive()
     }

@@ -347,9 +347,13 @@ fn a_misnamed_metric_is_reported_despite_other_warnings_and_extensions() {
             script,
             &format!("space: {{x: {{range: [1, {last}]}}}}\nconcurrency: 1"),
         );
-        let output = env.ctl(&["run", &file]).expect(3).stderr;
+        let run = env.ctl(&["run", &file]).expect(3);
+        // The order of the results decides whether the hint is the sweep's message or a warning.
+        let output = format!("{}{}", run.stdout, run.stderr);
         assert!(
-            output.contains("beam 1: it printed no acc") && output.contains("accuracy?"),
+            output
+                .lines()
+                .any(|line| line.contains("beam 1") && line.contains("did you mean accuracy?")),
             "{output}"
         );
     }

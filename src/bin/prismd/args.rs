@@ -72,7 +72,7 @@ pub(crate) struct Args {
     #[arg(long, global = true, env = "PRISM_STRICT_JOIN")]
     #[arg(help_heading = help::CLUSTER)]
     pub(crate) strict_join: bool,
-    /// Listen for other nodes on this address with mutual TLS, such as 0.0.0.0:4200 [default: the address used last time, if any]
+    /// Listen for other nodes on this address with mutual TLS, such as 0.0.0.0:4200 [default: on a server, the address used last time, if any]
     #[arg(long, global = true, env = "PRISM_SERF", value_name = "ADDRESS")]
     #[arg(help_heading = help::CLUSTER)]
     pub(crate) serf: Option<String>,

@@ -57,7 +57,7 @@ fn a_full_disk_rejects_new_work_and_running_work_continues() {
     disk.fill();
     assert_refused_for_space(&api.post("/api/v1/jobs", &job("more", "true", 1)));
     assert_refused_for_space(&api.post("/api/v1/sandboxes", &json!({})));
-    assert_eq!(running_count(), 1, "what runs goes on");
+    assert_eq!(running_count(), 1, "running tasks continue");
     // Cancelling must fit in the reserved disk space.
     api.post(&format!("/api/v1/jobs/{running}/cancel"), &json!({}))
         .expect(200);

@@ -401,7 +401,7 @@ fn a_lowered_quota_is_reached_as_tasks_end_and_stops_nothing() {
     assert_eq!(slot_count(&w, job), 8);
     w.ok(namespace("team", quota(Some(1000), None)));
     round(&mut w, &views);
-    assert_eq!(slot_count(&w, job), 8, "what runs goes on");
+    assert_eq!(slot_count(&w, job), 8, "running tasks continue");
     for _ in 0..6 {
         finish_one_per_slot(&mut w, 1, &success());
         round(&mut w, &views);

@@ -1,4 +1,4 @@
-//! What a driver knows about a running instance.
+//! The status that a driver reports for a running instance.
 
 use core::net::{IpAddr, SocketAddr};
 

@@ -102,7 +102,7 @@ async fn an_etcd_killed_under_load_loses_nothing_acknowledged() {
         tokio::time::sleep(Duration::from_millis(round * 150)).await;
         etcd.run();
         let before = store.status();
-        wait_until("it goes on, or the lease has ended", async || {
+        wait_until("progress resumes or the lease expires", async || {
             let now = store.status();
             now.revision.0 > before.revision.0 + 100 || !now.leader
         })

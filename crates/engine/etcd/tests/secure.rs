@@ -139,7 +139,7 @@ async fn a_user_is_limited_to_its_prefix_and_its_token_is_renewed() {
         }
     };
     assert_eq!(kit::with_timeout(done).await, Revision(2));
-    wait_until("the follower goes on", async || {
+    wait_until("the follower resumes", async || {
         follower
             .get(b"b", None)
             .await

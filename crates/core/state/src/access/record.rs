@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::MemberRole;
 
-/// What a token may do.
+/// A token's permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {

@@ -136,7 +136,7 @@ pub struct KeyRecord {
     pub expires: TimeMs,
 }
 
-/// What an event is about.
+/// The object that an event describes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
     /// The cluster as a whole.

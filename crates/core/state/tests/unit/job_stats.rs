@@ -47,5 +47,5 @@ fn a_failing_node_is_excluded_when_others_succeed() {
     assert_eq!(stats.only_fails_on(bad, true), Some(4));
     let failed = old.ended(TaskState::Failed, Some(Reason::ExitCode));
     stats.record_transition(4, failed, failed.renewed());
-    assert_eq!(stats.only_fails_on(bad, true), None, "a retry begins anew");
+    assert_eq!(stats.only_fails_on(bad, true), None, "a retry resets this");
 }

@@ -1,6 +1,6 @@
 //! Separates the changes of steps from those of *setup code*, which runs outside steps. Setup code
 //! runs again on every replay and may fail if its files already exist, so they are not saved.
-//! What steps change in them is saved as [deferred](super::deferred).
+//! Steps' changes to them are saved as [deferred](super::deferred).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,7 @@
 pub mod build;
 mod catalog;
 mod checks;
+mod disk_space;
 mod groups;
 mod host;
 pub mod machines;
@@ -62,6 +63,9 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
         if session.built().is_err() {
             return Ok(report.finish(&[]));
         }
+    }
+    if options.has_group("docker") {
+        disk_space::check()?;
     }
     if options.has_group("machines") && machines::unavailable().is_none() {
         let start = PhaseStart::now();

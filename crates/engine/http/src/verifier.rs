@@ -14,13 +14,18 @@ use ureq::tls::Certificate;
 #[derive(Debug)]
 pub(crate) struct RootVerifier {
     roots: Arc<Vec<Certificate<'static>>>,
+    anchors: RootCertStore,
     pub(crate) provider: Arc<CryptoProvider>,
 }
 
 impl RootVerifier {
     pub(crate) fn new(roots: Arc<Vec<Certificate<'static>>>) -> Self {
+        let mut anchors = RootCertStore::empty();
+        anchors
+            .add_parsable_certificates(roots.iter().map(|root| CertificateDer::from(root.der())));
         Self {
             roots,
+            anchors,
             provider: Arc::new(crypto::aws_lc_rs::default_provider()),
         }
     }
@@ -47,16 +52,10 @@ impl ServerCertVerifier for RootVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(leaf)?;
-        let mut anchors = RootCertStore::empty();
-        anchors.add_parsable_certificates(
-            self.roots
-                .iter()
-                .map(|root| CertificateDer::from(root.der())),
-        );
         let algorithms = self.provider.signature_verification_algorithms.all;
         let chain = verify_server_cert_signed_by_trust_anchor(
             &parsed,
-            &anchors,
+            &self.anchors,
             intermediates,
             now,
             algorithms,

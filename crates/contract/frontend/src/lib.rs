@@ -13,7 +13,7 @@ mod token;
 pub use client::{ApiClient, ApiError, check_status, read_body};
 pub use connection::{ApiConnection, ApiHandler};
 pub use frontend::Frontend;
-pub use output::{ExecChunk, ExecSource, OutputReader, OutputSource, await_node};
+pub use output::{ExecChunk, ExecSource, OutputReader, OutputSource, await_node, resuming_log};
 pub use sandbox_credential::{
     SandboxCredential, SandboxProof, SandboxTokenIssuer, TokenPurpose, derive_sandbox_key,
 };

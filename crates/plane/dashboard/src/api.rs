@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use prism_api::{ApiRequest, ApiTransport, ResponseFuture};
-use prism_frontend::{ApiClient, ApiError, check_status, read_body};
+use prism_frontend::{ApiClient, ApiError, check_status, read_body, resuming_log};
 use serde::de::DeserializeOwned;
 
 use crate::urls::segment;
@@ -19,9 +19,25 @@ impl PageContext {
         request.maybe("namespace", self.namespace().filter(|_| applies))
     }
 
-    async fn open(&self, request: ApiRequest) -> PageResult {
+    fn api_client(&self) -> PageResult<ApiClient> {
         let missing = || PageError::internal("there is no API connection");
-        let client: ApiClient = ApiClient::new(self.connection().ok_or_else(missing)?.clone());
+        Ok(ApiClient::new(
+            self.connection().ok_or_else(missing)?.clone(),
+        ))
+    }
+
+    /// Opens a raw log, which resumes if its worker restarts.
+    pub(crate) async fn open_log(&self, request: ApiRequest) -> PageResult<Body> {
+        let response = request.clone().open(self).await?;
+        Ok(resuming_log(
+            self.api_client()?,
+            self.scoped(request),
+            response,
+        ))
+    }
+
+    async fn open(&self, request: ApiRequest) -> PageResult {
+        let client = self.api_client()?;
         let response = client.respond(self.scoped(request)).await?;
         self.record_trace_id(response.headers());
         Ok(check_status(response).await?)

@@ -35,7 +35,7 @@ impl ApiResponse {
     pub(crate) async fn read(mut self, offset: u64, limit: usize) -> ToolResult<Excerpt> {
         let mut bytes = Vec::new();
         while bytes.len() <= limit {
-            match self.body.try_next().await? {
+            match self.body.try_next().await.map_err(ToolError::interrupted)? {
                 Some(chunk) => bytes.extend_from_slice(&chunk),
                 None => break,
             }

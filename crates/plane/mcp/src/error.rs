@@ -9,7 +9,7 @@ pub(crate) type ToolResult<T = Value> = Result<T, ToolError>;
 #[derive(Debug)]
 pub struct ToolError {
     fields: Box<Value>,
-    pub(crate) is_node_lost: bool,
+    is_node_lost: bool,
 }
 
 impl ToolError {
@@ -25,6 +25,16 @@ impl ToolError {
     pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
         self.fields[name] = value.into();
         self
+    }
+
+    /// Marks a broken response body, which is how a raw stream reports that its node disconnected.
+    pub(crate) fn interrupted(mut self) -> Self {
+        self.is_node_lost = true;
+        self
+    }
+
+    pub(crate) fn is_node_lost(&self) -> bool {
+        self.is_node_lost
     }
 
     pub(crate) fn into_json(self) -> Value {

@@ -1,6 +1,7 @@
 //! Reads output from a node, and resumes where it stopped when the node's daemon restarts.
 
 mod exec;
+mod log;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 pub use exec::{ExecChunk, ExecSource};
+pub use log::resuming_log;
 
 use crate::ApiError;
 

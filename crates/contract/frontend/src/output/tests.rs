@@ -13,7 +13,7 @@ use crate::{ApiClient, ApiConnection, ApiHandler, OutputReader};
 
 const START: &str = "{\"exec\":\"e\"}\n";
 
-/// Returns the responses in order, and then repeats the last.
+/// Returns the responses in order, and then repeats the last. Each starts at offset 8.
 struct Script {
     responses: Vec<(u16, String)>,
     queries: Mutex<Vec<String>>,
@@ -28,7 +28,10 @@ impl ApiHandler for Script {
         let mut queries = self.queries.lock().unwrap();
         let (status, body) = self.responses[queries.len().min(self.responses.len() - 1)].clone();
         queries.push(request.uri().query().unwrap_or_default().to_owned());
-        let response = Response::builder().status(status).body(body.into());
+        let response = Response::builder()
+            .status(status)
+            .header("x-offset", "8")
+            .body(body.into());
         Box::pin(std::future::ready(response.unwrap()))
     }
 }
@@ -108,4 +111,33 @@ fn output_is_the_same_in_both_encodings() {
         let chunk = super::ExecChunk { event, dropped: 0 };
         assert_eq!(chunk.output().unwrap(), b"abc");
     }
+}
+
+/// Reads a log that starts at `offset` and breaks after three bytes. Also returns the queries.
+async fn read_log(offset: u64) -> (Option<bytes::Bytes>, Vec<String>) {
+    let script = Arc::new(Script {
+        responses: vec![refusal(Reason::Lost), (200, "two".to_owned())],
+        queries: Mutex::default(),
+    });
+    let api: ApiClient = ApiClient::new(ApiConnection::new(script.clone()));
+    let chunks = futures::stream::iter([Ok("one"), Err(std::io::Error::other("reset"))]);
+    let first = Response::builder()
+        .header("x-offset", offset)
+        .header("x-attempt", "2")
+        .body(Body::from_stream(chunks));
+    let body = super::resuming_log(api, routes::JobLogs.at("j").untyped(), first.unwrap());
+    let log = axum::body::to_bytes(body, 100).await.ok();
+    (log, script.queries.lock().unwrap().clone())
+}
+
+#[tokio::test]
+async fn a_log_resumes_in_the_same_attempt() {
+    let (log, queries) = read_log(5).await;
+    assert_eq!(log.unwrap(), "onetwo");
+    assert_eq!(queries, ["attempt=2&offset=8"; 2]);
+}
+
+#[tokio::test]
+async fn a_log_does_not_resume_after_a_gap() {
+    assert!(read_log(0).await.0.is_none());
 }

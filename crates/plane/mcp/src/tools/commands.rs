@@ -126,8 +126,7 @@ async fn start(call: &ToolCall, program: &'static [&'static str], source: &'stat
 }
 
 async fn report(call: &ToolCall, id: &str) -> Reply {
-    let is_node_lost = |error: &ToolError| error.is_node_lost;
-    await_node(is_node_lost, || Box::pin(read_report(call, id))).await
+    await_node(ToolError::is_node_lost, || Box::pin(read_report(call, id))).await
 }
 
 /// Reads the status before the output, so that the output of a finished command is complete.

@@ -1,10 +1,12 @@
 //! Tools that report the state, results and logs of work.
 
 use prism_api::{ApiRequest, Op, routes};
+use prism_frontend::await_node;
 use rmcp::model::CallToolResult;
 
 use super::kind::{ANY_KIND, BATCH_KIND, WorkKind};
 use super::{CURSOR, Effect, ID, LIMIT, Reply, ToolSpec, reply};
+use crate::ToolError;
 use crate::call::{NAMESPACE, ToolCall, WAIT};
 use crate::excerpt::EXCERPT_MAX;
 use crate::parameter::ValueType::{Choice, Count, Name};
@@ -115,7 +117,10 @@ async fn logs(call: &ToolCall) -> Reply {
         .maybe("instance", call.optional("instance"))
         .maybe("stream", call.optional("stream"))
         .maybe("tail_bytes", offset.is_none().then_some(EXCERPT_MAX));
-    let excerpt = call.read(request, offset, EXCERPT_MAX).await?;
+    let excerpt = await_node(ToolError::is_node_lost, || {
+        Box::pin(call.read(request.clone(), offset, EXCERPT_MAX))
+    })
+    .await?;
     Ok(CallToolResult::structured(excerpt.output(true)))
 }
 
@@ -123,4 +128,40 @@ async fn explain(call: &ToolCall) -> Reply {
     call.json(routes::Explain.at(call.text("id")))
         .await
         .map(reply::view)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use bytes::Bytes;
+    use futures::future::BoxFuture;
+
+    use super::*;
+    use crate::{ApiResponse, NativeApi};
+
+    struct BreaksOnce(AtomicBool);
+
+    impl NativeApi for BreaksOnce {
+        fn send(&self, _: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ToolError>> {
+            let rest = match self.0.swap(true, Ordering::Relaxed) {
+                true => Ok(Bytes::from("two")),
+                false => Err(ToolError::new("reset")),
+            };
+            let response = ApiResponse {
+                offset: None,
+                body: Box::pin(futures::stream::iter([Ok(Bytes::from("one")), rest])),
+            };
+            Box::pin(std::future::ready(Ok(response)))
+        }
+    }
+
+    #[tokio::test]
+    async fn an_interrupted_log_is_read_again() {
+        let arguments = serde_json::json!({"kind": "job", "id": "j"});
+        let call = ToolCall::new(Arc::new(BreaksOnce(AtomicBool::new(false))), arguments);
+        let result = logs(&call).await.unwrap();
+        assert_eq!(result.structured_content.unwrap()["text"], "onetwo");
+    }
 }

@@ -9,7 +9,7 @@ use axum::routing::get;
 use prism_api::{ApiRequest, routes};
 use serde_json::json;
 
-use crate::api::PageRequest;
+use crate::api::{PageRequest, attachment};
 use crate::ui::Tabs;
 use crate::{PageContext, PageError, PageResult};
 
@@ -149,10 +149,8 @@ async fn download(cx: PageContext) -> PageResult {
         .filter_map(|name| cx.query(name))
         .collect();
     let name = format!("{}.log", parts.join("-"));
-    output(&cx)?
-        .query("format", "raw")
-        .download(&cx, &name)
-        .await
+    let request = output(&cx)?.query("format", "raw").untyped();
+    Ok(attachment(&name, cx.open_log(request).await?))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ struct Channel {
     outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
     last_used: Instant,
     was_read: bool,
-    /// Set for listeners and watches.
+    /// `None` for consoles and accepted connections.
     endpoint: Option<Endpoint>,
 }
 
@@ -153,7 +153,12 @@ impl Channels {
         let mut number = [0; 8];
         rustix::rand::getrandom(&mut number, rustix::rand::GetRandomFlags::empty())
             .map_err(|e| io_error(e.into()))?;
-        let number = u64::from_ne_bytes(number);
+        let number = match endpoint {
+            None | Some(Endpoint::Connect(_)) => {
+                u64::from_ne_bytes(number) | ChannelCall::CONNECTION_BIT
+            }
+            Some(_) => u64::from_ne_bytes(number) & !ChannelCall::CONNECTION_BIT,
+        };
         // Fails on sockets that are not TCP.
         let _ = net::sockopt::set_tcp_nodelay(&socket, true);
         let socket = Arc::new(register(socket).map_err(io_error)?);
@@ -321,8 +326,7 @@ fn open(
             ),
         ));
     }
-    let endpoint =
-        (target == WATCH || matches!(target, Endpoint::Listen(_))).then(|| target.clone());
+    let endpoint = Some(target.clone());
     shared.channels.add(
         sandbox,
         files

@@ -167,6 +167,10 @@ impl crate::SnapshotCall {
 }
 
 impl ChannelCall {
+    /// Set in the number of a port or console connection, whose close has no result to report.
+    /// The bit is random on workers without streams.
+    pub const CONNECTION_BIT: u64 = 1 << 63;
+
     pub(super) fn since(&self) -> u16 {
         match self {
             Self::OpenConsole | Self::Open(Endpoint::Files(_)) => NAMED,

@@ -26,6 +26,8 @@ const WRITE_WAIT: Duration = Duration::from_secs(5);
 const IDLE_CHECK: Duration = Duration::from_secs(1);
 /// How long closing a channel waits for the sandbox to read. Clients wait a minute.
 const CLOSE_WAIT: Duration = Duration::from_secs(50);
+/// How long the caller waits for a connection to close. Draining then continues in the background.
+const CONNECTION_CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// How long unread data is kept for a channel that is not closed.
 const DRAIN_WAIT: Duration = Duration::from_secs(3600);
 /// Pipelines per worker, each of which can hold 4 MiB there. Further channels use calls.
@@ -63,9 +65,14 @@ impl RemoteNode {
                 sandbox,
                 call: ChannelCall::Close(channel),
             } => {
+                let may_linger = channel & ChannelCall::CONNECTION_BIT != 0
+                    && self.pipeline((sandbox, channel)).is_some();
                 // The channel must close even if the caller stops waiting.
                 let closed = prism_spawn::task(self.clone().close_channel((sandbox, channel)));
-                closed.await.map_err(|_| connection_lost())??;
+                tokio::select! {
+                    closed = closed => closed.map_err(|_| connection_lost())??,
+                    () = sleep(CONNECTION_CLOSE_WAIT), if may_linger => {}
+                }
                 ChannelAnswer::End
             }
             request => return self.exchange(request).await,

@@ -301,6 +301,16 @@ async fn the_last_write_reports_that_its_data_was_refused() {
 }
 
 #[tokio::test]
+async fn closing_a_stalled_connection_does_not_wait_for_its_reader() {
+    let cluster = Cluster::start(&["leader"]).await;
+    let channel = SELECTIVE | ChannelCall::CONNECTION_BIT;
+    cluster.write_second(channel, STALL, false).await.unwrap();
+    // Waiting would end in an error about unread data.
+    let closed = cluster.node.call(rpc::CloseChannel(sandbox(), channel));
+    assert_eq!(with_timeout(closed).await, Ok(()));
+}
+
+#[tokio::test]
 async fn stalled_pipelines_are_limited() {
     let cluster = Cluster::start(&["leader"]).await;
     for n in 1..=32 {

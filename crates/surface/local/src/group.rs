@@ -20,8 +20,8 @@ pub(crate) const EXTENSION: &str = "after";
 /// A group that a run depends on.
 #[derive(Debug)]
 pub struct Group {
-    /// The group's jobs that count as dependencies, each with its run directory.
-    pub counted: Vec<(Value, RunDir)>,
+    /// The group's jobs that count as dependencies.
+    pub counted: Vec<LocalJob>,
     history: GroupHistory,
     /// An ID for this attempt that sorts after every job in the group, even if the clock moved back.
     attempt_id: JobId,
@@ -31,24 +31,22 @@ pub struct Group {
 impl Group {
     /// Loads the group `name` as a dependency of `spec`. Returns `None` if none of its jobs ran locally.
     pub fn load(spec: &JobSpec, name: &str) -> Option<Self> {
-        let mut jobs: Vec<(JobView, Value, RunDir)> = Vec::new();
+        let mut jobs: Vec<LocalJob> = Vec::new();
         for run_dir in RunDir::of_namespace() {
             let views = run_dir.earlier_views().into_iter().chain(run_dir.view());
-            let views = views
-                .filter(|view| view["group"] == name)
-                .map(|view| run_dir.interrupted_as_cancelled(view));
-            jobs.extend(views.filter_map(|view| Some((typed(&view).ok()?, view, run_dir.clone()))));
+            let views = views.filter(|view| view["group"] == name);
+            jobs.extend(views.filter_map(|view| LocalJob::parse(&run_dir, &view)));
         }
-        jobs.sort_by_key(|(job, ..)| job.id);
-        let attempt_id = JobId::new(now().0.max(jobs.last()?.0.id.0.unix_ms()), u128::MAX);
-        jobs.retain(|(job, ..)| !spec.has_group_and_name(name, &job.name));
+        jobs.sort_by_key(|job| job.view.id);
+        let attempt_id = JobId::new(now().0.max(jobs.last()?.view.id.0.unix_ms()), u128::MAX);
+        jobs.retain(|job| !spec.has_group_and_name(name, &job.view.name));
 
         let digest = crate::digest::hex_digest(&format!("{}/{}/{name}", spec.namespace, spec.name));
         let file = RunDir::of(&digest).ok()?.dir.with_extension(EXTENSION);
         // Without a history, every job in the group counts.
         let saved = std::fs::read(&file).unwrap_or_default();
         let history: GroupHistory = serde_json::from_slice(&saved).unwrap_or_default();
-        let members = jobs.iter().map(|(job, ..)| GroupMember {
+        let members = jobs.iter().map(|LocalJob { view: job, .. }| GroupMember {
             id: job.id,
             name: &job.name,
             is_downstream: job
@@ -58,9 +56,9 @@ impl Group {
             state: job.status,
         });
         let ids = history.select_dependencies(&members.collect::<Vec<_>>());
-        jobs.retain(|(job, ..)| ids.binary_search(&job.id).is_ok());
+        jobs.retain(|job| ids.binary_search(&job.view.id).is_ok());
         Some(Self {
-            counted: jobs.into_iter().map(|(_, view, at)| (view, at)).collect(),
+            counted: jobs,
             history,
             attempt_id,
             file,
@@ -75,11 +73,9 @@ impl Group {
 
     /// Records that the run started after the group's jobs.
     pub fn record_started(mut self) -> Result<(), LocalError> {
-        // `load` has already parsed each of these views.
-        let ids = self.counted.iter().map(|(view, _)| typed(&view["id"]));
         self.history = GroupHistory {
             ran: Some(self.attempt_id),
-            after: ids.flatten().collect(),
+            after: self.counted.iter().map(|job| job.view.id).collect(),
             tries: Vec::new(),
         };
         self.save()
@@ -96,20 +92,39 @@ impl Group {
     }
 }
 
-/// The field in an interrupted run's view that holds its `prismctl run` arguments.
-pub const INTERRUPTED: &str = "interrupted";
+/// A local job as a dependency.
+#[derive(Clone, Debug)]
+pub struct LocalJob {
+    /// The job. An interrupted run counts as cancelled, because it may never be resumed.
+    pub view: JobView,
+    /// A sweep's best beam, as JSON to preserve the spelling of its numbers.
+    pub best: Value,
+    /// The `prismctl run` arguments of an interrupted run.
+    pub interrupted: Option<String>,
+    /// The run's directory.
+    pub run_dir: RunDir,
+}
 
-impl RunDir {
-    /// Marks a job's view as cancelled if the run was interrupted, because it may never be resumed.
-    pub fn interrupted_as_cancelled(&self, mut view: Value) -> Value {
-        if view["finished"].is_null()
-            && !self.is_running()
-            && !prism_daemon::still_runs(&self.data())
+impl LocalJob {
+    /// Loads the earlier job with this ID, or else the directory's latest job.
+    pub fn load(run_dir: &RunDir, job: &str) -> Option<Self> {
+        Self::parse(run_dir, &run_dir.view_of(job)?)
+    }
+
+    fn parse(run_dir: &RunDir, saved: &Value) -> Option<Self> {
+        let (mut view, mut interrupted) = (typed::<JobView>(saved).ok()?, None);
+        if view.finished.is_none()
+            && !run_dir.is_running()
+            && !prism_daemon::still_runs(&run_dir.data())
         {
-            view["status"] = JobState::Cancelled.as_str().into();
-            view["finished"] = view["created"].clone();
-            view[INTERRUPTED] = self.unfinished().into();
+            (view.status, view.finished) = (JobState::Cancelled, Some(view.created));
+            interrupted = run_dir.unfinished();
         }
-        view
+        Some(Self {
+            view,
+            best: saved["best"].clone(),
+            interrupted,
+            run_dir: run_dir.clone(),
+        })
     }
 }

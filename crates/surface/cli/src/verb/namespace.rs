@@ -1,7 +1,9 @@
 //! `namespace`: manage namespaces, their quotas and retention policies.
 
 use clap::{Args, Subcommand};
-use prism_api::{ApiRequest, NamespaceView, Op, Quota, RetentionChange, RetentionView, routes};
+use prism_api::{
+    ApiRequest, NamespaceView, Op, Quota, QuotaView, RetentionChange, RetentionView, routes,
+};
 use prism_types::{Bytes, FailureCause, MilliCpu, Name};
 use serde_json::Value;
 
@@ -182,7 +184,7 @@ impl QuotaArgs {
     }
 
     /// Returns `old` with the given flags applied.
-    fn apply_to(&self, old: Quota) -> Quota {
+    fn apply_to(&self, old: &QuotaView) -> Quota {
         Quota {
             cpu: self.cpu.map_or(old.cpu, |limit| limit.0),
             memory: self.memory.map_or(old.memory, |limit| limit.0),
@@ -193,7 +195,7 @@ impl QuotaArgs {
     }
 }
 
-const UNLIMITED: Quota = Quota {
+const UNLIMITED: QuotaView = QuotaView {
     cpu: None,
     memory: None,
     disk: None,
@@ -217,7 +219,7 @@ impl NamespaceCommand {
 pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         NamespaceCommand::Create { name, quota, keep } => {
-            let request = quota.request(&name, true).json(&quota.apply_to(UNLIMITED));
+            let request = quota.request(&name, true).json(&quota.apply_to(&UNLIMITED));
             let response = server.request(request).await?;
             keep.set(response, server, out).await?;
         }
@@ -251,9 +253,7 @@ async fn update_quota(server: &Server, name: &Name, quota: &QuotaArgs) -> Result
         ("instances", quota.instances.is_some()),
         ("sandboxes", quota.sandboxes.is_some()),
     ];
-    let current = server
-        .request(routes::NamespaceGet.at(name.as_str()))
-        .await?;
+    let current = server.call(routes::NamespaceGet.at(name.as_str())).await?;
     let request = quota.request(name, false).query("merge", true);
     // Clear each given field. The body then sets it again, unless it is `none`.
     let request = given
@@ -263,12 +263,12 @@ async fn update_quota(server: &Server, name: &Name, quota: &QuotaArgs) -> Result
             request.query("unlimited", field)
         });
     match server
-        .request(request.json(&quota.apply_to(UNLIMITED)))
+        .request(request.json(&quota.apply_to(&UNLIMITED)))
         .await
     {
         // Older servers only accept a complete quota.
         Err(e) if e.has_cause(FailureCause::UnknownParameter) => {
-            let merged = quota.apply_to(typed(&current["quota"])?);
+            let merged = quota.apply_to(&current.quota);
             server
                 .request(quota.request(name, false).json(&merged))
                 .await

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::{JobView, SelectedJobView, routes};
+use prism_api::{JobKind, JobView, SelectedJobView, routes};
 use prism_local::directory::RunDir;
-use prism_local::group::{Group, INTERRUPTED};
+use prism_local::group::{Group, LocalJob};
 use prism_local::{failed_dependency, limits};
 use prism_spec::{AfterCondition, BeamRow, JobSpec, Submission, after_target, required_target};
 use prism_types::{JobId, JobState, Reason, TimeMs};
@@ -28,12 +28,12 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    fn with(self, job: &Value) -> Self {
+    fn with(self, job: &JobView) -> Self {
         // Ignore a sweep's finish time: a continued sweep matters only if its best result changed.
-        let last_finished = job["finished"].as_u64().filter(|_| job["kind"] != "sweep");
+        let last_finished = job.finished.filter(|_| job.kind != JobKind::Sweep);
         Self {
-            newest: self.newest.max(job_id(job)),
-            last_finished: self.last_finished.max(last_finished.map(TimeMs)),
+            newest: self.newest.max(Some(job.id)),
+            last_finished: self.last_finished.max(last_finished),
         }
     }
 
@@ -52,7 +52,7 @@ pub(super) fn resolve_run(file: &mut Submission, new: bool) -> Result<Upstream, 
     if !new
         && after.iter().any(is_own_name)
         && RunDir::of_job(name.as_str())
-            .and_then(|run_dir| run_dir.view())
+            .and_then(|run_dir| typed::<JobView>(&run_dir.view()?).ok())
             .is_some_and(|last| is_incomplete_run_of(&last, file))
     {
         after.retain(|text| !is_own_name(text));
@@ -68,10 +68,10 @@ pub(super) fn resolve_run(file: &mut Submission, new: bool) -> Result<Upstream, 
 }
 
 /// Whether `run` came from this file, possibly with different limits, and did not complete.
-fn is_incomplete_run_of(run: &Value, file: &Submission) -> bool {
-    let is_same = run["labels"][RUN_LABEL] == super::digest(file)
-        || limits::work_digest(file).is_some_and(|work| run["labels"][WORK_LABEL] == work);
-    is_same && run["status"] != JobState::Completed.as_str()
+fn is_incomplete_run_of(run: &JobView, file: &Submission) -> bool {
+    let is_same = run.labels.get(RUN_LABEL) == Some(&super::digest(file))
+        || limits::work_digest(file).is_some_and(|work| run.labels.get(WORK_LABEL) == Some(&work));
+    is_same && run.status != JobState::Completed
 }
 
 /// Resolves `after` against earlier local runs and substitutes their best results into the spec.
@@ -82,19 +82,17 @@ pub fn resolve_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
     let (best_refs, mut values) = (spec.best_refs(), BTreeMap::new());
     let has_after = !spec.after.is_empty();
     let (dependencies, groups) = take_local_dependencies(spec)?;
-    for (view, run_dir) in &dependencies {
-        let (best, sweep) = (
-            best_row(&view["best"]),
-            run_dir.sweep().map(|(_, sweep)| sweep),
-        );
+    for job in &dependencies {
+        let best = best_row(&job.best);
+        let sweep = job.run_dir.sweep().map(|(_, sweep)| sweep);
         let checkpoint = || {
             sweep
                 .as_ref()?
-                .checkpoint(view["id"].as_str()?.parse().ok()?, best.as_ref()?.index)
+                .checkpoint(job.view.id, best.as_ref()?.index)
         };
         for best_ref in best_refs
             .iter()
-            .filter(|best_ref| view["name"] == best_ref.sweep)
+            .filter(|best_ref| job.view.name == best_ref.sweep)
         {
             let hint = |why| {
                 sweep
@@ -121,12 +119,8 @@ pub fn resolve_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
         spec.fill_best(&values);
     }
     groups.into_iter().try_for_each(Group::record_started)?;
-    let views = dependencies.iter().map(|(view, _)| view);
+    let views = dependencies.iter().map(|job| &job.view);
     Ok(views.fold(Upstream::default(), Upstream::with))
-}
-
-fn job_id(view: &Value) -> Option<JobId> {
-    view["id"].as_str()?.parse().ok()
 }
 
 /// Computes the [`Upstream`] of the server jobs that `after` selects by name or group.
@@ -141,14 +135,11 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
             let request = routes::JobList
                 .query(field, name)
                 .query("namespace", &spec.namespace);
-            let list =
-                crate::listing::fetch_json(server, &request.untyped(), RECENT_JOBS_MAX).await?;
-            let jobs = list["items"].as_array().into_iter().flatten();
-            let others = jobs.filter(|job| job["name"] != spec.name.as_str());
-            let is_later_step = |job: &Value| {
-                let entries = job["after"].as_array().into_iter().flatten();
-                entries
-                    .filter_map(Value::as_str)
+            let jobs = crate::listing::fetch_all(server, request, RECENT_JOBS_MAX).await?;
+            let others = jobs.iter().filter(|job| job.name != spec.name.as_str());
+            let is_later_step = |job: &JobView| {
+                job.after
+                    .iter()
                     .any(|entry| required_target(entry) == Some(spec.name.as_str()))
             };
             let others = others.filter(|job| field == "name" || !is_later_step(job));
@@ -160,9 +151,6 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
     Ok(upstream)
 }
 
-/// A local job's JSON view and run directory.
-type LocalJob = (Value, RunDir);
-
 /// Removes the local jobs and groups from `after` and returns them, with each group's oldest job
 /// first. The node rejects the remaining entries.
 fn take_local_dependencies(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure> {
@@ -170,18 +158,13 @@ fn take_local_dependencies(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Gro
     let (mut unfinished, mut failed) = (None, None);
     for text in std::mem::take(&mut spec.after) {
         let (condition, name) = AfterCondition::split(&text);
-        let job = RunDir::of_job(name).and_then(|run_dir| {
-            Some((
-                run_dir.interrupted_as_cancelled(run_dir.view_of(name)?),
-                run_dir,
-            ))
-        });
+        let job = RunDir::of_job(name).and_then(|run_dir| LocalJob::load(&run_dir, name));
         // A name shared by a job and a group selects both.
         let group = Group::load(spec, name);
         let is_selected =
-            |(view, _): &LocalJob| spec.waits_for_job_named(name, view["group"].as_str());
+            |job: &LocalJob| spec.waits_for_job_named(name, job.view.group.as_deref());
         let mut jobs = Vec::from_iter(job.filter(is_selected));
-        if let Some(selected) = jobs.first().and_then(|(view, _)| selection(name, view)) {
+        if let Some(selected) = jobs.first().and_then(|job| selection(name, job.view.id)) {
             crate::verb::job::after::warn(&selected, None);
         }
         if let Some(group) = group {
@@ -191,11 +174,11 @@ fn take_local_dependencies(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Gro
             spec.after.push(text);
             continue;
         }
-        for (view, _) in &jobs {
-            if view["finished"].is_null() {
-                unfinished.get_or_insert_with(|| dependency_error(name, view));
-            } else if !condition.accepts(typed(&view["status"])?) {
-                failed.get_or_insert_with(|| dependency_error(name, view));
+        for job in &jobs {
+            if job.view.finished.is_none() {
+                unfinished.get_or_insert_with(|| dependency_error(name, job));
+            } else if !condition.accepts(job.view.status) {
+                failed.get_or_insert_with(|| dependency_error(name, job));
             }
         }
         dependencies.extend(jobs);
@@ -208,35 +191,36 @@ fn take_local_dependencies(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Gro
 }
 
 /// Describes the local run that a name selected.
-fn selection(name: &str, view: &Value) -> Option<SelectedJobView> {
+fn selection(name: &str, id: JobId) -> Option<SelectedJobView> {
     let others = RunDir::all_of_job(name)
         .into_iter()
-        .filter_map(|run_dir| Some(run_dir.interrupted_as_cancelled(run_dir.view_of(name)?)))
-        .filter(|other| other["id"] != view["id"] && other["finished"].is_null());
+        .filter_map(|run_dir| LocalJob::load(&run_dir, name))
+        .filter(|other| other.view.id != id && other.view.finished.is_none());
     Some(SelectedJobView {
         name: name.to_owned(),
-        id: job_id(view)?,
+        id,
         owner: None,
         other_active: others.count().try_into().ok()?,
     })
 }
 
-fn dependency_error(target: &str, view: &Value) -> Failure {
-    let [id, name, state] = ["id", "name", "status"].map(|f| view[f].as_str().unwrap_or_default());
+fn dependency_error(target: &str, dependency: &LocalJob) -> Failure {
+    let view = &dependency.view;
+    let (id, name) = (view.id.to_string(), view.name.as_str());
     let job = match target == name || target == id {
         true => target.to_owned(),
         false => format!("{name} ({id}) in group {target}"),
     };
-    let state = match view[INTERRUPTED].as_str() {
+    let state = match &dependency.interrupted {
         Some(run_args) => format!("was interrupted (prismctl run {run_args})"),
-        None if view["reason"] == Reason::DependencyFailed.as_str() => {
+        None if view.reason == Some(Reason::DependencyFailed) => {
             "was itself blocked by a failed dependency".to_owned()
         }
-        None => format!("is {state}"),
+        None => format!("is {}", view.status.as_str()),
     };
-    let next = match view["finished"].is_null() {
+    let next = match view.finished.is_none() {
         true => format!("wait for it first: prismctl job wait {id}"),
-        false if view["status"] == JobState::PartiallyCompleted.as_str() => format!(
+        false if view.status == JobState::PartiallyCompleted => format!(
             "run {name} to completion first, or use `after: [some:{target}]` to accept partial results"
         ),
         false => format!(

@@ -18,6 +18,8 @@ pub use crate::api_jobs::sweeps::ranking::Ranking;
 pub use crate::areas::handler_count;
 pub use crate::handler::accept::{EVENTS, JSON, best};
 pub use crate::handler::api_error::{ApiError, ApiResult};
+pub use crate::handler::direct::events::{handover, splice_events};
+pub use crate::handler::log_encoder::LogEncoder;
 pub use crate::listener::client::Client;
 pub use crate::listener::tls::TLS_REQUIRED_RESPONSE;
 pub use crate::middleware::request_digest::of_json;

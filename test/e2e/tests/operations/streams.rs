@@ -21,3 +21,17 @@ soon advanced; test $(($(written) - before)) -lt 5000000
 on s1 token revoke "$(cut -d_ -f2 <<< "$token")"; wait $reader"#,
     );
 }
+
+#[test]
+fn a_follower_encodes_log_events_from_the_workers_stream() {
+    run_with_curl(
+        r#"first; servers s1 s2; worker s1 w1; for m in s1 s2; do soon on s1 node cordon $m; done
+token=$(on s1 token create app --role submitter); ask s2 sandboxes -f -d '{"name": "box"}'
+on s2 sandbox exec box -- seq 1000000 > data
+written() { sed -n 's/^wchar: //p' /proc/${pid[s1]}/io; }; before=$(written)
+ask s2 'sandboxes/box/logs?follow=true' -f -H 'accept: text/event-stream' > events
+test $(($(written) - before)) -lt 4000000
+sed -n 's/^data: .*"text":"\([^"]*\)".*/\1/p' events | while read -r text; do printf %b "$text"; done | cmp - data
+grep "^id: .*\.$(wc -c < data)\.end$" events"#,
+    );
+}

@@ -17,11 +17,12 @@ use crate::app::App;
 use crate::handler::accept::{BYTES, EVENTS};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::direct::X_STREAM;
-use crate::handler::output_event;
+use crate::handler::direct::events::handover;
+use crate::handler::direct::{DirectProgress, StreamDelivery, X_STREAM};
+use crate::handler::log_encoder::LogEncoder;
 use crate::handler::response::{self, X_ATTEMPT, X_OFFSET};
 use crate::handler::sse;
-use crate::handler::stream::{self, Sink};
+use crate::handler::stream::Sink;
 
 /// How long to delay the response headers so that an error can still be returned. A task may stay queued for days.
 const HEADER_DELAY: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> 
     }
 }
 
-pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
+pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     if request.query.number("attempt") == Some(0) {
         return Err(ApiError::invalid(
             "query parameter attempt is 0; attempts are numbered from 1",
@@ -52,7 +53,6 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
                     .headers
                     .contains_key(crate::middleware::heartbeat::X_HEAD_EARLY) =>
         {
-            request.headers.remove(X_STREAM);
             raw_with_early_headers(app.clone(), request).await
         }
         (BYTES, None) => raw(app, &request).await,
@@ -66,8 +66,7 @@ async fn serve_events(
     mut request: ApiRequest,
     last: Option<String>,
 ) -> ApiResult<Response<Body>> {
-    // Events are encoded here, so the bytes cannot bypass this server.
-    request.headers.remove(X_STREAM);
+    let delivery = StreamDelivery::for_events(app, &mut request).await;
     let all_attempts = request.query.text("attempt").is_none();
     let before = last.as_ref().map(|last| resume(&mut request, last));
     let before = before.transpose()?;
@@ -106,7 +105,7 @@ async fn serve_events(
         }
         first => first.transpose()?,
     };
-    Ok(stream::response(app, EVENTS, |sink| async move {
+    Ok(delivery.respond(app, EVENTS, |_, sink| async move {
         tokio::select! {
             () = sink.closed() => {}
             sent = follower.run(first, (was_finished, before), &sink) => if let Err(error) = sent {
@@ -196,6 +195,8 @@ async fn raw_with_early_headers(
     if let Ok(output) = tokio::time::timeout(app.config.keep_alive, raw(&app, &request)).await {
         return output;
     }
+    // These headers are too early to tell a follower where its stream belongs.
+    request.headers.remove(X_STREAM);
     let [attempt, offset] = ["attempt", "offset"]
         .map(|name| HeaderValue::from(request.query.number(name).unwrap_or(0)));
     let headers = [(X_ATTEMPT, attempt), (X_OFFSET, offset.clone())];
@@ -369,7 +370,7 @@ impl LogFollower {
     async fn copy(&mut self, output: Response<Body>, is_retry: bool, sink: &Sink) -> ApiResult<()> {
         let (head, body) = output.into_parts();
         let header = |name| head.headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
-        let [attempt, mut offset] = [X_ATTEMPT, X_OFFSET].map(|name| header(name).unwrap_or(0));
+        let [attempt, offset] = [X_ATTEMPT, X_OFFSET].map(|name| header(name).unwrap_or(0));
         self.request.query.set("attempt", attempt);
         let id = |offset: u64| format!("{}.{attempt}.{offset}", self.owner);
         if is_retry {
@@ -392,36 +393,49 @@ impl LogFollower {
         } else {
             Stream::Stdout
         };
-        let (mut chunks, mut buffer) = (body.into_data_stream(), Vec::new());
-        loop {
-            let chunk = chunks
-                .next()
-                .await
-                .transpose()
-                .map_err(|error| ApiError::new(Reason::Lost, error.to_string()))?;
-            buffer.extend_from_slice(chunk.as_deref().unwrap_or_default());
-            while let len @ 1.. = next_event_len(&buffer, chunk.is_none()) {
-                let line =
-                    output_event::line(stream, offset, buffer.drain(..len).as_slice(), false);
-                offset += len as u64;
-                send(sink, sse::raw_event(&id(offset), "", &line)).await;
-            }
-            if chunk.is_none() {
-                self.request.query.set("offset", offset);
-                return Ok(());
-            }
-        }
+        let encoder = LogEncoder {
+            id_prefix: format!("{}.{attempt}", self.owner),
+            stream,
+            offset,
+            buffer: Vec::new(),
+        };
+        // A follower's ticket admits only one stream.
+        self.request.headers.remove(X_STREAM);
+        let end = send_output(body, encoder, head.extensions.get(), sink).await?;
+        self.request.query.set("offset", end);
+        Ok(())
     }
 }
 
-/// Returns how many bytes go into the next event, without splitting a UTF-8 character.
-fn next_event_len(bytes: &[u8], at_eof: bool) -> usize {
-    let part = &bytes[..bytes.len().min(output_event::CHUNK_BYTES)];
-    match str::from_utf8(part) {
-        Err(error) if error.error_len().is_none() && (!at_eof || part.len() < bytes.len()) => {
-            error.valid_up_to()
+/// Sends raw output as events, and returns the offset of its end.
+async fn send_output(
+    body: Body,
+    mut encoder: LogEncoder,
+    direct: Option<&DirectProgress>,
+    sink: &Sink,
+) -> ApiResult<u64> {
+    let mut chunks = body.into_data_stream();
+    let mut handover_at = direct.map(|direct| encoder.offset + direct.prefix as u64);
+    loop {
+        if handover_at == Some(encoder.offset + encoder.buffer.len() as u64) {
+            handover_at = None;
+            send(sink, handover(&encoder)).await;
         }
-        _ => part.len(),
+        let chunk = chunks
+            .next()
+            .await
+            .transpose()
+            .map_err(|error| ApiError::new(Reason::Lost, error.to_string()))?;
+        encoder.skip_delivered(direct.map_or(0, DirectProgress::take_delivered));
+        encoder
+            .buffer
+            .extend_from_slice(chunk.as_deref().unwrap_or_default());
+        while let Some(event) = encoder.next_event(chunk.is_none()) {
+            send(sink, event).await;
+        }
+        if chunk.is_none() {
+            return Ok(encoder.offset);
+        }
     }
 }
 

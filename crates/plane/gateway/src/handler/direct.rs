@@ -4,7 +4,10 @@
 //! usual, but leaves the stream out of its response body, and the follower inserts it. The leader's
 //! body stays open meanwhile, so aborting it also ends the stream.
 
+pub(crate) mod events;
+
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::{Body, BodyDataStream};
 use axum::http::header::CONTENT_LENGTH;
@@ -38,6 +41,8 @@ pub(crate) struct Splice {
     pub bulk_lines: bool,
     /// The length of the whole body, if known.
     pub length: Option<u64>,
+    /// Whether the body itself marks the stream's position. See [`events`].
+    pub log_events: bool,
 }
 
 impl Splice {
@@ -78,9 +83,25 @@ fn write_header(headers: &mut HeaderMap, value: &impl Serialize) {
     }
 }
 
+/// A response extension that describes the bytes left out of the leader's body.
+#[derive(Clone)]
+pub(crate) struct DirectProgress {
+    /// See [`Splice::prefix`].
+    pub prefix: usize,
+    delivered: Arc<AtomicU64>,
+}
+
+impl DirectProgress {
+    /// Returns the stream's length once, after the follower has read all of it, and otherwise 0.
+    pub fn take_delivered(&self) -> u64 {
+        self.delivered.swap(0, Ordering::SeqCst)
+    }
+}
+
 /// The leader's side: copies node streams into a response.
 pub(crate) struct StreamDelivery {
     target: Option<DirectTarget>,
+    delivered: Arc<AtomicU64>,
     pub splice: Splice,
 }
 
@@ -99,8 +120,19 @@ impl StreamDelivery {
         }
         Self {
             target,
+            delivered: Arc::default(),
             splice: Splice::default(),
         }
+    }
+
+    /// Prepares a response whose body may contain one [`events::handover`].
+    pub async fn for_events(app: &App, request: &mut ApiRequest) -> Self {
+        let mut delivery = Self::new(app, request).await;
+        delivery.splice.log_events = true;
+        if delivery.target.is_none() {
+            request.headers.remove(X_STREAM);
+        }
+        delivery
     }
 
     /// Builds a response. `write` must send exactly the prefix before its first [`Self::copy`].
@@ -111,9 +143,16 @@ impl StreamDelivery {
         write: impl FnOnce(Self, Sink) -> W,
     ) -> Response<Body> {
         let (splice, is_direct) = (self.splice, self.target.is_some());
+        let progress = DirectProgress {
+            prefix: splice.prefix,
+            delivered: self.delivered.clone(),
+        };
         let mut response = stream::response(app, content_type, |sink| write(self, sink));
         match is_direct {
-            true => write_header(response.headers_mut(), &splice),
+            true => {
+                write_header(response.headers_mut(), &splice);
+                response.extensions_mut().insert(progress);
+            }
             false => splice.set_length(response.headers_mut()),
         }
         response
@@ -160,7 +199,10 @@ impl StreamDelivery {
             };
             match item {
                 None => return Ok(total),
-                Some(StreamItem::Delivered(bytes)) => total += bytes,
+                Some(StreamItem::Delivered(bytes)) => {
+                    self.delivered.store(bytes, Ordering::SeqCst);
+                    total += bytes;
+                }
                 Some(item) => {
                     let data = self.splice.encode(item);
                     total += data.len() as u64;
@@ -188,6 +230,9 @@ pub(crate) fn splice(mut response: Response<Body>, items: Option<NodeStream>) ->
     };
     response.headers_mut().remove(X_STREAM);
     splice.set_length(response.headers_mut());
+    if splice.log_events {
+        return response.map(|body| events::splice_events(body, items));
+    }
     response.map(|body| {
         let body = SplicedBody {
             leader: body.into_data_stream(),

@@ -7,6 +7,7 @@ pub(crate) mod direct;
 pub(crate) mod effect;
 pub(crate) mod list;
 pub(crate) mod locks;
+pub(crate) mod log_encoder;
 pub(crate) mod memory_budget;
 pub(crate) mod output_event;
 pub(crate) mod query;

@@ -3,6 +3,7 @@
 mod accept;
 mod areas;
 mod client;
+mod direct_events;
 mod gossip_keys;
 mod images;
 mod job_progress;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use prism_types::Fence;
+use tokio::sync::oneshot;
 
 use prism_store::{
     Batch, BoxFuture, HistoryLimits, Item, Key, KeyRange, Leadership, Page, Revision, SharedTable,
@@ -23,6 +24,8 @@ struct Faults {
     /// Number of commits still to accept, and the error for later ones.
     commits: Option<(u64, StoreError)>,
     doubts: bool,
+    /// Receives the sender that resumes the next commit.
+    pause: Option<oneshot::Sender<oneshot::Sender<()>>>,
 }
 
 impl FakeStore {
@@ -43,6 +46,14 @@ impl FakeStore {
     /// leadership change.
     pub fn refuse_commits(&self, after: u64, why: StoreError) {
         self.faults.lock().commits = Some((after, why));
+    }
+
+    /// Pauses the next commit before it is durable. The receiver then yields a sender, and dropping
+    /// that sender resumes the commit.
+    pub fn pause_next_commit(&self) -> oneshot::Receiver<oneshot::Sender<()>> {
+        let (sender, paused) = oneshot::channel();
+        self.faults.lock().pause = Some(sender);
+        paused
     }
 
     /// Accepts commits again.
@@ -91,6 +102,12 @@ impl Store for FakeStore {
 
     fn commit(&self, fence: Fence, batch: Batch) -> BoxFuture<'_, Result<Revision, StoreError>> {
         Box::pin(async move {
+            let pause = self.faults.lock().pause.take();
+            if let Some(pause) = pause {
+                let (resume, resumed) = oneshot::channel();
+                drop(pause.send(resume));
+                let _ = resumed.await;
+            }
             self.table.check_running()?;
             if let Some(why) = self.refusal() {
                 return Err(why);

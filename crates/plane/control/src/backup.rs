@@ -41,16 +41,15 @@ impl Control {
         })?;
         let blobs = self.blobs();
         let suspension = blobs.suspend_collection().await;
-        // The state lock excludes commits, so the roots belong to the pinned revision.
-        let (pin, roots, trees) = self
-            .read(|s| {
-                (
-                    self.shared.store.snapshot(),
-                    live_roots(s),
-                    program_backup::program_trees(s),
-                )
-            })
-            .await;
+        // This read excludes commits, so the roots belong to the pinned revision.
+        let read = self.read(|s| {
+            (
+                self.shared.store.snapshot(),
+                live_roots(s),
+                program_backup::program_trees(s),
+            )
+        });
+        let (pin, roots, trees) = crate::ReadMode::BetweenRounds.scope(read).await;
         let pin = pin.map_err(|why| read_failed(&why))?;
         let _suspension = (!roots.is_empty()).then_some(suspension);
         // Confirm that the snapshot is authoritative, because another server may have become leader.

@@ -16,9 +16,10 @@ use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, State, Visib
 use prism_store::{BoxFuture, Store};
 use prism_telemetry::trace::{self, Span, TraceTable};
 use prism_types::{Fence, Id, InstanceId, NodeId, Reason, Rejection, TimeMs, TraceContext};
-use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::Clock;
+use crate::committed::CommittedState;
 use crate::session::WorkerLink;
 use crate::steps::SessionTable;
 use crate::waits::{ChangeWaiter, WaitRegistry};
@@ -38,9 +39,9 @@ impl AsRef<Proposal> for Request {
 
 /// State shared by the leader loop, the sessions and the handles.
 pub(crate) struct ControlShared {
-    pub(crate) state: RwLock<State>,
+    pub(crate) state: CommittedState,
     pub(crate) store: Arc<dyn Store>,
-    /// Whether this leader has stopped. Its in-memory state may then contain uncommitted changes.
+    /// Whether this leader has stopped. Its in-memory state may then be behind the store.
     pub(crate) stopped: AtomicBool,
     /// The fencing token of this leadership term.
     pub(crate) fence: Fence,
@@ -213,8 +214,8 @@ impl Control {
             };
             let confirmed = self.shared.store.confirm(self.shared.fence).await;
             confirmed.map_err(|why| not_leader(&why))?;
-            // After a failed commit, this flag is set before the state is unlocked, so any reader
-            // of that state sees it.
+            // After a failed commit, this flag is set before the round ends, so any reader that
+            // waited for the round sees it.
             if self.shared.stopped.load(Ordering::SeqCst) {
                 return Err(not_leader(&"its leader loop has stopped"));
             }
@@ -228,8 +229,10 @@ impl Control {
     }
 
     /// Reads committed state. Keep the closure short: decisions wait for it.
+    /// The caller's [`crate::ReadMode`] determines whether this waits for the round in progress.
     pub async fn read<R>(&self, f: impl FnOnce(&State) -> R) -> R {
-        f(&*self.shared.state.read().await)
+        let guard = self.shared.state.read(&*self.shared.store).await;
+        f(&guard.state)
     }
 
     /// For waiting until the record of one job, instance, workload or agent changes. A change of a

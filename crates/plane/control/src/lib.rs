@@ -17,6 +17,7 @@ mod borrowed;
 mod certificates;
 mod change_feed;
 mod clock;
+mod committed;
 mod cpu_meter;
 mod data_format;
 mod error;
@@ -55,6 +56,7 @@ pub use certificates::{
     ValidityPeriod,
 };
 pub use clock::Clock;
+pub use committed::ReadMode;
 pub use error::ControlError;
 pub use handle::{Control, LiveNode, LoopStats};
 pub use leader::{

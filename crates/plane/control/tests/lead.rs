@@ -9,7 +9,7 @@ use prism_store_kit::FakeStore;
 use prism_types::{Id, Outcome, Reason, TokenId};
 use tokio_util::sync::CancellationToken;
 
-fn token(n: u128) -> Command {
+pub fn token(n: u128) -> Command {
     Command::Access(AccessCommand::CreateToken {
         id: TokenId::new(1, n),
         name: format!("t{n}"),
@@ -35,7 +35,7 @@ async fn uncommitted_state_is_never_exposed() {
     let rejection = control.propose(token(2), None).await.expect_err("lost");
     assert_eq!(rejection.outcome, Outcome::Unknown, "{rejection}");
     assert!(running.await.expect("no panic").is_err());
-    // The store knows of no other leader, and the state may hold the second token.
+    // The store knows of no other leader, but the commit's outcome is unknown.
     store.take_commits();
     assert!(store.status().leader);
     assert!(control.confirm().await.is_err());

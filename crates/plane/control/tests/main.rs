@@ -7,6 +7,7 @@ mod fake_worker;
 mod instances;
 mod lead;
 mod object_sources;
+mod read_modes;
 mod restore;
 mod services;
 mod unit;

@@ -14,6 +14,7 @@ mod matrix;
 mod outcome;
 mod overview;
 mod pools;
+mod read_modes;
 mod repeated;
 mod sandboxes;
 mod schedules;

@@ -1,5 +1,4 @@
-//! Runs and commits one round. The state stays locked until the commit is durable, so readers
-//! never see changes that could be lost.
+//! Runs and commits one round. Readers get its changes only once they are durable.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -17,16 +16,16 @@ impl Leader {
     pub(super) async fn round(&mut self, batch: &mut Vec<Request>) -> Result<(), ControlError> {
         let shared = &self.control.shared;
         let now = shared.clock.now();
-        let mut state = shared.state.write().await;
+        let round_guard = shared.state.begin_round(&*shared.store).await;
         let mut host = DaemonHost::new(&self.control, self.server_id);
         let round = self
             .runner
-            .run(&mut state, &mut host, batch.as_slice(), now);
+            .run(&mut self.working, &mut host, batch.as_slice(), now);
         let handled = round.answers.len();
         if !round.changes.is_empty() {
-            let committed = self.commit(round.batch(state.data_format())).await;
+            let committed = self.commit(round.batch(self.working.data_format())).await;
             if let Err(why) = &committed {
-                // Set before unlocking the state, which now contains uncommitted changes.
+                // Set before readers resume, because the store may have applied the changes.
                 shared.stopped.store(true, Ordering::SeqCst);
                 if let Some(rejection) = not_applied(why) {
                     for request in batch.drain(..handled) {
@@ -36,12 +35,18 @@ impl Leader {
                 }
             }
             committed?;
+        }
+        let mut state = shared.state.write(&*shared.store).await;
+        state.set_time(now);
+        if !round.changes.is_empty() {
+            state.apply(&round.changes);
             self.control.record_activity(&state, &round.changes);
             self.control.wake_agent_waiters(&state, &round.changes);
             self.control
                 .change_services(|p| p.after_commit(&state, &round.changes, &round.actions));
         }
         drop(state);
+        drop(round_guard);
         host.publish();
         self.control.announce(round, batch.drain(..handled)).await;
         Ok(())

@@ -48,7 +48,10 @@ impl RoundHost for DaemonHost<'_> {
     }
 
     fn follow_clock(&mut self) -> Option<i64> {
-        self.control.shared.clock.follow_wall_clock()
+        let step = self.control.shared.clock.follow_wall_clock()?;
+        // The committed deadlines do not match the clock until this round has moved them.
+        self.control.shared.state.block_readers();
+        Some(step)
     }
 
     fn silence(&self, node: NodeId) -> Millis {

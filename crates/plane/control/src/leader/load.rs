@@ -6,8 +6,9 @@ use std::sync::atomic::AtomicBool;
 use prism_state::State;
 use prism_store::{BoxFuture, Item, KeyRange, Store};
 use prism_types::Fence;
-use tokio::sync::{Notify, RwLock, mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
+use crate::committed::CommittedState;
 use crate::handle::{ControlShared, Counters, Request};
 use crate::steps::{RoundConfig, RoundRunner, SessionTable};
 use crate::{Clock, Control, ControlError, Leader};
@@ -28,7 +29,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
         let mut state = load(&*store, State::LOAD_PREFIXES).await?;
         let account = |item: Item| state.account(&item.key, &item.value);
         scan(&*store, State::ACCOUNT_PREFIXES, account).await?;
-        let (control, requests, restores) = new_control(store, state, leadership.fence);
+        let (control, requests, restores) = new_control(store, state.clone(), leadership.fence);
         control.read(|s| control.services().load(s)).await;
         let runner = control
             .read(|s| RoundRunner::new(s, RoundConfig::default(), control.steady()))
@@ -39,6 +40,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
             leadership,
             requests,
             runner,
+            working: Box::new(state),
             id: None,
             server_id: None,
             initialised: false,
@@ -58,7 +60,7 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
     let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
     let (restores, inbox) = mpsc::channel(1);
     let shared = ControlShared {
-        state: RwLock::new(state),
+        state: CommittedState::new(state),
         store,
         stopped: AtomicBool::new(false),
         fence,

@@ -8,7 +8,7 @@ mod notify;
 
 use std::time::Duration;
 
-use prism_state::{ClusterCommand, Command};
+use prism_state::{ClusterCommand, Command, State};
 use prism_store::{BoxFuture, Leadership, StoreError};
 use prism_telemetry::{catalog, global};
 use prism_types::{Id, Millis, NodeId, NodeState};
@@ -34,6 +34,8 @@ pub struct Leader {
     requests: mpsc::Receiver<Request>,
     restores: mpsc::Receiver<crate::restore::RestoreRequest>,
     runner: RoundRunner,
+    /// The copy of the state that rounds change before their commit. No reader sees it.
+    working: Box<State>,
     /// The id for a cluster that has none yet.
     id: Option<Id>,
     /// The server on which this leader runs.

@@ -96,8 +96,8 @@ impl Control {
 
     /// Sends under the state lock, so that no later round's messages can overtake these.
     async fn send_current(&self, node: NodeId, messages: impl FnOnce(&State) -> Vec<ToWorker>) {
-        let state = self.shared.state.read().await;
-        for message in messages(&state) {
+        let guard = self.shared.state.read(&*self.shared.store).await;
+        for message in messages(&guard.state) {
             self.send_to_worker(node, message);
         }
     }

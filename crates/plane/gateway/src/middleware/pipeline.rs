@@ -14,6 +14,7 @@ use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, request}
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prism_api::{Access, Op, PREFIX, Payload, ROUTES, Role, Route};
+use prism_control::ReadMode;
 use prism_frontend::SandboxCredential;
 use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
@@ -250,7 +251,7 @@ async fn serve_or_forward(
     let has_external_store = router.common.config.store.is_some();
     let response = tokio::select! {
         biased;
-        response = serve(&app, route, params, request, origin) => response,
+        response = read_mode(matched_route).scope(serve(&app, route, params, request, origin)) => response,
         // With etcd, a commit fails by itself and reports the cause.
         why = router.wait_quorum_lost(&app.control), if !has_external_store => {
             effect.abandon();
@@ -273,6 +274,15 @@ async fn serve_or_forward(
         };
     }
     response
+}
+
+/// The event routes wait, because an exec is answered while its audit event is being committed.
+fn read_mode(route: &Route) -> ReadMode {
+    if route.is_mutating() || matches!(route.op, Op::EventList | Op::EventVerify) {
+        ReadMode::BetweenRounds
+    } else {
+        ReadMode::Concurrent
+    }
 }
 
 /// Checks the caller of a stale read before the whole state is decoded for it.

@@ -130,7 +130,8 @@ async fn read_position(
         };
         Ok((position, job.spec().clone(), jobs::view(s, job, false)))
     };
-    app.control.read(read_position).await
+    let read = app.control.read(read_position);
+    prism_control::ReadMode::BetweenRounds.scope(read).await
 }
 
 struct Reader {

@@ -20,6 +20,7 @@ mod preview;
 mod queue;
 mod quota;
 mod recalls;
+mod sampled;
 mod sandboxes;
 mod score;
 mod share;
@@ -38,6 +39,8 @@ pub use explain::{Explanation, NodeFit, NodeVerdict, exceeding, explain_job, lac
 pub use explain_instance::explain_instance;
 pub use pressure::Utilization;
 pub use preview::{InstancePreview, preview_instances};
+#[doc(hidden)]
+pub use sampled::plan_on_sample;
 pub use score::Score;
 
 /// Whether any job or instance is waiting to be scheduled. If not, planning can be skipped.
@@ -58,9 +61,10 @@ pub fn is_truncated(state: &State, plan: &Plan, config: &Config) -> bool {
 
 /// Plans placements: sandboxes first, then workloads, agents and tasks by priority and fair share. Nodes without a view are not used.
 ///
-/// A round with queued jobs reads every node once. A round with only instances reads a sample, unless nothing in it fits.
+/// A round with only new jobs or only instances reads a sample, if the work fits there. Other rounds read every node.
 pub fn plan(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config) -> Plan {
-    round(state, views, config, |outcome| outcome.plan)
+    plan_on_sample(state, views, config)
+        .unwrap_or_else(|| round(state, views, config, |outcome| outcome.plan))
 }
 
 /// A plan and the decisions behind it, which `explain` reports.
@@ -79,11 +83,21 @@ fn round<T>(
     read: impl FnOnce(RoundOutcome<'_, '_>) -> T,
 ) -> T {
     let mut pool = pool::Pool::new(state, views, config);
-    let quotas = quota::Quotas::new(state);
-    let mut plan = Plan::default();
     if state.queue().next().is_some() {
         pool.load_all();
     }
+    round_on(pool, config, read)
+}
+
+fn round_on<T>(
+    pool: pool::Pool<'_>,
+    config: &Config,
+    read: impl FnOnce(RoundOutcome<'_, '_>) -> T,
+) -> T {
+    let state = pool.state;
+    let quotas = quota::Quotas::new(state);
+    // Moving the pool shortens its lifetime parameter to the borrow of `quotas`.
+    let (mut pool, mut plan) = (pool, Plan::default());
     // This sets the priority offsets, which also rank workloads.
     let queues = queue::ShapeQueues::new(state, &mut pool);
     sandboxes::plan(&mut pool, &quotas, config, &mut plan);

@@ -260,7 +260,7 @@ pub(crate) fn required_node(affinity: Option<NodeAffinity>) -> Option<NodeId> {
 }
 
 /// Every connected node once. The first sample is scattered, because nodes that joined together tend to be alike.
-fn visit_order<'a>(
+pub(crate) fn visit_order<'a>(
     pool: &Pool<'a>,
     sample: usize,
     seed: Id,

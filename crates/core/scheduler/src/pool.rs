@@ -409,6 +409,22 @@ impl<'a> Pool<'a> {
         }
     }
 
+    /// Fills an empty pool with these nodes. Skips borrowed ones, which are used only when all others are full.
+    pub fn load_sample(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        debug_assert!(self.slots.is_empty());
+        for id in nodes {
+            if self
+                .state
+                .node(id)
+                .is_some_and(|node| node.record().pool.is_none())
+                && let Some(slot) = self.load(id)
+            {
+                self.by_cpu.push((self.slots[slot].free.cpu.0, slot));
+            }
+        }
+        self.by_cpu.sort_unstable();
+    }
+
     /// Loads a node and returns its index in `slots`, or `None` if it accepts no work.
     pub fn load(&mut self, id: NodeId) -> Option<usize> {
         if let Some(slot) = self.loaded(id) {

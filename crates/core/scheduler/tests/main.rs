@@ -16,6 +16,7 @@ mod plan;
 mod preemption;
 mod preview;
 mod promises;
+mod sampled;
 mod sharing;
 mod storage_pools;
 mod verification;

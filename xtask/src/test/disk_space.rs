@@ -21,7 +21,7 @@ pub fn check() -> Result<()> {
     let required = required_bytes(block * total);
     ensure!(
         block * free >= required,
-        "{} has {} GiB free, but the end-to-end tests need {} GiB; free some space or set TMPDIR",
+        "{} has {} GiB free, but the end-to-end tests need {} GiB",
         dir.display(),
         block * free / GIB,
         required.div_ceil(GIB)

@@ -55,10 +55,11 @@ impl Reader {
 
     /// Returns the rest of the file from offset `at`, or `None` if it contains only zeros, like preallocated space.
     pub(super) fn rest(&mut self, at: u64) -> io::Result<Option<Vec<u8>>> {
+        const ZEROS: &[u8] = &[0; 4096];
         let mut next = at;
         while next < self.size {
             let bytes = self.at(next, 1)?;
-            if bytes.iter().any(|b| *b != 0) {
+            if bytes.chunks(ZEROS.len()).any(|c| *c != ZEROS[..c.len()]) {
                 return self.read(at, self.size - at).map(Some);
             }
             next += bytes.len() as u64;

@@ -28,12 +28,8 @@ pub(crate) struct HistoryArgs {
     pub(crate) history_password_file: Option<PathBuf>,
 }
 
-/// Hides the URL, which may contain a password.
-impl std::fmt::Debug for HistoryArgs {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("HistoryArgs").finish_non_exhaustive()
-    }
-}
+// Hides the URL, which may contain a password.
+prism_types::opaque_debug!(HistoryArgs);
 
 pub(crate) fn read(
     flags: HistoryArgs,

@@ -11,11 +11,7 @@ pub struct E2bKey {
     pub namespace: Option<Name>,
 }
 
-impl std::fmt::Debug for E2bKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("E2bKey")
-    }
-}
+prism_types::opaque_debug!(E2bKey);
 
 impl E2bKey {
     /// Returns `e2b_` followed by `TOKEN[@NAMESPACE]` in hexadecimal.

@@ -88,11 +88,7 @@ pub struct ReplicatedBlobs {
     pub(crate) ledger: Arc<BlobLedger>,
 }
 
-impl std::fmt::Debug for ReplicatedBlobs {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ReplicatedBlobs")
-    }
-}
+prism_types::opaque_debug!(ReplicatedBlobs);
 
 impl ReplicatedBlobs {
     /// Creates a handle. All handles of one leadership must share the ledger.

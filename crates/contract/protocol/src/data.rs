@@ -15,11 +15,7 @@ use crate::SnapshotPart;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedactedBytes(pub Blob);
 
-impl std::fmt::Debug for RedactedBytes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("RedactedBytes")
-    }
-}
+prism_types::opaque_debug!(RedactedBytes);
 
 /// A read of a content scope, which one node may request from another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

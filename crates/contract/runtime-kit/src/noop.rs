@@ -59,11 +59,7 @@ fn success_events(id: RunId, at: TimeMs) -> [RunEvent; 2] {
     [started, RunEvent::Exited { id, report }]
 }
 
-impl std::fmt::Debug for Noop {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Noop")
-    }
-}
+prism_types::opaque_debug!(Noop);
 
 impl Runtime for Noop {
     fn capabilities(&self) -> Vec<Capability> {

@@ -44,13 +44,7 @@ impl Script {
     }
 }
 
-impl std::fmt::Debug for Script {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Script")
-            .field("launched", &self.launched)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(Script, launched);
 
 struct ScriptedRuntime(Arc<Script>);
 

@@ -33,11 +33,4 @@ pub fn member_address() -> Option<Ipv4Addr> {
     }
 }
 
-impl std::fmt::Debug for ServiceLink {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ServiceLink")
-            .field("socket", &self.socket)
-            .field("address", &self.address)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(ServiceLink, socket, address);

@@ -1,7 +1,6 @@
 //! The entries of the service table.
 
 use core::net::Ipv4Addr;
-use std::fmt;
 
 use prism_spec::{RouteSpec, ServicePort, ServiceSpec};
 use prism_types::{
@@ -178,10 +177,4 @@ pub struct RouteCertificate {
     pub key_pem: String,
 }
 
-impl fmt::Debug for RouteCertificate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RouteCertificate")
-            .field("host", &self.host)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(RouteCertificate, host);

@@ -1,7 +1,6 @@
 //! The inputs of a translation besides the Compose project.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use prism_spec::StackEngine;
 use prism_types::{Name, NodeId};
@@ -65,8 +64,4 @@ pub struct SourceTree {
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretBytes(pub Vec<u8>);
 
-impl fmt::Debug for SecretBytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SecretBytes(..)")
-    }
-}
+prism_types::opaque_debug!(SecretBytes);

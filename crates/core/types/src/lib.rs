@@ -33,6 +33,7 @@ pub mod named;
 mod net;
 mod notes;
 pub mod offer;
+mod opaque_debug;
 mod output_digests;
 mod quantity;
 mod reason;

@@ -51,11 +51,7 @@ pub struct EventRouter {
     runtime: OnceLock<Weak<dyn Runtime>>,
 }
 
-impl std::fmt::Debug for EventRouter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EventRouter").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(EventRouter);
 
 impl EventRouter {
     /// Returns a router and the sink to open the runtime with. `tasks` receives all other events

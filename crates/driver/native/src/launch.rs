@@ -98,11 +98,7 @@ pub struct LaunchBuilder<'a> {
     pub files: &'a dyn HostFiles,
 }
 
-impl std::fmt::Debug for LaunchBuilder<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LaunchBuilder").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(LaunchBuilder<'_>);
 
 impl LaunchBuilder<'_> {
     /// Returns the launch request and its image as `name@digest`. The disk holds changes on top of

@@ -17,11 +17,7 @@ type Transport = dyn Fn(BlobRequest) -> Result<BlobAnswer, BlobError> + Send + S
 #[derive(Clone)]
 pub struct BlobClient(Arc<Transport>);
 
-impl std::fmt::Debug for BlobClient {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("BlobClient")
-    }
-}
+prism_types::opaque_debug!(BlobClient);
 
 impl BlobClient {
     /// Creates a client that sends its requests through `transport`.

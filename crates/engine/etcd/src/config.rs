@@ -1,6 +1,5 @@
 //! Configuration of the etcd store.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -72,10 +71,4 @@ pub struct Login {
     pub password: String,
 }
 
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Login")
-            .field("user", &self.user)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(Login, user);

@@ -15,11 +15,7 @@ use crate::NoProxy;
 #[derive(Clone, Copy)]
 pub struct ProxyVariables<'a>(pub &'a dyn Fn(&str) -> Option<String>);
 
-impl fmt::Debug for ProxyVariables<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ProxyVariables")
-    }
-}
+prism_types::opaque_debug!(ProxyVariables<'_>);
 
 fn process_variable(name: &str) -> Option<String> {
     std::env::var(name).ok()

@@ -1,6 +1,5 @@
 //! Adds TLS to ureq's connections. Its built-in connector cannot take a certificate verifier.
 
-use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -79,11 +78,7 @@ struct TlsTransport {
     buffers: LazyBuffers,
 }
 
-impl fmt::Debug for TlsTransport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TlsTransport")
-    }
-}
+prism_types::opaque_debug!(TlsTransport);
 
 impl Transport for TlsTransport {
     fn buffers(&mut self) -> &mut dyn Buffers {

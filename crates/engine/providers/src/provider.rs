@@ -1,7 +1,6 @@
 //! The interface that all providers implement.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Instant;
 
 use prism_spec::{PoolSpec, ProviderSpec};
@@ -35,13 +34,7 @@ pub struct MachineRequest {
     pub servers: Vec<String>,
 }
 
-impl fmt::Debug for MachineRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MachineRequest")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(MachineRequest, name);
 
 /// The state of a machine that still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

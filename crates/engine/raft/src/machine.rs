@@ -24,11 +24,7 @@ pub struct StateMachine {
     pub(crate) membership: Membership,
 }
 
-impl std::fmt::Debug for StateMachine {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StateMachine").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(StateMachine);
 
 impl StateMachine {
     pub(crate) fn run(&self, command: &Command) -> ApplyResponse {

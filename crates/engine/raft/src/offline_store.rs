@@ -35,14 +35,7 @@ pub struct OfflineStore {
     path: std::path::PathBuf,
 }
 
-impl std::fmt::Debug for OfflineStore {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("OfflineStore")
-            .field("server", &self.server)
-            .field("last", &self.last)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(OfflineStore, server, last);
 
 /// Opens this server's stopped store for inspection. The only change to its data is that a torn
 /// write at the end of the log is truncated. Must be called on a Tokio runtime.

@@ -314,11 +314,7 @@ pub struct Builder {
     pin: Arc<SnapshotPin>,
 }
 
-impl std::fmt::Debug for Builder {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Builder").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(Builder);
 
 impl Builder {
     pub(crate) fn new(

@@ -119,11 +119,7 @@ pub struct OpenedStorage {
     pub machine: StateMachine,
 }
 
-impl std::fmt::Debug for OpenedStorage {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("OpenedStorage").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(OpenedStorage);
 
 impl OpenedStorage {
     #[doc(hidden)]

@@ -40,13 +40,7 @@ pub struct Config {
     pub shutdown_only: bool,
 }
 
-impl std::fmt::Debug for Config {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Config")
-            .field("dir", &self.dir)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(Config, dir);
 
 impl Config {
     /// The default configuration, in which an idle supervisor exits after 30 seconds.

@@ -30,11 +30,7 @@ pub struct TunnelCredentials {
     pub denied: Vec<String>,
 }
 
-impl fmt::Debug for TunnelCredentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TunnelCredentials").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(TunnelCredentials);
 
 /// Session resumption is disabled so that every connection is verified.
 pub(crate) struct TlsSetup {

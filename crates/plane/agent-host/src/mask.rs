@@ -13,11 +13,7 @@ use prism_api::agent::{Action, AgentCall, FinishBody, Json};
 #[derive(Default)]
 pub struct SecretMask(Vec<Finder<'static>>, OnceLock<SecretFragments>);
 
-impl std::fmt::Debug for SecretMask {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SecretMask").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(SecretMask);
 
 impl SecretMask {
     /// A mask for these byte strings.

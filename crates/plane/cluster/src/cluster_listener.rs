@@ -47,13 +47,7 @@ pub struct ListenerDeps {
     pub on_etcd: bool,
 }
 
-impl std::fmt::Debug for ListenerDeps {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ListenerDeps")
-            .field("address", &self.address)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(ListenerDeps, address);
 
 /// A server's endpoint for connections from other nodes.
 pub struct ClusterListener {
@@ -78,13 +72,7 @@ pub struct ClusterListener {
     pub(crate) bootstrap_tls: Mutex<Option<Arc<ServerConfig>>>,
 }
 
-impl std::fmt::Debug for ClusterListener {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ClusterListener")
-            .field("cluster", &self.cluster)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(ClusterListener, cluster);
 
 /// The current time, in Unix seconds.
 pub fn unix_now() -> i64 {

@@ -50,13 +50,7 @@ pub(crate) struct ServerGrant {
     pub(crate) root_key: String,
 }
 
-impl std::fmt::Debug for ServerGrant {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ServerGrant")
-            .field("number", &self.number)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(ServerGrant, number);
 
 /// A member's query for the current leader. Servers also use it to report their own address.
 #[derive(Debug, Serialize, Deserialize)]
@@ -129,13 +123,7 @@ pub struct VaultJoinGrant {
     pub(crate) secret: [u8; 32],
 }
 
-impl std::fmt::Debug for VaultJoinGrant {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("VaultJoinGrant")
-            .field("number", &self.number)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(VaultJoinGrant, number);
 
 /// The response to a join or renewal request.
 #[derive(Debug, Serialize, Deserialize)]

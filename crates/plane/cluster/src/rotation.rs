@@ -37,11 +37,7 @@ pub(crate) struct RootKeyResponse {
     pub(crate) key: String,
 }
 
-impl std::fmt::Debug for RootKeyResponse {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("RootKeyResponse(..)")
-    }
-}
+prism_types::opaque_debug!(RootKeyResponse);
 
 /// This server's in-memory view of the CA rotation.
 #[derive(Debug, Default)]

@@ -33,13 +33,7 @@ pub struct VaultMembership {
     pub secret: [u8; 32],
 }
 
-impl std::fmt::Debug for VaultMembership {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("VaultMembership")
-            .field("number", &self.number)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(VaultMembership, number);
 
 /// The backends that a joining node expects the cluster to use.
 #[derive(Clone, Copy, Debug)]

@@ -59,11 +59,7 @@ pub(crate) struct GossipService {
     retained: Mutex<BTreeMap<NodeId, String>>,
 }
 
-impl std::fmt::Debug for GossipService {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GossipService").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(GossipService);
 
 fn invalid(why: impl ToString) -> Rejection {
     Rejection::new(Reason::Invalid, why.to_string())

@@ -34,11 +34,7 @@ impl DiskGauge {
     }
 }
 
-impl std::fmt::Debug for DiskGauge {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("DiskGauge")
-    }
-}
+prism_types::opaque_debug!(DiskGauge);
 
 /// The health of an external store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,11 +69,7 @@ impl StoreGauge {
     }
 }
 
-impl std::fmt::Debug for StoreGauge {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("StoreGauge")
-    }
-}
+prism_types::opaque_debug!(StoreGauge);
 
 /// A server's status, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,11 +103,7 @@ impl Peers {
     }
 }
 
-impl std::fmt::Debug for Peers {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Peers")
-    }
-}
+prism_types::opaque_debug!(Peers);
 
 /// Settings of the gateway.
 #[derive(Clone, Debug)]

@@ -29,13 +29,7 @@ pub struct Announcement {
     name: String,
 }
 
-impl std::fmt::Debug for Announcement {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Announcement")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(Announcement, name);
 
 impl Drop for Announcement {
     fn drop(&mut self) {

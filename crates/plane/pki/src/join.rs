@@ -105,11 +105,7 @@ impl JoinSecret {
     }
 }
 
-impl fmt::Debug for JoinSecret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JoinSecret(..)")
-    }
-}
+prism_types::opaque_debug!(JoinSecret);
 
 /// A parsed join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

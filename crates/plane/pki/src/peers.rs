@@ -1,6 +1,5 @@
 //! Mutual TLS 1.3 between nodes. Session resumption is disabled so that every connection is verified.
 
-use std::fmt;
 use std::sync::Arc;
 
 use prism_types::NodeId;
@@ -65,13 +64,7 @@ pub(crate) struct PeerVerifier {
     pub(crate) ignore_validity: bool,
 }
 
-impl fmt::Debug for PeerVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerVerifier")
-            .field("roles", &self.roles)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(PeerVerifier, roles);
 
 impl PeerVerifier {
     fn verify(

@@ -1,7 +1,5 @@
 //! The server settings that the pool service uses.
 
-use std::fmt;
-
 use prism_pki::Pin;
 
 /// Settings of the pool service.
@@ -14,11 +12,4 @@ pub struct PoolSettings {
     pub pin: Box<dyn Fn() -> Option<Pin> + Send + Sync>,
 }
 
-impl fmt::Debug for PoolSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PoolSettings")
-            .field("allow_plain", &self.allow_plain)
-            .field("address", &self.address)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(PoolSettings, allow_plain, address);

@@ -7,7 +7,6 @@ mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::fmt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -40,11 +39,7 @@ pub struct EndOptions<'a> {
     pub report: &'a (dyn Fn(&str) + Sync),
 }
 
-impl fmt::Debug for EndOptions<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EndOptions").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(EndOptions<'_>);
 
 /// Stops the workloads in `data`, dependents first, each with its whole grace period. Returns how
 /// many ran outside the supervisor. The caller stops the supervisor and the proxy afterwards. Blocks.

@@ -25,11 +25,7 @@ pub struct EngineState {
 #[derive(Default)]
 pub struct RecordingDriver(Mutex<EngineState>);
 
-impl std::fmt::Debug for RecordingDriver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("RecordingDriver")
-    }
-}
+prism_types::opaque_debug!(RecordingDriver);
 
 pub fn image(digest: u64) -> ResolvedImage {
     ResolvedImage {

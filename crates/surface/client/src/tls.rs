@@ -1,7 +1,6 @@
 //! Opens plain and TLS connections. Over TLS, nothing is sent until the server's identity is
 //! verified.
 
-use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -31,13 +30,7 @@ pub struct TlsOptions {
     pub allows_clear_text: bool,
 }
 
-impl fmt::Debug for TlsOptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsOptions")
-            .field("pin", &self.pin)
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(TlsOptions, pin);
 
 /// Parses a key pin.
 ///
@@ -82,11 +75,7 @@ pub(crate) struct Connector {
     loopback_only: bool,
 }
 
-impl fmt::Debug for Connector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Connector")
-    }
-}
+prism_types::opaque_debug!(Connector);
 
 impl Connector {
     pub(crate) fn new(tls: Option<Arc<(ClientConfig, TlsOptions)>>, loopback_only: bool) -> Self {

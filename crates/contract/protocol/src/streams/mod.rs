@@ -77,11 +77,7 @@ pub enum StreamItem {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StreamTicket(pub [u8; 16]);
 
-impl std::fmt::Debug for StreamTicket {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("StreamTicket")
-    }
-}
+prism_types::opaque_debug!(StreamTicket);
 
 /// A node that is ready to send or receive a stream in place of the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -121,8 +121,4 @@ impl PartialEq for ObjectReader {
 
 impl Eq for ObjectReader {}
 
-impl std::fmt::Debug for ObjectReader {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ObjectReader")
-    }
-}
+prism_types::opaque_debug!(ObjectReader);

@@ -1,7 +1,7 @@
 //! Caches credentials and renews them before they expire.
 
+use std::io;
 use std::time::{Duration, SystemTime};
-use std::{fmt, io};
 
 use parking_lot::Mutex;
 use rusty_s3::Credentials;
@@ -85,11 +85,7 @@ pub(super) struct CredentialCache {
     current: Mutex<Option<(IssuedCredentials, SystemTime)>>,
 }
 
-impl fmt::Debug for CredentialCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CredentialCache").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(CredentialCache);
 
 impl CredentialCache {
     pub(super) fn new(source: CredentialSource) -> Self {

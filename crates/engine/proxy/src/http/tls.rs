@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::error::Error;
-use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
@@ -90,13 +89,7 @@ impl ResolvesServerCert for CertificateResolver {
     }
 }
 
-impl fmt::Debug for CertificateResolver {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_struct("CertificateResolver")
-            .finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(CertificateResolver);
 
 fn parse(chain_pem: &str, key_pem: &str) -> KeyResult {
     // PEM errors quote their input, which may contain the key.

@@ -34,11 +34,7 @@ pub struct Log {
     length: Arc<LengthLimit>,
 }
 
-impl std::fmt::Debug for Log {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Log").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(Log);
 
 impl Log {
     /// Starts the log thread.

@@ -17,12 +17,8 @@ pub struct Collector {
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
-/// Hides the URL, which may contain credentials.
-impl std::fmt::Debug for Collector {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Collector").finish_non_exhaustive()
-    }
-}
+// Hides the URL, which may contain credentials.
+prism_types::opaque_debug!(Collector);
 
 impl Collector {
     /// Parses an HTTP or HTTPS URL, and appends `/v1/traces` unless the path ends with that.

@@ -59,11 +59,7 @@ pub struct BootstrapServer {
     permits: Arc<Semaphore>,
 }
 
-impl std::fmt::Debug for BootstrapServer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BootstrapServer").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(BootstrapServer);
 
 /// Builds the TLS configuration that accepts peers with the bootstrap token.
 pub(crate) fn server_tls_config(token: &BootstrapToken) -> Result<Arc<ServerConfig>, MemberError> {

@@ -49,11 +49,7 @@ pub struct IssuedCertificate {
     pub key_pem: String,
 }
 
-impl std::fmt::Debug for IssuedCertificate {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("IssuedCertificate").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(IssuedCertificate);
 
 /// An HTTP-01 challenge that every node answers until this is dropped.
 #[derive(Debug)]

@@ -83,11 +83,7 @@ pub(crate) struct LeaderRouter {
     stale: tokio::sync::Mutex<Option<(Instant, Arc<App>)>>,
 }
 
-impl std::fmt::Debug for LeaderRouter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LeaderRouter").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(LeaderRouter);
 
 impl LeaderRouter {
     pub(crate) fn new(common: GatewayShared, deps: GatewayDeps, stop: CancellationToken) -> Self {

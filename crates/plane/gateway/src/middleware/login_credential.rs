@@ -22,11 +22,7 @@ const HEADER: &str = "x-prism-login";
 #[derive(Clone)]
 pub(crate) struct LoginSecret(pub(crate) Arc<str>);
 
-impl std::fmt::Debug for LoginSecret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("LoginSecret")
-    }
-}
+prism_types::opaque_debug!(LoginSecret);
 
 impl LoginSecret {
     pub(crate) fn generate(token: TokenId) -> ApiResult<NewToken> {

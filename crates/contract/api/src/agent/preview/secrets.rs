@@ -18,11 +18,7 @@ pub struct SecretFragments {
     ends: Vec<Vec<u8>>,
 }
 
-impl std::fmt::Debug for SecretFragments {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SecretFragments").finish_non_exhaustive()
-    }
-}
+prism_types::opaque_debug!(SecretFragments);
 
 impl SecretFragments {
     /// Indexes the secrets.

@@ -56,11 +56,7 @@ struct PendingLoad {
 #[derive(Default)]
 pub(crate) struct BackgroundLoads(Mutex<BTreeMap<LoadKey, PendingLoad>>);
 
-impl std::fmt::Debug for BackgroundLoads {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("BackgroundLoads")
-    }
-}
+prism_types::opaque_debug!(BackgroundLoads);
 
 impl BackgroundLoads {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LoadKey, PendingLoad>> {

@@ -367,7 +367,8 @@ pub struct Usage {
 }
 
 /// An error from a runtime.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{0}")]
 pub enum RuntimeError {
     /// No such run.
     NotFound(String),
@@ -382,21 +383,6 @@ pub enum RuntimeError {
     /// The image file to load cannot be opened. Nothing was changed.
     ImageUnreadable(String),
 }
-
-impl std::fmt::Display for RuntimeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NotFound(m)
-            | Self::Invalid(m)
-            | Self::Unsupported(m)
-            | Self::Unavailable(m)
-            | Self::Busy(m)
-            | Self::ImageUnreadable(m) => f.write_str(m),
-        }
-    }
-}
-
-impl std::error::Error for RuntimeError {}
 
 /// Receives ordered event batches on the runtime's thread. Must not block for long.
 pub type EventSink = Box<dyn Fn(Vec<RunEvent>) + Send + Sync>;

@@ -26,25 +26,16 @@ pub const VERSION: u8 = 1;
 pub(crate) const VERSION_2: u8 = 2;
 
 /// A stored value that cannot be decoded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the stored value of {key} cannot be read: {why}; nothing was changed; restore the data directory from a backup, or use the prismd version that wrote it"
+)]
 pub struct CorruptRecord {
     /// The value's key.
     pub key: String,
     /// Description of the problem.
     pub why: String,
 }
-
-impl fmt::Display for CorruptRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the stored value of {} cannot be read: {}; nothing was changed; restore the data directory from a backup, or use the prismd version that wrote it",
-            self.key, self.why
-        )
-    }
-}
-
-impl std::error::Error for CorruptRecord {}
 
 pub(crate) fn corrupt(key: &[u8], why: impl fmt::Display) -> CorruptRecord {
     let key: String = String::from_utf8_lossy(key).chars().take(300).collect();

@@ -13,20 +13,9 @@ const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 pub struct Id(pub u128);
 
 /// The error for an invalid ID string.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not an id: expected 26 characters of 0-9 and a-z without i, l, o, u")]
 pub struct IdError(pub String);
-
-impl fmt::Display for IdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} is not an id: expected 26 characters of 0-9 and a-z without i, l, o, u",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for IdError {}
 
 impl Id {
     /// Builds an id from a creation time (Unix milliseconds) and 80 bits of entropy (higher bits are dropped).

@@ -14,23 +14,14 @@ pub struct IpRange {
 }
 
 /// The error for an invalid address range.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{text:?} is not a valid address range: {why}; write 10.0.0.0/8, fd00::/8 or a single address"
+)]
 pub struct IpRangeError {
     text: String,
     why: &'static str,
 }
-
-impl fmt::Display for IpRangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { text, why } = self;
-        write!(
-            f,
-            "{text:?} is not a valid address range: {why}; write 10.0.0.0/8, fd00::/8 or a single address"
-        )
-    }
-}
-
-impl std::error::Error for IpRangeError {}
 
 /// Converts an IPv4-mapped IPv6 address to IPv4. Dual-stack listeners report IPv4 peers in that form.
 fn unmapped(address: IpAddr) -> IpAddr {

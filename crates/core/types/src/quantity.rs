@@ -15,16 +15,9 @@ pub struct MilliCpu(pub u32);
 pub struct Bytes(pub u64);
 
 /// The error for an invalid quantity.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct QuantityError(String);
-
-impl fmt::Display for QuantityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for QuantityError {}
 
 impl Bytes {
     /// `n` mebibytes.

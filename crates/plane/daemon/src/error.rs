@@ -19,61 +19,106 @@ const JOIN_TOKEN_ADVICE: &str =
 const FOLLOW_INSTRUCTIONS: &str = "follow the instructions above, then restart prismd";
 
 /// Why a node cannot start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// The data directory cannot be used.
+    #[error(
+        "cannot use the data directory {0}: {1}; nothing was started; choose another with --data-dir"
+    )]
     Directory(String, io::Error),
     /// The store cannot be opened.
+    #[error("{0}")]
     Store(prism_raft::OpenError),
     /// The leader failed to start.
+    #[error("{}", with_cause(.0))]
     Control(ControlError),
     /// The worker failed to start.
+    #[error("{0}")]
     Worker(prism_worker::WorkerError),
     /// The engine's files cannot be used.
+    #[error("{0}")]
     Files(RuntimeError),
     /// The API's address cannot be listened on.
+    #[error("cannot listen on {0}: {1}; nothing was started; choose another address with --api")]
     Listen(SocketAddr, io::Error),
     /// The gRPC address cannot be listened on.
+    #[error("cannot listen for gRPC on {0}: {1}; nothing was started")]
     Grpc(SocketAddr, io::Error),
     /// The leader rejected a request needed for startup.
+    #[error("{0}")]
     Rejected(Rejection),
     /// The cluster address cannot be listened on.
+    #[error(
+        "cannot listen for other nodes on {0}: {1}; nothing was started; choose another address with --serf"
+    )]
     Serf(SocketAddr, io::Error),
     /// Communication with another node failed.
+    #[error("{0}")]
     Member(MemberError),
     /// The data directory belongs to another node.
+    #[error("{0}; nothing was started")]
     Foreign(String),
     /// The server should join a cluster, but its directory holds one that has been used.
+    #[error(
+        "cannot join another cluster: {0} already holds a cluster with work or tokens, created when this server first started; nothing was started; to abandon that cluster, run: prismd end --data-dir={0} && mv {0} {0}.old"
+    )]
     OwnCluster(String),
     /// Another process has the directory open.
+    #[error("{} is in use by {}; stop that process, or use another directory", .0, lock_holder(.1))]
     InUse(String, Option<u32>),
     /// The node is not a member and has no join token.
+    #[error(
+        "this node has not joined a cluster yet and has no token to join with; nothing was started"
+    )]
     NoToken,
     /// A server of a multi-server cluster has no cluster listen address.
+    #[error(
+        "{0} belongs to a server in a multi-server cluster, which needs --serf; nothing was started"
+    )]
     NoSerf(String),
     /// A server of a multi-server cluster was started under a different name: `(old, new)`.
+    #[error("this server joined as {0} but was started as {1}; nothing was started")]
     Renamed(prism_types::Name, prism_types::Name),
     /// No server to join was specified or discovered.
+    #[error("no server to join was specified or discovered")]
     NoServer,
     /// The cluster currently has no leader.
+    #[error("the cluster currently has no leader")]
     NoLeader,
     /// A server's host name cannot be resolved.
+    #[error("cannot resolve {0}: {1}")]
     Unresolved(String, io::Error),
     /// The directory belongs to a multi-server cluster, but its identity file is missing.
+    #[error(
+        "{0} belongs to a server in a multi-server cluster, but its identity.json is missing; nothing was started"
+    )]
     NoIdentity(String),
     /// The directory has lost its replica of the cluster state.
+    #[error(
+        "{0} belongs to a cluster server, but its store is missing; resuming without its Raft votes and log could lose committed data; nothing was started"
+    )]
     StoreMissing(String),
     /// The advertised address cannot be determined.
+    #[error("{0}")]
     Advertise(String),
     /// A `--proxy-*` setting has no effect, because the node does not listen for other nodes.
+    #[error("{0}")]
     ProxyUnused(String),
     /// The etcd store cannot be used.
+    #[error("{0}")]
     Etcd(prism_etcd::OpenError),
     /// The directory was used with a different store backend.
+    #[error(
+        "{0}; nothing was started; to change stores, back up the cluster and restore it into a new one"
+    )]
     StoreMismatch(String),
     /// The state in etcd does not belong to this directory's cluster.
+    #[error("{0}; nothing was started")]
     ForeignState(String),
     /// The server must become the leader to start, but cannot.
+    #[error(
+        "this server must become the leader to start, but cannot acquire leadership under {prefix} in etcd ({why}); nothing was started"
+    )]
     CannotLead {
         /// The etcd key prefix of the cluster state.
         prefix: String,
@@ -81,93 +126,32 @@ pub enum NodeError {
         why: String,
     },
     /// The certificate for the API cannot be used.
+    #[error("cannot use the API certificate: {0}; nothing was started")]
     TlsFiles(io::Error),
     /// This server was removed from the cluster.
+    #[error("{0}")]
     Removed(String),
     /// A newer version wrote the directory.
+    #[error("{0}")]
     Newer(String),
     /// The Vault configuration is unusable.
+    #[error("{0}; nothing was started")]
     Vault(prism_vault::VaultError),
     /// A listed server failed the `--strict-join` check.
+    #[error(
+        "--strict-join requires {0} to be a reachable server of this cluster: {1}; nothing was started"
+    )]
     StrictJoin(String, String),
 }
 
-impl std::fmt::Display for NodeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Directory(path, e) => write!(
-                f,
-                "cannot use the data directory {path}: {e}; nothing was started; choose another with --data-dir"
-            ),
-            Self::Store(e) => write!(f, "{e}"),
-            Self::Control(e) => {
-                write!(f, "{e}")?;
-                std::error::Error::source(e).map_or(Ok(()), |cause| write!(f, ": {cause}"))
-            }
-            Self::Worker(e) => write!(f, "{e}"),
-            Self::Files(e) => write!(f, "{e}"),
-            Self::Listen(address, e) => write!(
-                f,
-                "cannot listen on {address}: {e}; nothing was started; choose another address with --api"
-            ),
-            Self::Grpc(address, e) => write!(f, "cannot listen for gRPC on {address}: {e}; nothing was started"),
-            Self::Rejected(e) => write!(f, "{e}"),
-            Self::Serf(address, e) => write!(
-                f,
-                "cannot listen for other nodes on {address}: {e}; nothing was started; choose another address with --serf"
-            ),
-            Self::Member(e) => write!(f, "{e}"),
-            Self::Foreign(what) => write!(f, "{what}; nothing was started"),
-            Self::OwnCluster(data) => write!(
-                f,
-                "cannot join another cluster: {data} already holds a cluster with work or tokens, created when this server first started; nothing was started; to abandon that cluster, run: prismd end --data-dir={data} && mv {data} {data}.old"
-            ),
-            Self::InUse(data, pid) => write!(
-                f,
-                "{data} is in use by {}; stop that process, or use another directory",
-                pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
-            ),
-            Self::NoToken => f.write_str(
-                "this node has not joined a cluster yet and has no token to join with; nothing was started",
-            ),
-            Self::NoSerf(data) => write!(f, "{data} belongs to a server in a multi-server cluster, which needs --serf; nothing was started"),
-            Self::Renamed(was, now) => write!(f, "this server joined as {was} but was started as {now}; nothing was started"),
-            Self::NoLeader => f.write_str("the cluster currently has no leader"),
-            Self::NoServer => f.write_str("no server to join was specified or discovered"),
-            Self::Unresolved(server, e) => write!(f, "cannot resolve {server}: {e}"),
-            Self::NoIdentity(data) => write!(
-                f,
-                "{data} belongs to a server in a multi-server cluster, but its identity.json is missing; nothing was started"
-            ),
-            Self::StoreMissing(data) => write!(
-                f,
-                "{data} belongs to a cluster server, but its store is missing; resuming without its Raft votes and log could lose committed data; nothing was started"
-            ),
-            Self::Advertise(why) | Self::ProxyUnused(why) | Self::Removed(why) | Self::Newer(why) => f.write_str(why),
-            Self::Etcd(e) => write!(f, "{e}"),
-            Self::StoreMismatch(what) => write!(
-                f,
-                "{what}; nothing was started; to change stores, back up the cluster and restore it into a new one"
-            ),
-            Self::ForeignState(what) => write!(f, "{what}; nothing was started"),
-            Self::CannotLead { prefix, why } => write!(
-                f,
-                "this server must become the leader to start, but cannot acquire leadership under {prefix} in etcd ({why}); nothing was started"
-            ),
-            Self::TlsFiles(e) => write!(
-                f,
-                "cannot use the API certificate: {e}; nothing was started"
-            ),
-            Self::Vault(e) => write!(f, "{e}; nothing was started"),
-            Self::StrictJoin(server, why) => write!(
-                f,
-                "--strict-join requires {server} to be a reachable server of this cluster: {why}; nothing was started"
-            ),
-        }
-    }
+fn with_cause(error: &ControlError) -> String {
+    let cause = std::error::Error::source(error);
+    cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
-impl std::error::Error for NodeError {}
+fn lock_holder(pid: &Option<u32>) -> String {
+    pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
+}
 
 /// Appends the `--data-dir` flag to a piece of advice.
 macro_rules! data_dir {

@@ -55,36 +55,19 @@ fn is_single_instance(jobs: &BTreeMap<JobId, Arc<JobSpec>>, job: &JobId) -> bool
 }
 
 /// Why a worker could not be opened.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     /// A directory cannot be created or read.
-    Directory(String, io::Error),
+    #[error(
+        "cannot use the worker's directory {0}: {1}; nothing was started; make it writable or choose another with --data-dir"
+    )]
+    Directory(String, #[source] io::Error),
     /// The state saved by an earlier daemon is corrupt.
+    #[error("{0}")]
     Damaged(io::Error),
     /// The runtime failed to start.
+    #[error("cannot start the runtime: {0}")]
     Runtime(RuntimeError),
-}
-
-impl std::fmt::Display for WorkerError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Directory(path, e) => write!(
-                f,
-                "cannot use the worker's directory {path}: {e}; nothing was started; make it writable or choose another with --data-dir"
-            ),
-            Self::Damaged(e) => write!(f, "{e}"),
-            Self::Runtime(e) => write!(f, "cannot start the runtime: {e}"),
-        }
-    }
-}
-
-impl std::error::Error for WorkerError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Directory(_, e) => Some(e),
-            Self::Damaged(_) | Self::Runtime(_) => None,
-        }
-    }
 }
 
 /// State shared by the session loop and the RPC service.

@@ -2,8 +2,8 @@
 //! neither Prism's reports nor PostgreSQL's lock file.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
-use std::{fmt, fs};
 
 /// Every event seen so far on any node, including those of volumes that have since been emptied.
 #[derive(Debug, Default)]
@@ -12,24 +12,15 @@ pub struct VolumeEvents {
 }
 
 /// A misuse of the database's volume.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VolumeViolation {
     /// An instance started while a process of another still had the volume.
+    #[error("two instances had the database's volume at once")]
     TwoWriters,
     /// The database was initialised this many times instead of once.
+    #[error("the database was initialised {0} times")]
     Initialised(usize),
 }
-
-impl fmt::Display for VolumeViolation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TwoWriters => f.write_str("two instances had the database's volume at once"),
-            Self::Initialised(times) => write!(f, "the database was initialised {times} times"),
-        }
-    }
-}
-
-impl std::error::Error for VolumeViolation {}
 
 impl VolumeEvents {
     /// Adds the events of all volumes in a node's volume directory, which need not exist.

@@ -1,7 +1,5 @@
 //! The faults that target the database, and the effect that each must have on it.
 
-use std::fmt;
-
 /// A fault of the database or its node, which also holds the sandboxes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DatabaseFault {
@@ -39,27 +37,18 @@ pub struct FaultEffect {
 }
 
 /// Why a fault's effect fails the run.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FaultViolation {
     /// The fault did not affect the database, so it tested nothing.
+    #[error("the fault did not hit the database")]
     Missed,
     /// The database restarted although it should have kept running.
+    #[error("the database restarted although it should have kept running")]
     Restarted,
     /// No row was acknowledged afterwards.
+    #[error("writes to the database did not resume")]
     WritesStopped,
 }
-
-impl fmt::Display for FaultViolation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Missed => "the fault did not hit the database",
-            Self::Restarted => "the database restarted although it should have kept running",
-            Self::WritesStopped => "writes to the database did not resume",
-        })
-    }
-}
-
-impl std::error::Error for FaultViolation {}
 
 impl DatabaseFault {
     /// The fault's name in the report.

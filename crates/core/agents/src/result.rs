@@ -6,7 +6,6 @@ use prism_types::{Id, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::status::named_enum;
 use crate::{MessageRecord, Payload, Text};
 
 /// The result of a step. It contains at most one payload.
@@ -37,7 +36,7 @@ pub struct KeyResult {
     pub value: Option<Payload>,
 }
 
-named_enum! {
+prism_types::named_enum! {
     /// How an approval ended.
     ApprovalOutcome {
         /// Someone approved.

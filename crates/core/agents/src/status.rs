@@ -4,37 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Divergence, Text};
 
-/// Defines an enum whose variants have fixed names in records and in the API.
-macro_rules! named_enum {
-    ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)* }) => {
-        $(#[$meta])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub enum $name {
-            $($(#[$doc])* #[serde(rename = $text)] $variant,)*
-        }
-
-        impl $name {
-            /// Every variant.
-            pub const ALL: &[Self] = &[$(Self::$variant),*];
-
-            /// The name in the API.
-            pub const fn as_str(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $text,)*
-                }
-            }
-        }
-
-        impl std::fmt::Display for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.pad(self.as_str())
-            }
-        }
-    };
-}
-pub(crate) use named_enum;
-
-named_enum! {
+prism_types::named_enum! {
     /// The state that users see.
     AgentState {
         /// Needs a process.
@@ -84,7 +54,7 @@ pub enum AgentPhase {
     Cancelled,
 }
 
-named_enum! {
+prism_types::named_enum! {
     /// Why an agent is in its state.
     AgentReason {
         /// A user or an ancestor asked for it.

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use prism_types::{AgentId, Id, JobId, Name, Reason, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::status::named_enum;
 use crate::{
     AgentReason, MessageRecord, Payload, Rank, Receiver, ReplayMark, StepError, StepPolicy,
     StepResult, Text, Usage,
 };
 
-named_enum! {
+prism_types::named_enum! {
     /// The state of a step.
     StepState {
         /// The program is executing the step.
@@ -39,7 +38,7 @@ impl StepState {
     }
 }
 
-named_enum! {
+prism_types::named_enum! {
     /// The kind of step.
     StepKind {
         /// Runs the program's own code.

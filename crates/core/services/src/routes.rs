@@ -6,11 +6,6 @@ use crate::names::normalise;
 use crate::{RouteCertificate, ServiceEntry, ServiceTable};
 
 impl ServiceTable {
-    /// Whether any service has a route.
-    pub fn has_routes(&self) -> bool {
-        !self.by_host.is_empty()
-    }
-
     /// The route of `host`, given without a port, that has the longest prefix of `path`.
     pub fn route(&self, host: &str, path: &str) -> Option<(&ServiceEntry, &RouteSpec)> {
         self.routes_for(host)

@@ -380,11 +380,6 @@ impl JobSpec {
             .map(|own| self.isolation.reserves(own))
     }
 
-    /// The resources that one task reserves on its node.
-    pub fn reserves_of(&self, index: u32) -> Resources {
-        self.isolation.reserves(*self.resources_of(index))
-    }
-
     /// Returns the sweep definition, if this job is a sweep.
     pub fn sweep(&self) -> Option<&SweepWork> {
         match &self.work {

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::states::states;
+use crate::named_enum;
 
-states! {
+named_enum! {
     /// Why an attempt did not complete.
     AttemptCause {
         /// The program failed, hit a limit or could not start.

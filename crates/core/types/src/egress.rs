@@ -174,7 +174,7 @@ impl fmt::Display for EgressRule {
     }
 }
 
-crate::states::states! {
+crate::named_enum! {
     /// The transport protocol of a published port.
     #[derive(Default)]
     PortProtocol {

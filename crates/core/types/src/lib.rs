@@ -12,6 +12,7 @@ mod disk_snapshot;
 pub mod driver_feature;
 mod driver_status;
 mod egress;
+mod enums;
 mod env;
 mod event_kinds;
 mod fair;

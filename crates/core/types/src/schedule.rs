@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::states::states;
+use crate::named_enum;
 
-states! {
+named_enum! {
     /// What happens when a run is due while an earlier one is active.
     #[derive(Default)]
     OverlapPolicy {
@@ -20,7 +20,7 @@ states! {
     }
 }
 
-states! {
+named_enum! {
     /// What happens to due times that passed during an outage or a clock jump.
     #[derive(Default)]
     MissedPolicy {
@@ -32,7 +32,7 @@ states! {
     }
 }
 
-states! {
+named_enum! {
     /// What a schedule did at a due time.
     ScheduleOutcome {
         /// A job was submitted.

@@ -1,34 +1,8 @@
 //! User-visible states. Clients match on their names, which must not change.
 
-use serde::{Deserialize, Serialize};
+use crate::named_enum;
 
-macro_rules! states {
-    ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $text:literal),+ $(,)? }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub enum $name { $($(#[$vdoc])* #[serde(rename = $text)] $variant),+ }
-
-        impl $name {
-            /// Every value, in order.
-            pub const ALL: &[Self] = &[$(Self::$variant),+];
-
-            /// The name that clients see.
-            pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$variant => $text),+ }
-            }
-        }
-
-        impl std::fmt::Display for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.pad(self.as_str())
-            }
-        }
-    };
-}
-
-pub(crate) use states;
-
-states! {
+named_enum! {
     /// A task: `QUEUED -> ASSIGNED -> RUNNING -> COMPLETED | FAILED | RETRYING (-> QUEUED) | CANCELLED`.
     TaskState {
         /// Waiting to be scheduled.
@@ -55,7 +29,7 @@ impl TaskState {
     }
 }
 
-states! {
+named_enum! {
     /// A job or sweep.
     JobState {
         /// No task has been scheduled yet, or the job is waiting for other jobs.
@@ -80,7 +54,7 @@ impl JobState {
     }
 }
 
-states! {
+named_enum! {
     /// A node's health, derived from its lease.
     NodeState {
         /// The lease was renewed recently.
@@ -92,7 +66,7 @@ states! {
     }
 }
 
-states! {
+named_enum! {
     /// An instance: a sandbox or a replica of a workload.
     InstanceState {
         /// Waiting to be scheduled.

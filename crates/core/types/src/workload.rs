@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::InstanceId;
-use crate::states::states;
+use crate::named_enum;
 
-states! {
+named_enum! {
     /// Why a workload has an instance.
     #[derive(Default)]
     InstanceRole {
@@ -19,7 +19,7 @@ states! {
     }
 }
 
-states! {
+named_enum! {
     /// The progress of a workload towards its target revision.
     RolloutPhase {
         /// Nodes fetch the image and files before any instance stops.
@@ -39,7 +39,7 @@ states! {
     }
 }
 
-states! {
+named_enum! {
     /// The request that created a revision.
     RevisionCause {
         /// A changed spec was applied.
@@ -49,7 +49,7 @@ states! {
     }
 }
 
-states! {
+named_enum! {
     /// Why an instance or a rollout failed or waits.
     WorkloadReason {
         /// The image could not be fetched.
@@ -81,7 +81,7 @@ states! {
     }
 }
 
-states! {
+named_enum! {
     /// How a runtime differs from the desired state.
     DriftKind {
         /// A wanted instance does not exist.

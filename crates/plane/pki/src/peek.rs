@@ -3,18 +3,20 @@
 
 use std::sync::Arc;
 
+use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls13_signature};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 
 use crate::IdentityError;
-use crate::peers::too_old;
+use crate::signatures::signatures;
 
 /// Accepts any certificate, provided that the server has its private key.
 #[derive(Debug)]
-struct AnyCertVerifier(Arc<CryptoProvider>);
+struct AnyCertVerifier {
+    provider: Arc<CryptoProvider>,
+}
 
 impl ServerCertVerifier for AnyCertVerifier {
     fn verify_server_cert(
@@ -28,32 +30,7 @@ impl ServerCertVerifier for AnyCertVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(too_old())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(
-            message,
-            certificate,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+    signatures!();
 }
 
 /// Builds a client configuration that reads the server's certificate without verifying it. Never
@@ -67,7 +44,7 @@ pub fn connect_unverified() -> Result<ClientConfig, IdentityError> {
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|why| IdentityError::invalid("the TLS version", why))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertVerifier(provider)))
+        .with_custom_certificate_verifier(Arc::new(AnyCertVerifier { provider }))
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)

@@ -4,16 +4,13 @@ use std::sync::Arc;
 
 use prism_types::NodeId;
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::verify_tls13_signature;
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, OtherError,
-    ServerConfig, SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, DistinguishedName, OtherError, ServerConfig};
 
+use crate::signatures::signatures;
 use crate::subject::{CertSubject, Role};
 use crate::trust::{ConnectionSide, certificate_subject};
 use crate::{Fingerprint, IdentityError, Key, NotTrusted, TrustStore};
@@ -89,23 +86,6 @@ impl PeerVerifier {
             rustls::Error::InvalidCertificate(why)
         })
     }
-
-    fn signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.trust.provider().signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn schemes(&self) -> Vec<SignatureScheme> {
-        self.trust
-            .provider()
-            .signature_verification_algorithms
-            .supported_schemes()
-    }
 }
 
 /// Returns a certificate's expiry time, at which its issuers are still valid.
@@ -115,37 +95,6 @@ fn expiry_time(certificate: &[u8]) -> Option<UnixTime> {
     Some(UnixTime::since_unix_epoch(std::time::Duration::from_secs(
         end,
     )))
-}
-
-pub(crate) fn too_old() -> rustls::Error {
-    rustls::Error::General("only TLS 1.3 is supported".to_owned())
-}
-
-/// The TLS 1.3 signature checks shared by the client and server verifiers.
-macro_rules! signatures {
-    () => {
-        fn verify_tls12_signature(
-            &self,
-            _: &[u8],
-            _: &CertificateDer<'_>,
-            _: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            Err(too_old())
-        }
-
-        fn verify_tls13_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            self.signature(message, certificate, signed)
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.schemes()
-        }
-    };
 }
 
 impl ClientCertVerifier for PeerVerifier {
@@ -168,7 +117,7 @@ impl ClientCertVerifier for PeerVerifier {
         Ok(ClientCertVerified::assertion())
     }
 
-    signatures!();
+    signatures!(trust.provider());
 }
 
 impl ServerCertVerifier for PeerVerifier {
@@ -185,7 +134,7 @@ impl ServerCertVerifier for PeerVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    signatures!();
+    signatures!(trust.provider());
 }
 
 pub(crate) fn to_tls_chain(chain: &[Vec<u8>]) -> Vec<CertificateDer<'static>> {
@@ -337,5 +286,5 @@ impl ServerCertVerifier for WorkerVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    signatures!();
+    signatures!(trust.provider());
 }

@@ -185,12 +185,7 @@ impl InstanceSpec {
             || self.has_node_data()
     }
 
-    /// The most replicas that a workload with this spec can have.
-    pub fn replicas_max(&self) -> u32 {
-        self.replica_limit().0
-    }
-
-    /// [`Self::replicas_max`], and the workloads that have this limit, for messages.
+    /// The most replicas for this spec, and the workloads that have this limit, for messages.
     pub fn replica_limit(&self) -> (u32, &'static str) {
         match self.vm() {
             Some(vm) if vm.is_single() => {

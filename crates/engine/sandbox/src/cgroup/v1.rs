@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use prism_runtime::{Capability, Limits, Usage};
 use crate::procfs;
 
 use super::claim::{self, CgroupLock};
+use super::v2::write;
 use super::{AppliedLimits, CgroupOutcome, Driver, Freezer, Group, to_applied_limits};
 
 /// Indexes into `Group::files`.
@@ -227,14 +228,6 @@ fn init_cpuset(dir: &Path) -> bool {
                 || from.is_some_and(|value| write(&dir.join(file), value.trim()).is_ok())
         })
     })
-}
-
-fn write(path: &Path, value: &str) -> Result<(), String> {
-    fs::OpenOptions::new()
-        .write(true)
-        .open(path)
-        .and_then(|mut f| f.write_all(value.as_bytes()))
-        .map_err(|e| format!("write {value:?} to {}: {e}", path.display()))
 }
 
 fn ensure_dir(dir: &Path) -> io::Result<()> {

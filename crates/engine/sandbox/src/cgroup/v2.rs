@@ -80,7 +80,7 @@ impl V2 {
     }
 }
 
-fn write(path: &Path, value: &str) -> Result<(), String> {
+pub(super) fn write(path: &Path, value: &str) -> Result<(), String> {
     fs::OpenOptions::new()
         .write(true)
         .open(path)

@@ -15,10 +15,7 @@ fn placed(tasks: u32) -> (World, JobId) {
 }
 
 fn lose_node(w: &mut World) {
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
 }
 
 fn stored(w: &World) -> usize {
@@ -80,10 +77,7 @@ fn each_report_gives_its_own_cause() {
 #[test]
 fn a_drain_is_named_as_the_cause() {
     let (mut w, job) = placed(1);
-    w.ok(ClusterCommand::Drain {
-        id: node_id(0),
-        limit: None,
-    });
+    w.drain_node(0);
     w.finish(job, 0, 0, killed_by(StopCause::Requested));
     assert_eq!(w.job(job).attempts(0)[0].cause, AttemptCause::Drained);
 }

@@ -182,10 +182,7 @@ fn losing_a_draining_node_completes_the_drain() {
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
     drain(&mut w, None);
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
     // The node is still drained after it reconnects.

@@ -85,10 +85,7 @@ fn a_repeated_exit_does_not_fail_the_next_start() {
 fn a_legacy_deletion_survives_the_loss_of_the_node() {
     let (mut w, id) = with_sandbox(World::new(1, 2));
     w.ok(InstanceCommand::DeleteSandbox { id });
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     w.check();
     assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
 }

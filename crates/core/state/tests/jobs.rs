@@ -152,10 +152,7 @@ fn node_losses_use_no_retries_but_have_their_own_limit() {
     let job = w.submit(1, s);
     for loss in 1..=JobSpec::LOSSES_MAX + 1 {
         assert_eq!(w.place(job, 0, [0]), 1);
-        w.ok(ClusterCommand::SetNodeState {
-            id: node_id(0),
-            state: NodeState::Offline,
-        });
+        w.set_node_state(0, NodeState::Offline);
         w.check();
         assert_eq!(w.task(job, 0).losses, loss);
         assert_eq!(w.task(job, 0).failures, 0);
@@ -173,10 +170,7 @@ fn a_result_from_before_a_loss_is_superseded() {
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
     let old = w.task_ref(job, 0);
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     w.advance(1);
     assert_eq!(w.place(job, 1, [0]), 1);
     let late = Command::Job(JobCommand::Finished {
@@ -423,16 +417,10 @@ fn infeasible_placements_are_dropped() {
     let image = w.submit(2, s);
     assert_eq!(w.place(image, 0, [0]), 0);
     let job = w.submit(3, array(1));
-    w.ok(ClusterCommand::Cordon {
-        id: node_id(0),
-        on: true,
-    });
+    w.cordon(0, true);
     assert_eq!(w.place(job, 0, [0]), 0);
     assert_eq!(w.place(job, 5, [0]), 0);
-    w.ok(ClusterCommand::Cordon {
-        id: node_id(0),
-        on: false,
-    });
+    w.cordon(0, false);
     assert_eq!(w.place(job, 0, [0, 0, 9]), 1);
     w.check();
 }
@@ -481,10 +469,7 @@ fn an_idempotency_key_replays_the_response() {
 fn old_events_are_trimmed() {
     let mut w = World::new(1, 1);
     for i in 0..10_700u64 {
-        w.ok(ClusterCommand::Cordon {
-            id: node_id(0),
-            on: i % 2 == 0,
-        });
+        w.cordon(0, i % 2 == 0);
     }
     let events = w.events();
     assert!((10_000..10_500).contains(&events.len()), "{}", events.len());

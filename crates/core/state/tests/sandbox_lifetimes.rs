@@ -70,10 +70,7 @@ fn stop(w: &mut World) {
 }
 
 fn lose_node(w: &mut World) {
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
 }
 
 fn crash(w: &mut World) {

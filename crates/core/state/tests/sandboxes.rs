@@ -99,10 +99,7 @@ fn a_sandbox_fails_when_its_node_goes_offline() {
     place(&mut w, 2);
     report(&mut w, 2, InstancePhase::Gone);
     assert_eq!(state(&w, 2), InstanceState::Failed);
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     assert_eq!(state(&w, 1), InstanceState::Failed);
     assert_eq!(
         w.state.sandbox(sandbox_id(1)).unwrap().reason,

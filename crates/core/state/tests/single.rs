@@ -16,10 +16,7 @@ fn submit_single_instance(w: &mut World) -> JobId {
 }
 
 fn offline(w: &mut World, node: u32) {
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(node),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(node, NodeState::Offline);
 }
 
 fn lost() -> RunReport {

@@ -68,10 +68,7 @@ fn halving_stops_the_worse_half() {
     let kept = &w.results(job)[0];
     assert_eq!(kept.result.as_deref(), Some("{\"acc\":0.4}"));
     // The other stopped beam loses its node, but still finishes with its last metric line.
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     assert_eq!(w.task(job, 3).reason, Some(Reason::EarlyStopped));
     assert_eq!(w.task(job, 0).state, TaskState::Retrying);
     w.check();

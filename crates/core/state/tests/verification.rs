@@ -110,10 +110,7 @@ fn a_run_without_digests_fails_the_task() {
 fn the_node_of_the_first_run_is_refused_even_after_it_joins_again() {
     let (mut w, job) = run_once();
     assert_eq!(w.place(job, 0, [0]), 0);
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
     w.ok(ClusterCommand::RegisterNode(Box::new(Registration {
         name: name("n0"),
@@ -145,10 +142,7 @@ fn the_first_run_outlasts_a_second_that_fails_is_lost_or_is_drained() {
     ] {
         let (mut w, job) = run_once();
         w.place(job, 1, [0]);
-        w.ok(ClusterCommand::Drain {
-            id: node_id(1),
-            limit: None,
-        });
+        w.drain_node(1);
         w.finish(job, 1, 0, report);
         w.advance(60_000);
         assert_eq!(w.place(job, 0, [0]), 0);

@@ -44,10 +44,7 @@ fn states(w: &World) -> Vec<VolumeState> {
 fn the_upgrade_adopts_the_volumes_of_an_offline_node() {
     let mut w = World::new(0, 0);
     w.ok(report(0, &[DB]));
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     assert_eq!(states(&w), [Available]);
     assert!(!w.store.keys().any(|key| key.starts_with(b"volumes/")));
     w.ok(ClusterCommand::UpgradeFormat);

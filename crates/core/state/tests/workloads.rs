@@ -231,10 +231,7 @@ fn a_finished_instance_keeps_its_outcome_until_it_is_deleted() {
 #[test]
 fn a_deleted_disconnected_instance_is_listed_for_its_node_to_destroy() {
     let (mut w, id) = running();
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     w.ok(delete(id));
     assert_eq!(w.instance(id).state, InstanceState::Stopped);
     assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
@@ -364,10 +361,7 @@ fn at_the_instance_limit_a_deleted_record_makes_way() {
 #[test]
 fn an_instance_on_an_offline_node_outlives_its_workload_for_an_hour() {
     let (mut w, id) = running();
-    w.ok(ClusterCommand::SetNodeState {
-        id: node_id(0),
-        state: NodeState::Offline,
-    });
+    w.set_node_state(0, NodeState::Offline);
     w.ok(WorkloadCommand::Delete {
         id: workload_id(1),
         volumes: false,

@@ -75,6 +75,24 @@ impl World {
         self.run(command.into()).unwrap_err()
     }
 
+    #[track_caller]
+    pub fn set_node_state(&mut self, node: u32, state: NodeState) -> Reply {
+        let id = node_id(node);
+        self.ok(ClusterCommand::SetNodeState { id, state })
+    }
+
+    #[track_caller]
+    pub fn cordon(&mut self, node: u32, on: bool) -> Reply {
+        let id = node_id(node);
+        self.ok(ClusterCommand::Cordon { id, on })
+    }
+
+    #[track_caller]
+    pub fn drain_node(&mut self, node: u32) -> Reply {
+        let id = node_id(node);
+        self.ok(ClusterCommand::Drain { id, limit: None })
+    }
+
     pub fn submit(&mut self, n: u64, spec: JobSpec) -> JobId {
         self.ok(submission(n, spec));
         job_id(n)

@@ -12,25 +12,22 @@ fn task(index: u32) -> AssignedTask {
     }
 }
 
+fn first_attempt(job: JobId, index: u32) -> TaskRef {
+    TaskRef {
+        job,
+        index,
+        attempt: 1,
+    }
+}
+
 #[test]
 fn concurrency_is_limited_to_the_slots() {
     let (mut q, job) = (Queue::default(), JobId::new(1, 1));
     q.assign(job, 2, (0..5).map(task).collect());
     assert_eq!(q.take_startable(10, |_| MayStart::SendAhead).len(), 2);
     assert_eq!(q.take_startable(10, |_| MayStart::SendAhead).len(), 0);
-    assert!(q.finish(TaskRef {
-        job,
-        index: 0,
-        attempt: 1
-    }));
-    assert!(
-        !q.finish(TaskRef {
-            job,
-            index: 0,
-            attempt: 1
-        }),
-        "over is over"
-    );
+    assert!(q.finish(first_attempt(job, 0)));
+    assert!(!q.finish(first_attempt(job, 0)), "over is over");
     let next = q.take_startable(10, |_| MayStart::SendAhead);
     assert_eq!(next.len(), 1);
     assert_eq!(
@@ -46,21 +43,9 @@ fn a_waiting_task_can_be_withdrawn_and_a_running_one_cannot() {
     let (mut q, job) = (Queue::default(), JobId::new(1, 1));
     q.assign(job, 1, vec![task(0), task(1)]);
     q.take_startable(10, |_| MayStart::SendAhead);
-    assert!(!q.withdraw(TaskRef {
-        job,
-        index: 0,
-        attempt: 1
-    }));
-    assert!(q.withdraw(TaskRef {
-        job,
-        index: 1,
-        attempt: 1
-    }));
-    q.finish(TaskRef {
-        job,
-        index: 0,
-        attempt: 1,
-    });
+    assert!(!q.withdraw(first_attempt(job, 0)));
+    assert!(q.withdraw(first_attempt(job, 1)));
+    q.finish(first_attempt(job, 0));
     assert!(!q.contains(job));
     assert_eq!(q.counts(), (0, 0));
 }
@@ -72,11 +57,7 @@ fn the_queue_target_grows_with_the_rate_and_shrinks_slowly() {
     q.assign(job, 1000, (0..1000).map(task).collect());
     q.take_startable(1000, |_| MayStart::SendAhead);
     for i in 0..1000 {
-        q.finish(TaskRef {
-            job,
-            index: i,
-            attempt: 1,
-        });
+        q.finish(first_attempt(job, i));
     }
     q.update_rate(0.1);
     assert_eq!(q.target(), 5000);
@@ -103,11 +84,7 @@ fn short_tasks_are_sent_ahead_only_while_the_job_has_slots() {
     assert_eq!(q.take_startable(1000, |_| MayStart::SendAhead).len(), 0);
     q.assign(job, 0, Vec::new());
     for index in 200..242 {
-        q.finish(TaskRef {
-            job,
-            index,
-            attempt: 1,
-        });
+        q.finish(first_attempt(job, index));
     }
     assert_eq!(
         q.take_startable(1000, |_| MayStart::SendAhead).len(),

@@ -128,10 +128,25 @@ fn the_memory_budget_evicts_from_the_largest_expiring_namespace() {
         run_job(&mut w, n, in_namespace(team, array(1)), 60);
     }
     w.ok(ClusterCommand::Expire(Expiry {
-        budget: Bytes(200 << 10),
+        budget: Bytes(210 << 10),
         ..expiry()
     }));
     assert_eq!(remaining_jobs(&w), [1, 2, 3, 4, 5, 6, 7, 10, 11, 12]);
+}
+
+#[test]
+fn the_memory_budget_counts_both_copies_of_the_state() {
+    let mut w = world(Retention::default());
+    for n in 1..=10 {
+        run_job(&mut w, n, array(1), 0);
+    }
+    let mut expire_at = |budget| {
+        w.ok(ClusterCommand::Expire(Expiry { budget, ..expiry() }));
+        (remaining_jobs(&w).len(), w.state.footprint())
+    };
+    let (jobs, one_copy) = expire_at(Bytes(1 << 20));
+    assert_eq!(jobs, 10);
+    assert!(expire_at(one_copy).0 < 10);
 }
 
 #[test]

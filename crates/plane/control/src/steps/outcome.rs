@@ -17,7 +17,7 @@ const AGENT_RECORD_BYTES: usize = 1024;
 /// The decisions of one round. None may become visible until `changes` are durable.
 #[derive(Debug, Default)]
 pub struct RoundOutcome {
-    /// Already applied to the state in memory.
+    /// Already applied to the leader's state. Readers replay them, so none may be dropped or reordered.
     pub changes: Vec<Change>,
     /// See [`super::Deliveries`].
     pub actions: Vec<Action>,

@@ -188,7 +188,7 @@ pub(crate) async fn is_new_request(app: &App, key: Option<&prism_state::Idempote
 /// Rejects submissions when memory is low. All results are held in memory, so a server that is
 /// OOM-killed could not start again.
 pub(crate) async fn check_memory(app: &App) -> ApiResult<()> {
-    let used = app.control.read(State::footprint).await;
+    let used = app.control.read(State::leader_footprint).await;
     let Some(memory) = app.config.memory.filter(|memory| used.0 > memory.0 / 2) else {
         return Ok(());
     };

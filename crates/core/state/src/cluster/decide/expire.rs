@@ -117,7 +117,7 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     // Namespaces that retain forever are outside the memory budget, so they do not shrink the others' shares.
     let is_budgeted = |name: &Name| state.limits(Some(name), now).age.is_some();
     let budgeted = footprints.iter().filter(|(name, _)| is_budgeted(name));
-    let sizes = budgeted.map(|(_, footprint)| RemainingJobs::of(state, footprint).size());
+    let sizes = budgeted.map(|(_, footprint)| RemainingJobs::of(state, footprint).memory());
     let share = fair_limit(sizes.collect(), expiry.budget.0);
     let needed = LazyCell::new(|| remove::active_dependencies(state));
     let mut keys = 0;
@@ -139,7 +139,7 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
                 format!("{max} finished jobs")
             } else if let Some(max) = limits.size.filter(|max| remaining.size() > max.0) {
                 format!("{max} of finished jobs")
-            } else if is_budgeted(name) && remaining.size() > share {
+            } else if is_budgeted(name) && remaining.memory() > share {
                 let share = Bytes::mib(share >> 20);
                 format!("{share} of finished jobs, its share of the server's memory")
             } else {
@@ -149,7 +149,7 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
                 || needed.contains_key(id)
                 || state.agents.job_step(*id).is_some()
                 || is_held_for_home(state, *id, now)
-                    && !(is_budgeted(name) && remaining.size() > share);
+                    && !(is_budgeted(name) && remaining.memory() > share);
             if let Some(job) = state.job(*id).filter(|job| {
                 !is_in_use
                     && !remaining.shadows_older(state, job)
@@ -272,6 +272,11 @@ impl<'a> RemainingJobs<'a> {
         {}
         let largest = self.by_size.peek().map_or(0, |(size, _)| *size);
         self.bytes.saturating_sub(largest)
+    }
+
+    /// Returns [`Self::size`] plus the same jobs in the leader's second copy of the state.
+    fn memory(&mut self) -> u64 {
+        self.size() + self.jobs().saturating_sub(1) as u64 * Footprints::COPY_OVERHEAD
     }
 
     /// Whether removing this job would make its name resolve to an older retained job.

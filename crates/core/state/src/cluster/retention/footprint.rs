@@ -83,6 +83,10 @@ fn size_of_spec(spec: &JobSpec) -> u64 {
 }
 
 impl Footprints {
+    /// Estimated bytes per job in the leader's second copy of the state. Only memory limits count
+    /// them, so that an upgrade does not push a namespace over its `keep_size`.
+    pub const COPY_OVERHEAD: u64 = 2 << 10;
+
     /// Returns a job's size in bytes, excluding its files.
     pub fn size(&self, id: JobId) -> u64 {
         self.sizes.get(&id).map_or(0, |size| size.own)
@@ -220,6 +224,11 @@ impl State {
     pub fn footprint(&self) -> Bytes {
         let all = self.index.cluster.footprints.by_namespace.values();
         Bytes(all.map(|f| f.finished_bytes + f.active_bytes).sum())
+    }
+
+    /// Returns [`State::footprint`] plus the jobs in the leader's second copy of the state.
+    pub fn leader_footprint(&self) -> Bytes {
+        Bytes(self.footprint().0 + self.jobs.len() as u64 * Footprints::COPY_OVERHEAD)
     }
 
     /// Whether a job in this namespace has a file with this SHA-256. Reveals nothing about other namespaces.

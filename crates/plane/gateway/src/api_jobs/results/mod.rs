@@ -130,6 +130,7 @@ async fn read_position(
         };
         Ok((position, job.spec().clone(), jobs::view(s, job, false)))
     };
+    // No commit may come between reading the job and reading the store's revision.
     let read = app.control.read(read_position);
     prism_control::ReadMode::BetweenRounds.scope(read).await
 }

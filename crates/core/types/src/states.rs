@@ -1,5 +1,7 @@
 //! User-visible states. Clients match on their names, which must not change.
 
+use serde::{Deserialize, Serialize};
+
 use crate::named_enum;
 
 named_enum! {

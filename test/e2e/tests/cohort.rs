@@ -8,6 +8,7 @@ use std::time::Duration;
 use prism_e2e::cluster::{LOOPBACK, bootstrap_server, start_all, token, voters};
 use prism_e2e::{Running, Server, TestEnv, until};
 use prism_store_kit::etcd::free_ports;
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 fn bootstrap_token() -> String {
@@ -178,10 +179,7 @@ fn mismatched_cluster_token_and_server_count_are_reported() {
         .try_start(&[], &[])
         .expect_err("it founds nothing")
         .stderr;
-    assert!(
-        stderr.contains(&cluster_id(&old)) && stderr.contains("already belongs to cluster"),
-        "{stderr}"
-    );
+    assert_contains!(stderr, &cluster_id(&old), "already belongs to cluster");
     assert!(!new.place.data().join("store").exists());
     old.stop();
     // A peer with a different token, then one with a different `--bootstrap-expect`.
@@ -220,10 +218,7 @@ fn strict_join_requires_every_listed_server() {
         let join = format!("--join={address},127.0.0.1:{port}");
         let refused = second.try_start(&[&join, "--strict-join"], &[]);
         let stderr = refused.expect_err("it is strict").stderr;
-        assert!(
-            stderr.contains(reason) && stderr.contains("--strict-join"),
-            "{stderr}"
-        );
+        assert_contains!(stderr, reason, "--strict-join");
         assert!(
             !second.place.data().join("identity.json").exists(),
             "it has not joined"

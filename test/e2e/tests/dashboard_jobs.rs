@@ -2,6 +2,7 @@
 
 use prism_e2e::dashboard::Visitor;
 use prism_e2e::{SharedServer, until};
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 static SERVER: SharedServer = SharedServer::new();
@@ -83,8 +84,5 @@ fn a_deleted_job_links_to_its_events() {
         303
     );
     let page = visitor.get(&format!("/ui/jobs/{id}")).text();
-    assert!(
-        page.contains("Job not found") && page.contains(&format!("/ui/events?subject={id}")),
-        "{page}"
-    );
+    assert_contains!(page, "Job not found", &format!("/ui/events?subject={id}"));
 }

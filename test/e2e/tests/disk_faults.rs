@@ -3,6 +3,7 @@
 
 use prism_e2e::chaos::{Daemon, Shim, Tmpfs};
 use prism_e2e::{ExpectedSandboxes, Oracle, until};
+use prism_test_kit::assert_contains;
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
@@ -26,8 +27,8 @@ fn assert_refused_for_space(response: &prism_e2e::Response) {
     assert_eq!(body["outcome"], "not_applied", "{body}");
     assert_eq!(body["retryable"], true, "{body}");
     let message = body["message"].as_str().expect("a text");
-    assert!(message.contains("data disk of"), "{message}");
-    assert!(message.contains("free space"), "{message}");
+    assert_contains!(message, "data disk of");
+    assert_contains!(message, "free space");
 }
 
 #[test]
@@ -128,12 +129,9 @@ fn a_failed_sync_stops_prismd_without_losing_acknowledged_work() {
         let output = daemon.wait_for_exit();
         assert_eq!(output.code, Some(70), "{}", output.stderr);
         let stderr = &output.stderr;
-        assert!(
-            stderr.contains(expected) && stderr.contains(&*log.to_string_lossy()),
-            "{stderr}"
-        );
-        assert!(stderr.contains("the store is stopping"), "{stderr}");
-        assert!(stderr.contains("prismctl explain PRISM-D004"), "{stderr}");
+        assert_contains!(stderr, expected, &*log.to_string_lossy());
+        assert_contains!(stderr, "the store is stopping");
+        assert_contains!(stderr, "prismctl explain PRISM-D004");
         assert_eq!(shim.injected_count(), 1, "it was never tried again");
         shim.set("");
         daemon.start().expect("it starts again");
@@ -160,11 +158,7 @@ fn a_slow_disk_is_tolerated_and_logged() {
         .check(daemon.api(), ExpectedSandboxes::Live)
         .expect("all is there");
     assert!(shim.injected_count() > 0, "the fault was never given");
-    assert!(
-        daemon.stderr().contains("the disk is slow"),
-        "{}",
-        daemon.stderr()
-    );
+    assert_contains!(daemon.stderr(), "the disk is slow");
 }
 
 #[test]
@@ -180,12 +174,9 @@ fn an_unwritable_directory_fails_startup_with_its_path() {
         let output = daemon.start_expecting_failure();
         let stderr = &output.stderr;
         assert_ne!(output.code, Some(0), "{stderr}");
-        assert!(stderr.contains(expected), "{stderr}");
-        assert!(
-            stderr.contains(&*daemon.data().to_string_lossy()),
-            "{stderr}"
-        );
-        assert!(stderr.contains("PRISM-D00"), "{stderr}");
+        assert_contains!(stderr, expected);
+        assert_contains!(stderr, &*daemon.data().to_string_lossy());
+        assert_contains!(stderr, "PRISM-D00");
         shim.set("");
     }
 }

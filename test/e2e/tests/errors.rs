@@ -9,6 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use prism_e2e::{Output, Server, SharedServer, TIMEOUT, TestEnv};
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 static SERVER: SharedServer = SharedServer::new();
@@ -323,14 +324,8 @@ fn damaged_or_newer_data_errors() {
         &["--api=127.0.0.1:0", "--data-dir", &data.to_string_lossy()],
     );
     let stderr = normalize(&output.stderr, place);
-    assert!(
-        stderr.contains("DIR/data/store/format is damaged at offset"),
-        "{stderr}"
-    );
-    assert!(
-        stderr.contains("more: prismctl explain PRISM-D003"),
-        "{stderr}"
-    );
+    assert_contains!(stderr, "DIR/data/store/format is damaged at offset");
+    assert_contains!(stderr, "more: prismctl explain PRISM-D003");
     output.expect(1);
     fs::write(&format, "prism-store 9 1 0\n").expect("our own file");
     assert_error(
@@ -364,14 +359,8 @@ fn full_disk_error() {
     let output = place.launch(command).wait(TIMEOUT);
     let stderr = normalize(&output.stderr, &place);
     assert_eq!(output.code, Some(70), "{stderr}");
-    assert!(
-        stderr.contains("error: cannot write DIR/data/store/"),
-        "{stderr}"
-    );
-    assert!(
-        stderr.contains(": File too large; the store is stopping"),
-        "{stderr}"
-    );
+    assert_contains!(stderr, "error: cannot write DIR/data/store/");
+    assert_contains!(stderr, ": File too large; the store is stopping");
     assert!(
         stderr.ends_with("more: prismctl explain PRISM-D004\n"),
         "{stderr}"
@@ -390,9 +379,9 @@ fn supervisor_startup_error() {
     );
     let stderr = normalize(&output.stderr, &place);
     assert_eq!(output.code, Some(1), "{stderr}");
-    assert!(
-        stderr.contains("the supervisor of DIR/data/supervisor did not start"),
-        "{stderr}"
+    assert_contains!(
+        stderr,
+        "the supervisor of DIR/data/supervisor did not start"
     );
     assert!(
         stderr.ends_with("  next: prismctl doctor\n  more: prismctl explain PRISM-N001\n"),
@@ -408,18 +397,12 @@ fn pending_and_failure_reasons_link_to_a_page() {
         let explanation = server.ctl(&["explain", &id]).expect(0).stdout;
         explanation.contains("pressure").then_some(explanation)
     });
-    assert!(
-        explanation.contains("prismctl explain PRISM-P003"),
-        "{explanation}"
-    );
+    assert_contains!(explanation, "prismctl explain PRISM-P003");
     let server = SERVER.get();
     let large = json!({"job": "large", "command": ["true"], "resources": {"cpu": "4000"}});
     let id = server.submit(&large);
     let explanation = server.ctl(&["explain", &id]).expect(0).stdout;
-    assert!(
-        explanation.contains("prismctl explain PRISM-P001"),
-        "{explanation}"
-    );
+    assert_contains!(explanation, "prismctl explain PRISM-P001");
     server.ctl(&["job", "cancel", &id]).expect(0);
     for (command, code) in [("exit 3", "PRISM-T001"), ("kill -TERM $$", "PRISM-T002")] {
         let small = json!({"cpu": "50m"});
@@ -430,10 +413,7 @@ fn pending_and_failure_reasons_link_to_a_page() {
             .ctl(&["explain", &format!("{id}.0")])
             .expect(0)
             .stdout;
-        assert!(
-            explanation.contains(&format!("prismctl explain {code}")),
-            "{explanation}"
-        );
+        assert_contains!(explanation, &format!("prismctl explain {code}"));
     }
 }
 
@@ -446,10 +426,7 @@ fn explain_shows_the_signal_and_stderr_tail() {
     server.finished(&id);
     let task = format!("{id}.0");
     let explanation = server.ctl(&["explain", &task]).expect(0).stdout;
-    assert!(
-        explanation.contains("signal 11 (segmentation fault): reading"),
-        "{explanation}"
-    );
+    assert_contains!(explanation, "signal 11 (segmentation fault): reading");
     let lines: Vec<&str> = explanation.lines().map(str::trim).collect();
     assert!(
         lines
@@ -467,7 +444,7 @@ fn explain_labels_the_stdout_tail_as_last_output() {
     server.finished(&id);
     let task = format!("{id}.0");
     let explanation = server.ctl(&["explain", &task]).expect(0).stdout;
-    assert!(explanation.contains("last output"), "{explanation}");
+    assert_contains!(explanation, "last output");
     assert!(
         explanation.contains("    two") && !explanation.contains("stderr"),
         "{explanation}"
@@ -481,7 +458,7 @@ fn results_report_that_a_failed_task_printed_nothing() {
     server.finished(&id);
     let listed = server.ctl(&["job", "results", &id]).expect(0).stdout;
     let expected = "exit_code: it ended with code 1 and printed nothing";
-    assert!(listed.contains(expected), "{listed}");
+    assert_contains!(listed, expected);
 }
 
 /// Returns every error code with its name, checking that `prismctl explain` prints the code's page.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use prism_e2e::cluster::{self, LOOPBACK, leader, peers, token};
 use prism_e2e::{Output, Response, Server, TestEnv, until};
 use prism_store_kit::etcd::{Certificates, Etcd, free_ports, has_etcd};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 /// Maximum failover time: the killed leader's 5 s lease, plus a margin for a busy machine.
@@ -98,10 +99,7 @@ fn killing_the_leader_loses_nothing_and_work_continues() {
     let second = joined(&etcd, "/prism/", &first, "s2");
     assert_eq!(leader(&second).as_deref(), Some("s1"));
     let listed = second.ctl(&["peer", "ls"]).expect(0).stdout;
-    assert!(
-        listed.contains("s2") && listed.contains("leader"),
-        "{listed}"
-    );
+    assert_contains!(listed, "s2", "leader");
     assert!(
         !listed.contains("voter") && !listed.contains("learns"),
         "{listed}"
@@ -178,11 +176,7 @@ fn a_stopped_or_removed_leader_hands_over_leadership() {
         leader(&first).filter(|l| l == "s2")
     });
     let out = first.ctl(&["peer", "rm", "s2"]).expect(0);
-    assert!(
-        out.stderr.contains("removed from the cluster"),
-        "{}",
-        out.stderr
-    );
+    assert_contains!(out.stderr, "removed from the cluster");
     until("the other to lead", || leader(&first).filter(|l| l == "s1"));
     assert_eq!(peers(&first).len(), 1);
     second.kill();
@@ -265,7 +259,7 @@ fn assert_outage_is_reported(server: &Server) {
     );
     let health = server.api().get("/health");
     assert_eq!(health.status, 503);
-    assert!(health.text().contains("etcd"), "{}", health.text());
+    assert_contains!(health.text(), "etcd");
     let rejected = server
         .api()
         .post("/api/v1/jobs", &json!({"job": "no", "command": ["true"]}));
@@ -296,10 +290,7 @@ fn a_full_etcd_rejects_work_with_a_hint_until_space_is_freed() {
         assert_eq!(body["reason"], "pressure", "{body}");
         assert_eq!(body["outcome"], "not_applied", "{body}");
         let text = body["message"].as_str().expect("a text");
-        assert!(
-            text.contains("NOSPACE") && text.contains("etcdctl alarm disarm"),
-            "{text}"
-        );
+        assert_contains!(text, "NOSPACE", "etcdctl alarm disarm");
     }
     let output = server.ctl(&["job", "submit", "--name", "two", "--", "true"]);
     assert!(

@@ -22,6 +22,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::assert_contains;
 use serde_json::Value;
 
 const SMALL: &str = "resources: {cpu: 100m, memory: 32Mi}\n";
@@ -66,7 +67,7 @@ fn a_rerun_retries_only_failed_tasks_and_stays_readable() {
     let file = env.write("five.yaml", text);
     env.ctl(&["run", &file]).expect(3);
     let again = env.ctl(&["run", &file]).expect(0);
-    assert!(again.stderr.contains("1 of 5"), "{}", again.stderr);
+    assert_contains!(again.stderr, "1 of 5");
     let printed = env.ctl(&["job", "logs", "five", "--task", "3"]).expect(0);
     assert_eq!(printed.stdout, "said 3\n");
     let results = env
@@ -99,7 +100,7 @@ fn every_view_shows_why_a_task_failed() {
         assert!(!reason.contains("Traceback"), "{args:?}: {stdout}");
     }
     let wrong = server.ctl(&["events", "--subject", "bed"]).expect(1);
-    assert!(wrong.stderr.contains("did you mean"), "{}", wrong.stderr);
+    assert_contains!(wrong.stderr, "did you mean");
 }
 
 #[test]
@@ -138,10 +139,7 @@ fn map_input_can_come_from_stdin_and_be_empty() {
         .expect(0);
     assert_eq!(second.stdout, "hello two\n");
     let listed = server.ctl(&["job", "results", "each"]).expect(0).stdout;
-    assert!(
-        listed.contains("ITEM") && listed.contains("two"),
-        "{listed}"
-    );
+    assert_contains!(listed, "ITEM", "two");
     map(b"", &[]).expect(2);
     map(b"", &["--allow-empty"]).expect(0);
 }
@@ -185,11 +183,11 @@ fn an_unschedulable_job_warns_and_job_wait_times_out() {
         "job", "submit", "--queue", "--name", "far", "--image", "none:1", "--", "true",
     ];
     let stderr = server.ctl(&args).expect(0).stderr;
-    assert!(stderr.contains("lacks the image none:1"), "{stderr}");
+    assert_contains!(stderr, "lacks the image none:1");
     server
         .ctl(&["job", "wait", "far", "--time-limit", "1s"])
         .expect(124);
     server.ctl(&["job", "cancel", "far"]).expect(0);
     let why = server.ctl(&["explain", "far"]).expect(0).stdout;
-    assert!(why.contains("cancelled by dev"), "{why}");
+    assert_contains!(why, "cancelled by dev");
 }

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use case::Case;
 use plan::Action;
 use prism_e2e::TestEnv;
+use prism_test_kit::assert_contains;
 use report::Report;
 
 /// Number of concurrent cases. A case mostly waits for processes and the disk.
@@ -98,18 +99,8 @@ fn unknown_failpoints_get_a_suggestion_and_all_can_be_listed() {
         place.launch(command).wait(prism_e2e::TIMEOUT)
     };
     let refused = start("raft.log.before_wrte=kill").expect(2);
-    assert!(
-        refused
-            .stderr
-            .contains("did you mean \"raft.log.before_write\""),
-        "{}",
-        refused.stderr
-    );
-    assert!(
-        refused.stderr.contains("nothing was started"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "did you mean \"raft.log.before_write\"");
+    assert_contains!(refused.stderr, "nothing was started");
     let listed = start("list").expect(0).stdout;
     assert_eq!(listed.lines().count(), prism_faults::POINTS.len());
 }

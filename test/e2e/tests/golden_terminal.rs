@@ -4,6 +4,7 @@
 use std::process::Command;
 
 use prism_e2e::{Output, SharedServer, TIMEOUT, TestEnv};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 static SERVER: SharedServer = SharedServer::new();
@@ -178,15 +179,11 @@ fn a_sandbox_terminal_supports_resize_and_ctrl_c() {
         "sandbox", "exec", "-i", "-t", "tty", "--", "env", "PS1=# ", "sh",
     ];
     let output = on_terminal(&server.place, 80, &steps, &args).expect(5);
-    assert!(output.stdout.contains("^C"), "{}", output.stdout);
+    assert_contains!(output.stdout, "^C");
     let refused = server
         .ctl(&["sandbox", "exec", "-t", "tty", "--", "true"])
         .expect(2);
-    assert!(
-        refused.stderr.contains("needs a terminal"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "needs a terminal");
     server.ctl(&["sandbox", "rm", "tty"]).expect(0);
 }
 
@@ -229,10 +226,7 @@ fn colours_and_progress_bars_require_a_capable_terminal() {
     let drawn = on_terminal_with_env(place, 80, &json!([]), &args, &[])
         .expect(0)
         .stdout;
-    assert!(
-        drawn.contains('█') && drawn.contains("\x1b[32mCOMPLETED"),
-        "{drawn}"
-    );
+    assert_contains!(drawn, '█', "\x1b[32mCOMPLETED");
     let plain = on_terminal_with_env(place, 80, &json!([]), &args, &[("LC_ALL", "C")])
         .expect(0)
         .stdout;

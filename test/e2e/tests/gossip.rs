@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use prism_e2e::cluster::{self, LOOPBACK, peer, peers};
 use prism_e2e::{Server, until};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 /// Starts another server and joins it to `first`.
@@ -78,10 +79,7 @@ fn servers_see_each_other_fail_and_come_back() {
             .then_some(())
     });
     let listed = first.ctl(&["peer", "ls"]).expect(0).stdout;
-    assert!(
-        listed.contains("failed") && listed.contains("removing it would leave"),
-        "{listed}"
-    );
+    assert_contains!(listed, "failed", "removing it would leave");
     until("that to be an event", || {
         let all = events(&first, "server.failed");
         all.iter()
@@ -152,17 +150,14 @@ fn key_rotation_under_load_reaches_every_server() {
         keyrings(&first)
     );
     let stderr = first.ctl(&["peer", "key", "remove", &old]).expect(1).stderr;
-    assert!(stderr.contains("primary encryption key"), "{stderr}");
+    assert_contains!(stderr, "primary encryption key");
     // An unreachable server blocks the next step.
     third.kill();
     until("it to be missed", || {
         (peer(&first, "s3")?["gossip"] == "failed").then_some(())
     });
     let stderr = first.ctl(&["peer", "key", "use", &new]).expect(1).stderr;
-    assert!(
-        stderr.contains("s3") && stderr.contains("nothing was changed"),
-        "{stderr}"
-    );
+    assert_contains!(stderr, "s3", "nothing was changed");
     third.restart();
     wait_all_alive(&first, 3);
     until("it to have both", || {

@@ -1,6 +1,7 @@
 //! Tests that an invalid or hostile spec file starts nothing, reports the line or field, and exits with code 2.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::assert_contains;
 
 /// Rows of file name, content and text expected in the error.
 const CASES: &[(&str, &str, &str)] = &[
@@ -555,13 +556,9 @@ fn invalid_specs_are_rejected_with_a_location_and_start_nothing() {
 fn missing_and_non_regular_files_are_rejected() {
     let place = TestEnv::new();
     let absent = place.ctl(&["run", "no-such.yaml"]).expect(2);
-    assert!(absent.stderr.contains("no-such.yaml"), "{}", absent.stderr);
+    assert_contains!(absent.stderr, "no-such.yaml");
     let directory = place.ctl(&["run", "."]).expect(2);
-    assert!(
-        directory.stderr.contains("directory"),
-        "{}",
-        directory.stderr
-    );
+    assert_contains!(directory.stderr, "directory");
     place.ctl(&["run", "/dev/zero"]).expect(2);
 }
 
@@ -572,7 +569,7 @@ fn symlinks_cannot_upload_files_outside_the_spec_directory() {
         .expect("a link can be made");
     let file = place.write("link.yaml", "job: a\ncommand: [x]\nfiles: [innocent.txt]\n");
     let out = place.ctl(&["run", &file]).expect(2);
-    assert!(out.stderr.contains("innocent.txt"), "{}", out.stderr);
+    assert_contains!(out.stderr, "innocent.txt");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use prism_e2e::cluster::{
     IGNORE_PRESSURE, Worker, bootstrap_server, joined, joined_at, leader, peers, token,
 };
 use prism_e2e::{Server, until};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 /// Waits until `n` servers are voters and alive in gossip.
@@ -123,7 +124,7 @@ fn an_ipv6_only_cluster_runs_work_and_survives_leader_loss() {
         .env("PRISM_TOKEN", value("token = "));
     let listing = servers["s2"].place.launch(command);
     let listing = listing.wait(prism_e2e::TIMEOUT).expect(0).stdout;
-    assert!(listing.contains("w1"), "{listing}");
+    assert_contains!(listing, "w1");
     for server in servers.values() {
         server.place.assert_no_panic();
     }
@@ -160,16 +161,8 @@ fn servers_that_advertise_ipv4_and_ipv6_are_one_cluster() {
     assert!(addresses["s2"].starts_with("[::1]:"), "{addresses:?}");
     assert!(addresses["s3"].starts_with("[::1]:"), "{addresses:?}");
     // Each server logs its advertised address and how it was chosen.
-    assert!(
-        second.log().contains("set by --advertise"),
-        "{}",
-        second.log()
-    );
-    assert!(
-        third.log().contains("it is the listen address"),
-        "{}",
-        third.log()
-    );
+    assert_contains!(second.log(), "set by --advertise");
+    assert_contains!(third.log(), "it is the listen address");
     let mut servers = BTreeMap::from([("s1", first), ("s2", second), ("s3", third)]);
     // The worker is given one server address and discovers the others.
     let mut worker = Worker::new("w1");

@@ -1,6 +1,7 @@
 //! Tests that jobs follow their specs and that the CLI and API report a reason for every failure.
 
 use prism_e2e::{Server, SharedServer, TestEnv, until};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 static SERVER: SharedServer = SharedServer::new();
@@ -65,7 +66,7 @@ fn a_map_job_gives_a_result_for_every_line_of_its_file() {
             "json",
         ])
         .expect(0);
-    assert!(out.stdout.contains("Ishmael"), "{}", out.stdout);
+    assert_contains!(out.stdout, "Ishmael");
 }
 
 #[test]
@@ -170,13 +171,10 @@ fn a_job_waits_for_its_dependencies_and_fails_with_them() {
     assert_eq!(behind["counts"]["completed"], 0);
     let last = server.submit(&job("last", "true", json!({"after": ["behind"]})));
     let explanation = server.ctl(&["explain", &last]).expect(0).stdout;
-    assert!(
-        explanation.contains("depends on job broken, which ended as FAILED"),
-        "{explanation}"
-    );
-    assert!(
-        explanation.contains("broken: task 0, attempt 1: exit code 1: no rows"),
-        "{explanation}"
+    assert_contains!(explanation, "depends on job broken, which ended as FAILED");
+    assert_contains!(
+        explanation,
+        "broken: task 0, attempt 1: exit code 1: no rows"
     );
 }
 

@@ -4,6 +4,7 @@
 use prism_e2e::cluster::{bootstrap_server, token, voters, wait_healthy};
 use prism_e2e::net::{connect_machines, run_in_netns};
 use prism_e2e::{Server, TestEnv, until};
+use prism_test_kit::assert_contains;
 
 /// Creates one unconnected multicast interface. Kernels without the dummy driver use a veth pair,
 /// whose ends must both be up.
@@ -33,11 +34,7 @@ fn check_discovery() -> String {
     // Servers do not announce themselves by default.
     let output = worker.start("prismd", &args).wait(prism_e2e::TIMEOUT);
     assert_eq!(output.code, Some(1), "{}", output.stderr);
-    assert!(
-        output.stderr.contains("--announce-mdns"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "--announce-mdns");
     first.stop();
     let announce_args = ["--announce-mdns"];
     assert!(first.try_start(&announce_args, &[]).is_ok());

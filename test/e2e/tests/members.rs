@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_e2e::cluster::{LOOPBACK, Worker, node, nodes, token};
 use prism_e2e::{Output, Server, TestEnv, until};
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 /// Starts a worker whose join must fail with exit code `code`, and returns its stderr.
@@ -171,14 +172,11 @@ fn a_blocked_worker_is_disconnected_until_allowed_again() {
     });
     assert!(started.elapsed() < std::time::Duration::from_secs(5));
     let status = server.ctl(&["ca", "status"]).expect(0).stdout;
-    assert!(
-        status.contains("stolen") && status.contains("w1"),
-        "{status}"
-    );
+    assert_contains!(status, "stolen", "w1");
     server.ctl(&["ca", "allow", "w1"]).expect(0);
     until("it to come again", || connected(&server).then_some(()));
     let output = server.ctl(&["ca", "allow", "w1"]).expect(1).stderr;
-    assert!(output.contains("is not blocked"), "{output}");
+    assert_contains!(output, "is not blocked");
     for (bad, code) in [
         (&["ca", "deny", "nobody"][..], 1),
         (&["ca", "deny", "--certificate", "12"], 2),
@@ -191,10 +189,7 @@ fn a_blocked_worker_is_disconnected_until_allowed_again() {
     server.ctl(&["node", "rm", "w1"]).expect(0);
     until("its end", || (nodes(&server).len() == 1).then_some(()));
     let status = server.ctl(&["ca", "status"]).expect(0).stdout;
-    assert!(
-        status.contains("it was removed from the cluster"),
-        "{status}"
-    );
+    assert_contains!(status, "it was removed from the cluster");
     let all = nodes(&server);
     assert!(all.len() == 1 && all[0]["name"] != "w1", "{all:?}");
 }
@@ -207,38 +202,26 @@ fn rejected_joins_report_the_reason_and_a_fix() {
     first.join(&server, &address, &join_token, &[]);
     let (mut second, mut same) = (Worker::new("w2"), Worker::new("w1"));
     let output = join_error(&mut second, &address, &join_token, 1);
-    assert!(output.contains("is used up"), "{output}");
-    assert!(
-        output.contains("next: on a server, run: prismctl server join-token"),
-        "{output}"
-    );
+    assert_contains!(output, "is used up");
+    assert_contains!(output, "next: on a server, run: prismctl server join-token");
     let (join_token, _) = token(&server, &["--name=w9"]);
     let output = join_error(&mut second, &address, &join_token, 1);
-    assert!(
-        output.contains("for node w9, but this node is w2"),
-        "{output}"
-    );
+    assert_contains!(output, "for node w9, but this node is w2");
     let (join_token, _) = token(&server, &["--from=10.0.0.0/8"]);
     let output = join_error(&mut second, &address, &join_token, 1);
-    assert!(
-        output.contains("cannot be used from address 127.0.0.1"),
-        "{output}"
-    );
+    assert_contains!(output, "cannot be used from address 127.0.0.1");
     let (join_token, _) = token(&server, &["--uses=5"]);
     let output = join_error(&mut same, &address, &join_token, 1);
-    assert!(output.contains("the name w1 belongs to node"), "{output}");
+    assert_contains!(output, "the name w1 belongs to node");
     let mut truncated = join_token.clone();
     truncated.pop();
     let output = join_error(&mut second, &address, &truncated, 2);
-    assert!(
-        output.contains("--token-file") && output.contains("truncated or altered"),
-        "{output}"
-    );
+    assert_contains!(output, "--token-file", "truncated or altered");
     // The worker does not reveal its token to a server of another cluster.
     let other = Server::start_with(&[LOOPBACK]);
     let (_, other_address) = token(&other, &[]);
     let output = join_error(&mut second, &other_address, &join_token, 1);
-    assert!(output.contains("is not trusted"), "{output}");
+    assert_contains!(output, "is not trusted");
     // Listing shows a token's ID but not its secret. A revoked token cannot be used.
     let listed = server
         .ctl(&["server", "join-token", "--ls"])
@@ -249,13 +232,13 @@ fn rejected_joins_report_the_reason_and_a_fix() {
         .nth(1)
         .expect("a token has an id")
         .to_owned();
-    assert!(listed.contains(&id), "{listed}");
+    assert_contains!(listed, &id);
     assert!(!listed.contains(join_token.split('.').nth(2).expect("a secret")));
     server
         .ctl(&["server", "join-token", "--revoke", &id])
         .expect(0);
     let output = join_error(&mut second, &address, &join_token, 1);
-    assert!(output.contains("join token is unknown"), "{output}");
+    assert_contains!(output, "join token is unknown");
     // Only an administrator can create join tokens.
     let operator = server.ctl(&["token", "create", "eye", "--role", "operator"]);
     let operator = operator.expect(0).stdout;
@@ -310,7 +293,7 @@ fn invalid_worker_arguments_are_rejected() {
     let args = ["--role=worker", "--join=127.0.0.1:1", "--data-dir", &data];
     let timeout = std::time::Duration::from_secs(60);
     let output = place.start("prismd", &args).wait(timeout).expect(1).stderr;
-    assert!(output.contains("has no token to join with"), "{output}");
+    assert_contains!(output, "has no token to join with");
 }
 
 #[test]
@@ -343,10 +326,7 @@ fn draining_a_node_reschedules_its_tasks() {
         .ctl(&["node", "drain", "nobody", "--deadline", "2s"])
         .expect(1);
     let output = server.ctl(&drain).expect(0).stderr;
-    assert!(
-        output.contains("3 tasks and 1 sandboxes are left") && output.contains("w1 is drained"),
-        "{output}"
-    );
+    assert_contains!(output, "3 tasks and 1 sandboxes are left", "w1 is drained");
     let view = server.finished(&job);
     assert_eq!(view["status"], "COMPLETED", "{view}");
     let results = server.results(&job);
@@ -364,7 +344,7 @@ fn draining_a_node_reschedules_its_tasks() {
         "{drained}"
     );
     let list = server.ctl(&["node", "ls"]).expect(0).stdout;
-    assert!(list.contains("DRAINED"), "{list}");
+    assert_contains!(list, "DRAINED");
     let sandboxes = server
         .api()
         .get("/api/v1/sandboxes?all=true")
@@ -398,10 +378,7 @@ fn a_lost_attempt_names_its_node_and_cause() {
     assert_eq!(lost["cause"], "node_offline");
     for subject in ["long", "long.0"] {
         let explanation = server.ctl(&["explain", subject]).expect(0).stdout;
-        assert!(
-            explanation.contains("on w1: the node went offline"),
-            "{explanation}"
-        );
+        assert_contains!(explanation, "on w1: the node went offline");
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use prism_e2e::cluster::{self, LOOPBACK, Worker, bootstrap_server, peers, voters};
 use prism_e2e::{Output, Server, until};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 /// Joins another server on a fixed port, so that its peers can reach it after a restart.
@@ -102,13 +103,7 @@ fn a_lone_survivor_recovers_and_rejects_returning_servers() {
         &recovered.stderr,
     );
     let again = recover(&third, true).expect(1);
-    assert!(
-        again
-            .stderr
-            .contains("is already the only server of cluster"),
-        "{}",
-        again.stderr
-    );
+    assert_contains!(again.stderr, "is already the only server of cluster");
     third.restart();
     until("it to lead alone", || {
         let all = peers(&third);
@@ -168,7 +163,7 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
     );
     assert_eq!(mode & 0o777, 0o600);
     let twice = old.ctl(&["backup", &path]).expect(2);
-    assert!(twice.stderr.contains("already exists"), "{}", twice.stderr);
+    assert_contains!(twice.stderr, "already exists");
     let checked = old.ctl(&["backup", "--check", &path]).expect(0);
     assert_shows(summary, &checked.stdout);
     let refused = old.ctl(&["restore", &path]).expect(1);
@@ -177,7 +172,7 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
         &refused.stderr,
     );
     let audit = old.ctl(&["events", "--kind", "audit"]).expect(0);
-    assert!(audit.stdout.contains("cluster_backup"), "{}", audit.stdout);
+    assert_contains!(audit.stdout, "cluster_backup");
     let old_token = old.api().token.clone();
     old.finished(&load);
 
@@ -217,7 +212,7 @@ fn a_backup_under_load_is_restored_into_a_new_cluster() {
     let verified = new.ctl(&["events", "--verify"]);
     verified.expect(0);
     let twice = new.ctl(&["restore", &path]).expect(1);
-    assert!(twice.stderr.contains("is not empty"), "{}", twice.stderr);
+    assert_contains!(twice.stderr, "is not empty");
     new.place.assert_no_panic();
 }
 
@@ -245,11 +240,7 @@ fn check_invalid_backups(server: &Server, backup: &Path) {
             .api()
             .send("POST", "/api/v1/cluster/restore", &raw, content);
         assert_eq!(response.status, 400, "{name}: {}", response.text());
-        assert!(
-            response.text().contains("nothing was changed"),
-            "{}",
-            response.text()
-        );
+        assert_contains!(response.text(), "nothing was changed");
     };
     assert_rejected("cut", &bytes[..bytes.len() / 2], "truncated");
     assert_rejected("foreign", b"\x7fELF, a program", "not a Prism backup");
@@ -285,7 +276,7 @@ fn an_encrypted_backup_requires_its_passphrase() {
     let taken = old
         .ctl(&["backup", path_arg, "--passphrase-file", &key])
         .expect(0);
-    assert!(taken.stdout.contains("encrypted"), "{}", taken.stdout);
+    assert_contains!(taken.stdout, "encrypted");
     let bytes = std::fs::read(&path).expect("it is there");
     assert!(!bytes.windows(11).any(|w| w == b"canary-7a61"));
     let entries = std::fs::read_dir(old.place.work())
@@ -305,11 +296,7 @@ fn an_encrypted_backup_requires_its_passphrase() {
     let wrong = new
         .ctl(&["restore", path_arg, "--passphrase-file", &other])
         .expect(2);
-    assert!(
-        wrong.stderr.contains("wrong passphrase"),
-        "{}",
-        wrong.stderr
-    );
+    assert_contains!(wrong.stderr, "wrong passphrase");
     new.ctl(&["restore", path_arg, "--passphrase-file", &key])
         .expect(0);
     until("it to answer", || {

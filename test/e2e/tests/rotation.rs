@@ -14,6 +14,7 @@ use prism_e2e::cluster::{
     IGNORE_PRESSURE, LOOPBACK, Worker, joined, state, token, voters, wait_healthy,
 };
 use prism_e2e::{Server, until, until_within};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 fn status(server: &Server) -> Value {
@@ -77,7 +78,7 @@ fn root_rotation_survives_load_an_offline_member_and_a_killed_leader() {
         workers.get_mut("w2").expect("there").kill();
         first.ctl(&["ca", "rotate"]).expect(0);
         let again = first.ctl(&["ca", "rotate"]).expect(1);
-        assert!(again.stderr.contains("already"), "{}", again.stderr);
+        assert_contains!(again.stderr, "already");
         until("all but one to come along", || {
             (pending_members(&first)? == ["w2"]).then_some(())
         });
@@ -87,7 +88,7 @@ fn root_rotation_survives_load_an_offline_member_and_a_killed_leader() {
         third.join(&first, &address, &token_during, &[IGNORE_PRESSURE]);
         workers.insert("w3", third);
         let human = first.ctl(&["ca", "status"]).expect(0).stdout;
-        assert!(human.contains("missing   w2"), "{human}");
+        assert_contains!(human, "missing   w2");
         let early = first.ctl(&["server", "join-token"]).expect(0);
         assert!(early.stdout.starts_with("pj1."), "{}", early.stdout);
         let second = workers.get_mut("w2").expect("there");
@@ -115,11 +116,7 @@ fn root_rotation_survives_load_an_offline_member_and_a_killed_leader() {
     let mut late = Worker::new("w4");
     late.launch(&address, Some(&token_after), &[IGNORE_PRESSURE]);
     let output = late.take().wait(Duration::from_secs(60)).expect(1);
-    assert!(
-        output.stderr.contains("is not trusted"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "is not trusted");
     // A token for the new root works.
     let (fresh, _) = token(&first, &[]);
     late.join(&first, &address, &fresh, &[IGNORE_PRESSURE]);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use prism_e2e::cluster::{LOOPBACK, bootstrap_server, joined, leader, nodes, peers, voters};
 use prism_e2e::{Server, until};
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 /// Starts three servers and waits until all are healthy voters.
@@ -147,11 +148,7 @@ fn servers_leave_gracefully_and_cannot_rejoin_without_their_store() {
         leader(any_server(&servers)).filter(|l| l != "s1")
     });
     let out = any_server(&servers).ctl(&["peer", "rm", "s1"]).expect(0);
-    assert!(
-        out.stderr.contains("removed from the cluster"),
-        "{}",
-        out.stderr
-    );
+    assert_contains!(out.stderr, "removed from the cluster");
     until("it to be gone", || {
         (peers(any_server(&servers)).len() == 2).then_some(())
     });
@@ -171,8 +168,8 @@ fn servers_leave_gracefully_and_cannot_rejoin_without_their_store() {
         .try_start(&[], &[])
         .expect_err("it takes no part")
         .stderr;
-    assert!(stderr.contains("its store is missing"), "{stderr}");
-    assert!(stderr.contains("prismctl peer rm"), "{stderr}");
+    assert_contains!(stderr, "its store is missing");
+    assert_contains!(stderr, "prismctl peer rm");
 }
 
 #[test]

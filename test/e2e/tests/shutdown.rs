@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use prism_e2e::{Leftovers, Server, until};
+use prism_test_kit::assert_contains;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -148,17 +149,14 @@ fn prismd_end_stops_the_work_of_a_stopped_server() {
     server.sandbox();
     let data = server.place.data();
     let error = run_end(&server, &data).expect(1).stderr;
-    assert!(error.contains("is running"), "{error}");
+    assert_contains!(error, "is running");
     let error = run_end(&server, &data.join("none")).expect(1).stderr;
-    assert!(
-        error.contains("is not the data directory of a server"),
-        "{error}"
-    );
+    assert_contains!(error, "is not the data directory of a server");
     let parent = server.place.path().join("above");
     std::fs::create_dir(&parent).expect("it is new");
     std::os::unix::fs::symlink(&data, parent.join("server")).expect("it is new");
     let error = run_end(&server, &parent).expect(2).stderr;
-    assert!(error.contains("choose the intended directory"), "{error}");
+    assert_contains!(error, "choose the intended directory");
     server.stop().expect(0);
     let stdout = run_end(&server, &data).expect(0).stdout;
     assert_eq!(stdout, "tasks and sandboxes stopped: 1\n");

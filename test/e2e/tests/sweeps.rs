@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use prism_e2e::{TestEnv, until};
+use prism_test_kit::assert_contains;
 use serde_json::Value;
 
 /// Timeout for one sweep. The digits example takes about 30 seconds on two cores.
@@ -190,10 +191,7 @@ fn parameter_values_and_metrics_are_preserved_verbatim() {
     assert!(best.contains("\"version\": 3.10"), "{printed}");
     assert_eq!(printed.matches("\"acc\": \"0.").count(), 5, "{printed}");
     let summary = place.ctl(&["sweep", "get", "versions"]).expect(0).stdout;
-    assert!(
-        summary.contains("best    acc=0.3 at version=3.10"),
-        "{summary}"
-    );
+    assert_contains!(summary, "best    acc=0.3 at version=3.10");
     let aggregate = "aggregate: {command: [grep, -c, SEED, results.json]}\n";
     let text = format!("{text}{}", aggregate.replace("SEED", "'version\":3.10'"));
     let file = place.write("again.yaml", text);

@@ -16,6 +16,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use prism_e2e::{Output, Running, TestEnv, until};
+use prism_test_kit::assert_contains;
 use serde_json::Value;
 
 const V4: &str = "10.77.0.1";
@@ -377,7 +378,7 @@ fn tls_works_on_ipv6_and_a_pin_mismatch_sends_no_token() {
     let add = server
         .ctl_with_env(&env, &["context", "add", "x", "--api", &api])
         .expect(2);
-    assert!(add.stderr.contains("--pin"), "{}", add.stderr);
+    assert_contains!(add.stderr, "--pin");
     for bad in ["", "00", "zz", &wrong[1..], &format!("{wrong}00")] {
         let args = ["context", "add", "x", "--api", &api, "--pin", bad];
         server.ctl_with_env(&env, &args).expect(2);
@@ -432,9 +433,9 @@ fn a_client_certificate_acts_as_a_token_until_revoked() {
     ada(&["info"]).expect(0);
     ada(&["node", "ls"]).expect(0);
     let refused = ada(&["node", "cordon", "s1"]).expect(1);
-    assert!(refused.stderr.contains("viewer"), "{}", refused.stderr);
+    assert_contains!(refused.stderr, "viewer");
     let tokens = server.ctl(&["token", "ls", "-o", "json"]).expect(0).stdout;
-    assert!(tokens.contains(id), "{tokens}");
+    assert_contains!(tokens, id);
     // An admin certificate can make changes, which are audited under its name.
     server
         .ctl(&[
@@ -468,7 +469,7 @@ fn a_client_certificate_acts_as_a_token_until_revoked() {
     let audit = server
         .ctl(&["events", "--kind", "audit.namespace_put", "-o", "ndjson"])
         .expect(0);
-    assert!(audit.stdout.contains("\"root\""), "{}", audit.stdout);
+    assert_contains!(audit.stdout, "\"root\"");
     // Revoking the certificate closes its open streams.
     let mut stream = server.spawn_ctl(&["--context", "ada", "events", "--follow"]);
     until("the stream", || {
@@ -479,11 +480,7 @@ fn a_client_certificate_acts_as_a_token_until_revoked() {
     until("its end", || stream.has_exited().then_some(()));
     assert!(started.elapsed() < Duration::from_secs(20));
     let revoked = ada(&["info"]).expect(1);
-    assert!(
-        revoked.stderr.contains("matches no known token"),
-        "{}",
-        revoked.stderr
-    );
+    assert_contains!(revoked.stderr, "matches no known token");
     // A key that does not match the certificate.
     let args = [
         "context",
@@ -528,11 +525,7 @@ fn tls_flags_are_validated_and_tls_can_be_enabled_on_loopback() {
     }
     let cert_only = place.start("prismd", &["--bootstrap", "--tls-cert", "x", &data]);
     let cert_only = cert_only.wait(Duration::from_secs(30)).expect(2);
-    assert!(
-        cert_only.stderr.contains("must be set together"),
-        "{}",
-        cert_only.stderr
-    );
+    assert_contains!(cert_only.stderr, "must be set together");
     let missing_files = place.start(
         "prismd",
         &[
@@ -546,13 +539,7 @@ fn tls_flags_are_validated_and_tls_can_be_enabled_on_loopback() {
         ],
     );
     let missing_files = missing_files.wait(Duration::from_secs(30)).expect(1);
-    assert!(
-        missing_files
-            .stderr
-            .contains("cannot use the API certificate"),
-        "{}",
-        missing_files.stderr
-    );
+    assert_contains!(missing_files.stderr, "cannot use the API certificate");
     let mut running = place.start(
         "prismd",
         &[
@@ -666,7 +653,7 @@ fn external_certificates_are_served_and_reloaded_on_change() {
     // The host name is verified, because an external CA also signs for other hosts.
     add("named", &api.replace("127.0.0.1", "localhost"), &ca);
     let wrong = place.ctl(&["--context", "named", "info"]).expect(4);
-    assert!(wrong.stderr.contains("PRISM-C009"), "{}", wrong.stderr);
+    assert_contains!(wrong.stderr, "PRISM-C009");
     let other_ca = place.write("stranger.pem", ExternalCa::new().pem);
     add("stranger", &api, &other_ca);
     place.ctl(&["--context", "stranger", "info"]).expect(4);

@@ -14,6 +14,7 @@ use prism_e2e::cluster::{
 };
 use prism_e2e::{Server, TestEnv, until, until_within};
 use prism_store_kit::etcd::{Etcd, free_ports, has_etcd};
+use prism_test_kit::assert_contains;
 use prism_vault_kit::{FakeVault, SigningMode};
 use serde_json::{Value, json};
 
@@ -72,7 +73,7 @@ fn a_cluster_survives_vault_outages_and_root_rotation() {
     vault.stop_listening();
     let output = start(&mut first, &flags).expect_err("Vault is unavailable");
     for expected in ["PRISM-E002", "Vault is unavailable", "vault status"] {
-        assert!(output.stderr.contains(expected), "{}", output.stderr);
+        assert_contains!(output.stderr, expected);
     }
     vault.resume_listening();
     let started = start(&mut first, &flags);
@@ -80,11 +81,8 @@ fn a_cluster_survives_vault_outages_and_root_rotation() {
     let now = status(&first);
     assert_eq!(now["root"], vault.pin(0).as_str(), "{now}");
     let human = first.ctl(&["ca", "status"]).expect(0).stdout;
-    assert!(
-        human.contains("issuer    Vault: https://127.0.0.1:"),
-        "{human}"
-    );
-    assert!(human.contains("/v1/prism/sign/prism-member"), "{human}");
+    assert_contains!(human, "issuer    Vault: https://127.0.0.1:");
+    assert_contains!(human, "/v1/prism/sign/prism-member");
 
     // When Vault denies the request, the joining server reports why and its join token stays valid.
     let (text, address) = token(&first, &["--role=server"]);
@@ -94,11 +92,7 @@ fn a_cluster_survives_vault_outages_and_root_rotation() {
     let server_args = issuer_args(&second.place, &vault, TOKEN);
     let output =
         start(&mut second, std::slice::from_ref(&token_file)).expect_err("not told of Vault");
-    assert!(
-        output.stderr.contains("--issuer=vault"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "--issuer=vault");
     vault.set_token("hvs.another");
     let join_args: Vec<String> = server_args.iter().cloned().chain([token_file]).collect();
     let output = start(&mut second, &join_args).expect_err("Vault refuses");
@@ -107,7 +101,7 @@ fn a_cluster_survives_vault_outages_and_root_rotation() {
         "permission denied",
         "the token was not consumed",
     ] {
-        assert!(output.stderr.contains(expected), "{}", output.stderr);
+        assert_contains!(output.stderr, expected);
     }
     // A renewed Vault token is read from its file without a restart.
     first.place.write("vault-token", "hvs.another");
@@ -156,22 +150,14 @@ fn a_cluster_survives_vault_outages_and_root_rotation() {
 
     // Rotate the root.
     let refused = first.ctl(&["ca", "rotate"]).expect(1);
-    assert!(refused.stderr.contains("root/rotate"), "{}", refused.stderr);
+    assert_contains!(refused.stderr, "root/rotate");
     vault.rotate();
     let rotated = first.ctl(&["ca", "rotate"]).expect(0);
-    assert!(
-        rotated.stderr.contains("root/replace"),
-        "{}",
-        rotated.stderr
-    );
+    assert_contains!(rotated.stderr, "root/replace");
     let finish = first.ctl(&["ca", "rotate", "--finish"]).expect(1);
-    assert!(
-        finish.stderr.contains("nothing was changed"),
-        "{}",
-        finish.stderr
-    );
+    assert_contains!(finish.stderr, "nothing was changed");
     let human = first.ctl(&["ca", "status"]).expect(0).stdout;
-    assert!(human.contains("until all members have switched"), "{human}");
+    assert_contains!(human, "until all members have switched");
     // After one certificate lifetime, all members have renewed and trust both roots.
     std::thread::sleep(lifetime);
     assert!(is_healthy(&first, "w1"));
@@ -193,20 +179,12 @@ fn a_cluster_survives_vault_outages_and_root_rotation() {
     // With Vault, users authenticate with tokens instead of certificates.
     let request = ["ca", "issue", "ada", "--role", "viewer"];
     let refused = first.ctl(&request);
-    assert!(
-        refused.stderr.contains("use a token instead"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "use a token instead");
     // A server must restart with the issuer that it was bootstrapped with.
     first.stop();
     let serf = [format!("--serf={address}")];
     let output = start(&mut first, &serf).expect_err("not told of Vault");
-    assert!(
-        output.stderr.contains("gets its certificates from Vault"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "gets its certificates from Vault");
     let restart_args: Vec<String> = issuer_args(&first.place, &vault, "hvs.another")
         .into_iter()
         .chain(serf)
@@ -344,7 +322,7 @@ fn the_api_is_pinned_by_the_key_of_the_server() {
     let pinned = pinned.expect("a pin").trim().to_owned();
     let contexts = place.path().join("config/prism/contexts.toml");
     let contexts = std::fs::read_to_string(contexts).expect("a context");
-    assert!(contexts.contains(&pinned), "{contexts}");
+    assert_contains!(contexts, &pinned);
     assert_ne!(pinned, vault.pin(0));
     let value = |key: &str| {
         let line = contexts
@@ -358,5 +336,5 @@ fn the_api_is_pinned_by_the_key_of_the_server() {
     let args = ["context", "add", "x", "--api", &api, "--pin", &other];
     place.ctl_with(value("token").as_bytes(), &args).expect(0);
     let wrong = place.ctl(&["--context", "x", "info"]);
-    assert!(wrong.stderr.contains("PRISM-C009"), "{}", wrong.stderr);
+    assert_contains!(wrong.stderr, "PRISM-C009");
 }

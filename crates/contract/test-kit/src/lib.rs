@@ -1,4 +1,5 @@
-//! Reports tests that cannot run on this host, which libtest would count as passed.
+//! Reports tests that cannot run on this host, which libtest would count as passed. Also has shared
+//! assertions.
 
 #![forbid(unsafe_code)]
 
@@ -38,6 +39,19 @@ macro_rules! skip_optional {
         $crate::report_skip($crate::Requirement::Optional, format_args!($($reason)+));
         return;
     }};
+}
+
+/// Asserts that a text contains every pattern. A failure shows the missing pattern and the text.
+#[macro_export]
+macro_rules! assert_contains {
+    ($text:expr, $($pattern:expr),+ $(,)?) => {
+        // Unlike `let`, `match` keeps the temporaries of `$text` alive.
+        match &$text {
+            text => {
+                $(assert!(text.contains($pattern), "{} is not in: {}", stringify!($pattern), text);)+
+            }
+        }
+    };
 }
 
 /// Names the running test. Only custom harnesses need this, because libtest names each test's thread.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use common::*;
 use prism_scheduler::*;
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 use proptest::prelude::*;
 use rounds::*;
@@ -311,10 +312,7 @@ fn explain_names_capacity_holders_only_within_the_namespace() {
     round(&mut w, &views);
     let held = "this job holds 1500m cpu and others 500m cpu";
     let explanation = sentence(&w, &views, job);
-    assert!(
-        explanation.contains(&format!("n0 has 0 cpu free: {held}")),
-        "{explanation}"
-    );
+    assert_contains!(explanation, &format!("n0 has 0 cpu free: {held}"));
     let next = w.submit(3, in_namespace("team", array(1)));
     let explanation = sentence(&w, &views, next);
     let held = format!(
@@ -365,10 +363,7 @@ fn a_quota_bounds_a_namespace_and_leaves_the_rest_to_others() {
     assert!(!sentence(&w, &views, free).contains("quota"));
     w.ok(namespace("team", quota(None, Some(3))));
     let explanation = sentence(&w, &views, second);
-    assert!(
-        explanation.contains("instances 3 of 3 in use"),
-        "{explanation}"
-    );
+    assert_contains!(explanation, "instances 3 of 3 in use");
 }
 
 #[test]
@@ -454,10 +449,7 @@ fn quota_blocked_sandboxes_do_not_block_others() {
     let pending = w.state.sandbox(sandbox_id(2)).unwrap();
     let explanation =
         explain_instance(&w.state, &views(1, 0), &Config::default(), pending).sentence;
-    assert!(
-        explanation.contains("quota of namespace team: cpu 1 of 1 in use"),
-        "{explanation}"
-    );
+    assert_contains!(explanation, "quota of namespace team: cpu 1 of 1 in use");
 }
 
 proptest! {

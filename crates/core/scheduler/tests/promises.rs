@@ -7,6 +7,7 @@ use crate::rounds;
 use common::*;
 use prism_scheduler::{Config, explain_job};
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 use proptest::prelude::*;
 use rounds::*;
@@ -374,21 +375,13 @@ fn quota_is_reserved_for_a_large_job_and_explained() {
     let bulk = w.submit(1, team_job(10_000, 1_500));
     round(&mut w, &v);
     let huge = w.submit(2, team_job(1, 4_000));
-    assert!(
-        explanation(&w, huge).contains("has only 2 cpu"),
-        "{}",
-        explanation(&w, huge)
-    );
+    assert_contains!(explanation(&w, huge), "has only 2 cpu");
     let (wide, small) = (
         w.submit(3, team_job(1, 2_000)),
         w.submit(4, team_job(1, 500)),
     );
     round(&mut w, &v);
-    assert!(
-        explanation(&w, small).contains("reserved for job cpu2000"),
-        "{}",
-        explanation(&w, small)
-    );
+    assert_contains!(explanation(&w, small), "reserved for job cpu2000");
     for n in [0, 1, 0, 1] {
         finish_one_per_slot_on(&mut w, n, &success());
         round(&mut w, &v);
@@ -463,16 +456,8 @@ fn explain_names_a_claim_to_both_sides() {
     let younger = w.submit(3, array(1));
     round(&mut w, &v);
     let explanation = |id| explain_job(&w.state, &v, &Config::default(), w.job(id)).sentence;
-    assert!(
-        explanation(younger).contains("is reserved for job whole"),
-        "{}",
-        explanation(younger)
-    );
-    assert!(
-        explanation(whole).contains("reserved for this job"),
-        "{}",
-        explanation(whole)
-    );
+    assert_contains!(explanation(younger), "is reserved for job whole");
+    assert_contains!(explanation(whole), "reserved for this job");
 }
 
 proptest! {

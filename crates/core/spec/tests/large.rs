@@ -1,6 +1,7 @@
 //! Tests that small requests cannot expand in memory and that large valid requests work.
 
 use prism_spec::{WireKind, Work, parse_wire};
+use prism_test_kit::assert_contains;
 
 fn error_message(body: &str) -> String {
     parse_wire(WireKind::Job, body).unwrap_err().to_string()
@@ -15,12 +16,9 @@ fn tasks(head: &str, task: &str, count: usize) -> String {
 fn an_inherited_command_counts_towards_each_tasks_size() {
     let long = format!(", \"command\": [\"{}\"]", "x".repeat(100_000));
     let message = error_message(&tasks(&long, "{}", 1_000));
-    assert!(
-        message.contains("tasks[167]") && message.contains("16 MiB"),
-        "{message}"
-    );
+    assert_contains!(message, "tasks[167]", "16 MiB");
     let many = error_message(&tasks("", "{\"command\": [\"x\"]}", 900_000));
-    assert!(many.contains("use array or map"), "{many}");
+    assert_contains!(many, "use array or map");
 }
 
 #[test]
@@ -59,7 +57,7 @@ fn errors_deep_in_a_long_list_report_their_position() {
     let message = error_message(&lines("\"open"));
     assert!(message.starts_with("request:50001:"), "{message}");
     let message = error_message(&lines("{\"a\": 1, \"a\": 2}"));
-    assert!(message.contains("given twice"), "{message}");
+    assert_contains!(message, "given twice");
 }
 
 #[test]
@@ -109,14 +107,14 @@ fn placeholders_do_not_multiply_a_long_line() {
     };
     assert!(parse_wire(WireKind::Job, body(100)).is_ok());
     let message = error_message(&body(60_000));
-    assert!(message.contains("60000001 bytes of arguments"), "{message}");
+    assert_contains!(message, "60000001 bytes of arguments");
     let sweep = format!(
         "{{\"sweep\": \"a\", \"command\": [\"{}\"], \"space\": {{\"n\": {{\"choice\": [\"{}\"]}}}}, \"search\": \"grid\"}}",
         "{n}".repeat(1_000),
         "x".repeat(4_000)
     );
     let message = parse_wire(WireKind::Sweep, &sweep).unwrap_err().to_string();
-    assert!(message.contains("bytes of arguments"), "{message}");
+    assert_contains!(message, "bytes of arguments");
 }
 
 #[test]
@@ -147,8 +145,5 @@ fn long_escaped_strings_are_accepted_only_as_file_contents() {
         assert!(message.contains(field), "{field}: {message}");
     }
     let message = error_message(&format!(r#"{{"job": "a", "command": ["{text}"]}}"#));
-    assert!(
-        message.contains("700000 bytes long; the limit is"),
-        "{message}"
-    );
+    assert_contains!(message, "700000 bytes long; the limit is");
 }

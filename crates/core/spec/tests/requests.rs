@@ -4,6 +4,7 @@ use prism_spec::WireKind::{Job, Sweep};
 use prism_spec::{
     SandboxSpec, WireKind, parse_file, parse_sandbox_wire, parse_wire, sandbox_to_wire,
 };
+use prism_test_kit::assert_contains;
 
 fn error_message(kind: WireKind, body: &str) -> String {
     parse_wire(kind, body.as_bytes())
@@ -89,7 +90,7 @@ fn invalid_bodies_are_rejected_with_the_field_name() {
     }
     let large = vec![b' '; (24 << 20) + 1];
     let message = parse_wire(Job, &large).unwrap_err().to_string();
-    assert!(message.contains("at most 24 MiB"), "{message}");
+    assert_contains!(message, "at most 24 MiB");
     let file = "x".repeat(6 << 20);
     let files: Vec<String> = ["a", "b", "c"]
         .map(|p| format!(r#"{{"path": "{p}", "content": "{p}{file}"}}"#))
@@ -99,10 +100,7 @@ fn invalid_bodies_are_rejected_with_the_field_name() {
         files.join(",")
     );
     let message = error_message(Job, &body);
-    assert!(
-        message.contains("files[2]") && message.contains("16 MiB"),
-        "{message}"
-    );
+    assert_contains!(message, "files[2]", "16 MiB");
 }
 
 #[test]
@@ -170,8 +168,5 @@ fn a_million_lines_fit_a_request() {
         lines.join(",")
     );
     let message = error_message(WireKind::Job, &body);
-    assert!(
-        message.contains("map.lines: 1000001 entries; the limit is 1000000"),
-        "{message}"
-    );
+    assert_contains!(message, "map.lines: 1000001 entries; the limit is 1000000");
 }

@@ -4,6 +4,7 @@ use crate::common;
 
 use common::*;
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 
 fn keys(revision: u64, names: &[u8]) -> GossipRecord {
@@ -101,11 +102,7 @@ fn key_revisions_are_sequential_and_survive_a_reload() {
         .filter(|e| &*e.kind == "gossip.keys")
         .collect();
     assert_eq!(events.len(), 3);
-    assert!(
-        events[2].message.contains("02020202"),
-        "{}",
-        events[2].message
-    );
+    assert_contains!(events[2].message, "02020202");
     w.check();
 }
 
@@ -126,7 +123,7 @@ fn a_liveness_change_only_records_an_event() {
         let last = w.events().pop().unwrap();
         assert_eq!(&*last.kind, kind);
         assert_eq!(last.subject, Subject::Node(node_id(2)));
-        assert!(last.message.contains("s2"), "{}", last.message);
+        assert_contains!(last.message, "s2");
     }
     assert_eq!(w.state.servers().cloned().collect::<Vec<_>>(), before);
     let seen = ServerLiveness::Failed;

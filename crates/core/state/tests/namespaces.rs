@@ -8,6 +8,7 @@ use std::sync::Arc;
 use common::*;
 use prism_spec::SandboxSpec;
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 use proptest::prelude::*;
 
@@ -44,11 +45,7 @@ fn namespaces_other_than_default_can_be_created_and_removed() {
     assert_eq!(rejection.reason, Reason::NotFound);
     w.ok(namespace("team", Quota::default()));
     let rejection = w.err(submission(1, in_namespace("tema", array(1))));
-    assert!(
-        rejection.message.contains("did you mean team"),
-        "{}",
-        rejection.message
-    );
+    assert_contains!(rejection.message, "did you mean team");
     let again = Command::Access(AccessCommand::PutNamespace {
         require_microvm: None,
         name: name("team"),
@@ -66,11 +63,7 @@ fn namespaces_other_than_default_can_be_created_and_removed() {
     let job = w.submit(1, in_namespace("team", array(1)));
     let remove = |text: &str| Command::Access(AccessCommand::RemoveNamespace { name: name(text) });
     let rejection = w.err(remove("team"));
-    assert!(
-        rejection.message.contains("1 jobs and 0 sandboxes"),
-        "{}",
-        rejection.message
-    );
+    assert_contains!(rejection.message, "1 jobs and 0 sandboxes");
     w.ok(JobCommand::Cancel { id: job });
     w.check();
     w.ok(remove("team"));
@@ -184,11 +177,7 @@ fn sandboxes_are_rejected_by_the_count_quota_and_queued_by_the_cpu_quota() {
         (rejection.reason, rejection.retryable),
         (Reason::Overloaded, true)
     );
-    assert!(
-        rejection.message.contains("sandboxes 2 of 2 in use"),
-        "{}",
-        rejection.message
-    );
+    assert_contains!(rejection.message, "sandboxes 2 of 2 in use");
     w.ok(create(4, "default", None));
     assert_eq!(
         place_sandbox(&mut w, 1),
@@ -264,7 +253,7 @@ fn names_are_scoped_and_other_namespaces_are_hidden() {
     );
     let (reason, message) = sandbox("box", &Visibility::everything()).unwrap_err();
     assert_eq!(reason, Reason::Conflict);
-    assert!(message.contains("default and team"), "{message}");
+    assert_contains!(message, "default and team");
     // An ID resolves whichever namespace is selected, but only if the caller has access.
     let id = sandbox_id(1).to_string();
     assert_eq!(
@@ -399,11 +388,7 @@ fn a_token_cannot_exceed_its_creators_permissions() {
     assert_eq!(w.err(nowhere).reason, Reason::NotFound);
     let remove = Command::Access(AccessCommand::RemoveNamespace { name: name("team") });
     let rejection = w.err(remove);
-    assert!(
-        rejection.message.contains("2 tokens"),
-        "{}",
-        rejection.message
-    );
+    assert_contains!(rejection.message, "2 tokens");
     w.now = TimeMs(9_000_000);
     let late = token(9, Role::Viewer, only("team"), by(2), Some(8_999_999));
     assert_eq!(w.err(late).reason, Reason::Forbidden);

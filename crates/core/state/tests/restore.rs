@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use common::*;
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 use proptest::prelude::*;
 
@@ -210,12 +211,7 @@ fn finished_tasks_are_restored_and_running_tasks_are_retried() {
     assert_eq!(w.task(job, 3).state, TaskState::Queued);
     let lost = w.state.sandbox(sandbox_id(1)).unwrap();
     assert_eq!(lost.state, InstanceState::Failed);
-    assert!(
-        lost.message
-            .contains("it was running on node n1 of cluster old"),
-        "{}",
-        lost.message
-    );
+    assert_contains!(lost.message, "it was running on node n1 of cluster old");
     let pending = w.state.sandbox(sandbox_id(2)).unwrap();
     assert_eq!(pending.state, InstanceState::Pending);
     assert_eq!(
@@ -302,9 +298,9 @@ fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
     });
     target.ok(namespace("mine", Quota::default()));
     let why = restore_error(&target);
-    assert!(
-        why.contains("it has job job and 1 more, sandbox cell, namespace mine"),
-        "{why}"
+    assert_contains!(
+        why,
+        "it has job job and 1 more, sandbox cell, namespace mine"
     );
     let mut target = empty_cluster();
     let member = |n: u32, role| MemberRecord {
@@ -328,7 +324,7 @@ fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
             MemberRole::Worker,
         )))]);
     let why = is_restorable(&target.state).unwrap_err().message;
-    assert!(why.contains("it has member m"), "{why}");
+    assert_contains!(why, "it has member m");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use common::*;
 use prism_spec::{FileSpec, JobSpec};
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 
 const DAY: u64 = Millis::DAY.0;
@@ -351,10 +352,7 @@ fn a_fully_expired_group_is_reported_as_removed() {
     w.expire();
     let after = vec!["samples".to_owned()];
     let why = w.err(submission(2, JobSpec { after, ..array(1) })).message;
-    assert!(
-        why.contains("all jobs of group samples were removed"),
-        "{why}"
-    );
+    assert_contains!(why, "all jobs of group samples were removed");
 }
 
 #[test]

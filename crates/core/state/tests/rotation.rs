@@ -4,6 +4,7 @@ use crate::common;
 
 use common::*;
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 use proptest::prelude::*;
 
@@ -103,7 +104,7 @@ fn rotation_ends_when_all_members_renew_and_survives_reloads() {
     w.check();
     assert_eq!(waiting(&w), ["w2"]);
     let why = w.err(END);
-    assert!(why.message.contains("w2"), "{}", why.message);
+    assert_contains!(why.message, "w2");
     assert!(!w.state.rotation_is_due(w.now));
     w.ok(renewed(2, &[2]));
     assert!(w.state.rotation_is_due(w.now));
@@ -126,11 +127,7 @@ fn force_skips_workers_but_only_the_deadline_skips_servers() {
     w.ok(rotate(1, 2, false));
     w.ok(renewed(2, &[1]));
     let why = w.err(FORCE);
-    assert!(
-        why.message.contains("servers") && why.message.contains("s0"),
-        "{}",
-        why.message
-    );
+    assert_contains!(why.message, "servers", "s0");
     w.ok(renewed(2, &[0]));
     w.ok(FORCE);
     w.ok(rotate(2, 3, false));

@@ -6,6 +6,7 @@ mod searches;
 
 use common::*;
 use prism_state::*;
+use prism_test_kit::assert_contains;
 use prism_types::*;
 
 fn report(w: &mut World, job: JobId, index: u32, step: u32, value: f64) -> Reply {
@@ -191,11 +192,7 @@ fn a_missing_metric_is_reported_while_the_sweep_runs() {
     w.place(job, 0, 0..3);
     let message = |w: &World| w.job(job).record().message.clone();
     w.finish_with(job, 0, 0, "{\"epoch\": 3, \"accs\": 0.5}");
-    assert!(
-        message(&w).contains("did you mean accs?"),
-        "{}",
-        message(&w)
-    );
+    assert_contains!(message(&w), "did you mean accs?");
     w.finish_with(job, 0, 1, "{\"acc\": 0.5}");
     // Beam 0 may be the true best.
     assert!(message(&w).starts_with("warning: beam 0"));

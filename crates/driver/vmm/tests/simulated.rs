@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::ErrorKind;
 
+use prism_test_kit::assert_contains;
 use prism_vm_protocol::machine::MonitorKind::{CloudHypervisor, Firecracker};
 use prism_vm_protocol::machine::*;
 use prism_vmm::FIRECRACKER_MAX_CPUS;
@@ -89,10 +90,7 @@ fn a_failed_start_reports_the_monitors_reason() {
     for mut fixture in KINDS.map(fixture) {
         fixture.config.machine.disks[1].path = fixture.path("lost-disk");
         let error = fixture.spawn(None).monitor.start().unwrap_err().to_string();
-        assert!(
-            error.contains(fixture.kind.name()) && error.contains("lost-disk"),
-            "{error}"
-        );
+        assert_contains!(error, fixture.kind.name(), "lost-disk");
     }
 }
 

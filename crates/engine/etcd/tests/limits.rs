@@ -9,6 +9,7 @@ use kit::{Etcd, has_etcd, lead, wait_until, with_timeout};
 use prism_etcd::{Config, OpenError, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
 use prism_store_kit::etcd::free_ports;
+use prism_test_kit::assert_contains;
 use prism_types::Outcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,10 +35,7 @@ async fn a_full_etcd_rejects_writes_with_advice_until_space_is_freed() {
         (Outcome::NotApplied, true)
     );
     let message = error.to_string();
-    assert!(
-        message.contains("quota") && message.contains("alarm disarm"),
-        "{message}"
-    );
+    assert_contains!(message, "quota", "alarm disarm");
     assert_eq!(
         store.status().revision,
         Revision(done),
@@ -309,7 +307,7 @@ async fn foreign_data_is_rejected_and_deleted_state_stops_the_store() {
     };
     for store in [&store, &follower] {
         let why = with_timeout(stop_reason(store)).await;
-        assert!(why.contains("deleted") && why.contains("backup"), "{why}");
+        assert_contains!(why, "deleted", "backup");
     }
 }
 

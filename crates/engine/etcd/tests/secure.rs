@@ -8,6 +8,7 @@ use kit::{Etcd, SHORT_LEASE, has_etcd, lead, wait_until};
 use prism_etcd::{Config, Login, OpenError, Tls, open};
 use prism_store::{Batch, Revision, Store, StoreError};
 use prism_store_kit::etcd::Certificates;
+use prism_test_kit::assert_contains;
 
 fn tls(files: &Certificates) -> Tls {
     Tls {
@@ -46,7 +47,7 @@ async fn mutual_tls_authenticates_both_sides() {
         ..tls(&files)
     });
     let message = open_error(anonymous).await;
-    assert!(message.contains("no etcd member answered"), "{message}");
+    assert_contains!(message, "no etcd member answered");
     let other_ca = Certificates::new();
     let mut other = config.clone();
     other.tls = Some(Tls {
@@ -54,21 +55,18 @@ async fn mutual_tls_authenticates_both_sides() {
         ..tls(&files)
     });
     let message = open_error(other).await;
-    assert!(message.contains("certificate"), "{message}");
+    assert_contains!(message, "certificate");
     let mut without_tls = config.clone();
     without_tls.tls = None;
     let message = open_error(without_tls).await;
-    assert!(
-        message.contains("https") && message.contains("CA"),
-        "{message}"
-    );
+    assert_contains!(message, "https", "CA");
     let mut plaintext = config.clone();
     plaintext.endpoints = vec![etcd.url.replace("https", "http")];
     let message = open_error(plaintext.clone()).await;
-    assert!(message.contains("http"), "{message}");
+    assert_contains!(message, "http");
     plaintext.tls = None;
     let message = open_error(plaintext).await;
-    assert!(message.contains("nothing was changed"), "{message}");
+    assert_contains!(message, "nothing was changed");
     for wrong in ["absent.pem", "server.key"] {
         let mut config = config.clone();
         config.tls = Some(Tls {
@@ -107,21 +105,15 @@ async fn a_user_is_limited_to_its_prefix_and_its_token_is_renewed() {
     assert!(follower.get(b"a", None).await.unwrap().is_some());
 
     let message = open_error(login(&etcd, "p", "wrong")).await;
-    assert!(
-        message.contains("etcd refused") && message.contains("user and password"),
-        "{message}"
-    );
+    assert_contains!(message, "etcd refused", "user and password");
     assert!(
         !message.contains("wrong"),
         "a password is never shown: {message}"
     );
     let message = open_error(login(&etcd, "other", "right")).await;
-    assert!(
-        message.contains("permission denied") && message.contains("prefix"),
-        "{message}"
-    );
+    assert_contains!(message, "permission denied", "prefix");
     let message = open_error(etcd.config("p")).await;
-    assert!(message.contains("etcd refused"), "{message}");
+    assert_contains!(message, "etcd refused");
 
     // A restart invalidates all auth tokens.
     etcd.kill();

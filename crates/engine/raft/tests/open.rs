@@ -5,6 +5,7 @@ use std::path::Path;
 
 use prism_raft::{Config, OpenError, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
+use prism_test_kit::assert_contains;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_open_fails_and_names_the_lock_holder() {
@@ -13,9 +14,9 @@ async fn a_second_open_fails_and_names_the_lock_holder() {
     let error = open(Config::new(dir.path())).await.unwrap_err();
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     let message = error.to_string();
-    assert!(
-        message.contains(&format!("in use by process {}", std::process::id())),
-        "{message}"
+    assert_contains!(
+        message,
+        &format!("in use by process {}", std::process::id())
     );
     first.close().await;
     open(Config::new(dir.path())).await.unwrap().close().await;
@@ -28,16 +29,10 @@ async fn another_server_or_a_newer_format_is_refused() {
     let mut other = Config::new(dir.path());
     other.server = 2;
     let error = open(other).await.unwrap_err().to_string();
-    assert!(
-        error.contains("belongs to server 1, but this is server 2"),
-        "{error}"
-    );
+    assert_contains!(error, "belongs to server 1, but this is server 2");
     fs::write(dir.path().join("format"), "prism-store 7 1 00000000\n").unwrap();
     let error = open(Config::new(dir.path())).await.unwrap_err().to_string();
-    assert!(
-        error.contains("format 7") && error.contains("up to 1"),
-        "{error}"
-    );
+    assert_contains!(error, "format 7", "up to 1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -58,10 +53,7 @@ async fn interrupted_store_creation_is_retried() {
     // A store that has lost its format file must not be treated as a fresh directory.
     fs::remove_file(dir.path().join("format")).unwrap();
     let error = open(Config::new(dir.path())).await.unwrap_err().to_string();
-    assert!(
-        error.contains("format is damaged") && error.contains("missing"),
-        "{error}"
-    );
+    assert_contains!(error, "format is damaged", "missing");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use prism_runtime::Isolation::{Plain, Sandboxed};
 use prism_runtime::{Capability, InlineFile, Launch, RunEvent, Runtime};
+use prism_test_kit::assert_contains;
 use prism_types::{Bytes, ExitStatus, Millis, StopCause};
 use support::{Node, id, is_root};
 
@@ -360,7 +361,7 @@ fn spawned_and_forked_sandboxes_are_identical() {
     assert_eq!(one, two);
     // The init process can be neither inspected nor interfered with.
     assert!(one.ends_with("\n0\n2\n"), "{one}");
-    assert!(one.contains("CapBnd:\t00000000000000fb"), "{one}");
+    assert_contains!(one, "CapBnd:\t00000000000000fb");
 }
 
 /// Launching a known run again starts nothing and replays its latest event, which the requester may have missed.
@@ -456,10 +457,7 @@ fn a_copied_data_directory_is_rejected_while_runs_are_active() {
     };
     let error = open().unwrap_err().to_string();
     let hint = format!("try again: kill {}", node.supervisor());
-    assert!(
-        error.contains("still running") && error.contains(&hint),
-        "{error}"
-    );
+    assert_contains!(error, "still running", &hint);
     node.rt().stop(&[id("long")], Millis(0)).unwrap();
     node.wait_exit(&id("long"));
     assert!(open().is_ok());

@@ -8,6 +8,7 @@ use prism_gossip::{
     Config, Gossip, GossipError, GossipKey, KeyRing, Member, MemberIdentity, MemberState,
     QueryOutcome, Tags, Timing,
 };
+use prism_test_kit::assert_contains;
 use prism_types::{Id, NodeId};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
@@ -188,7 +189,7 @@ async fn key_rotation_works_under_traffic_but_needs_all_members() {
     assert_eq!(responses[0].outcome, QueryOutcome::Done);
     let refused = keys.use_key(new.id(), Duration::from_millis(300)).await;
     let text = refused.unwrap_err().to_string();
-    assert!(text.contains("srv-3: no answer"), "{text}");
+    assert_contains!(text, "srv-3: no answer");
     assert_eq!(one.keyring().ring().primary(), &old);
     assert_eq!(two.keyring().ring().primary(), &old);
     // Node 3 restarts with its old keyring.
@@ -199,10 +200,7 @@ async fn key_rotation_works_under_traffic_but_needs_all_members() {
         .await
         .unwrap_err()
         .to_string();
-    assert!(
-        refused.contains("srv-3: it does not have the key"),
-        "{refused}"
-    );
+    assert_contains!(refused, "srv-3: it does not have the key");
     let mut ring_changes = three.keyring().changed();
     assert_three_done(&keys.install(new.clone(), QUERY_TIMEOUT).await.unwrap());
     timeout(TEST_TIMEOUT, ring_changes.changed())
@@ -215,7 +213,7 @@ async fn key_rotation_works_under_traffic_but_needs_all_members() {
         .await
         .unwrap_err()
         .to_string();
-    assert!(primary.contains("primary key"), "{primary}");
+    assert_contains!(primary, "primary key");
     assert_three_done(&keys.use_key(new.id(), QUERY_TIMEOUT).await.unwrap());
     assert_three_done(&keys.remove(old.id(), QUERY_TIMEOUT).await.unwrap());
     for node in [&one, &*two, &three] {
@@ -389,7 +387,7 @@ async fn unusable_addresses_are_rejected_with_an_explanation() {
     let existing = start(1, "127.0.0.1:0", &[]).await;
     let taken = config(2, &existing.bound().to_string());
     let why = Gossip::start(taken).await.unwrap_err().to_string();
-    assert!(why.contains(&existing.bound().to_string()), "{why}");
+    assert_contains!(why, &existing.bound().to_string());
     let mut config = config(2, "127.0.0.1:0");
     config.timing.probe_rtt = config.timing.probe_period;
     assert!(matches!(

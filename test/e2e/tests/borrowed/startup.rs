@@ -2,6 +2,7 @@
 
 use prism_e2e::cluster::{self, Worker};
 use prism_e2e::until;
+use prism_test_kit::assert_contains;
 
 use super::{Cluster, exit_of, launch, launch_by};
 
@@ -37,11 +38,7 @@ fn the_flag_must_match_the_token() {
     let mut cluster = Cluster::new("5m");
     let (token, address) = cluster::token(&cluster.server, &[]);
     let output = exit_of(launch("stray", &address, &token, &[]), 1);
-    assert!(
-        output.stderr.contains("without --borrowed"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "without --borrowed");
 
     cluster.submit(1, "true");
     let [name, address, token] = cluster.next_request();

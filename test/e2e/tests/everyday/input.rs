@@ -3,6 +3,7 @@
 use std::process::{Command, Stdio};
 
 use prism_e2e::{Output, Server, TIMEOUT, TestEnv};
+use prism_test_kit::assert_contains;
 
 /// Runs a shell command in the test's working directory, with `$0` set to `prismctl`.
 fn shell(env: &TestEnv, line: &str) -> Output {
@@ -88,11 +89,7 @@ fn submit_does_not_consume_the_stdin_of_a_shell_loop() {
         let line = format!("{from}while read x; do {submit} -- echo $x; {list}");
         let output = shell(env, &line).expect(0);
         assert_eq!(output.stdout.matches("COMPLETED").count(), 3, "{line}");
-        assert!(
-            output.stderr.contains("use --stdin to send it"),
-            "{}",
-            output.stderr
-        );
+        assert_contains!(output.stderr, "use --stdin to send it");
     }
     let line = format!("{{ read first; {submit} --name rest --stdin -- cat; }} <list");
     shell(env, &line).expect(0);
@@ -112,14 +109,11 @@ fn a_missing_sibling_file_suggests_the_file_flag() {
         ("fit.py", "--file helpers.py"),
     ] {
         let stderr = env.ctl(&["run", script]).expect(1).stderr;
-        assert!(
-            stderr.contains("exists locally but was not uploaded"),
-            "{stderr}"
-        );
-        assert!(stderr.contains(flag), "{stderr}");
+        assert_contains!(stderr, "exists locally but was not uploaded");
+        assert_contains!(stderr, flag);
         let name = script.trim_end_matches(".py");
         let stderr = env.ctl(&["explain", name]).expect(0).stderr;
-        assert!(stderr.contains(flag), "{stderr}");
+        assert_contains!(stderr, flag);
         let flags = flag.split(' ').chain([script]);
         env.ctl(&["run"].into_iter().chain(flags).collect::<Vec<_>>())
             .expect(0);
@@ -138,16 +132,16 @@ fn a_symlinked_directory_is_uploaded_only_from_the_command_line() {
     let text = "job: a\ncommand: cat data/one.csv\nfiles: [data]\n";
     let output = env.ctl(&["run", &env.write("a.yaml", text)]).expect(2);
     let target = disk.join("one.csv").display().to_string();
-    assert!(output.stderr.contains(&target), "{}", output.stderr);
+    assert_contains!(output.stderr, &target);
 }
 
 #[test]
 fn an_unknown_run_is_reported_and_the_files_hint_appears_once() {
     let env = TestEnv::new();
     let stderr = env.ctl(&["job", "logs", "gone"]).expect(4).stderr;
-    assert!(stderr.contains("there is no local run of gone"), "{stderr}");
+    assert_contains!(stderr, "there is no local run of gone");
     let stderr = env.ctl(&["run", "--", "true"]).expect(0).stderr;
-    assert!(stderr.contains("files that tasks write"), "{stderr}");
+    assert_contains!(stderr, "files that tasks write");
     let stderr = env.ctl(&["run", "--", "true"]).expect(0).stderr;
     assert!(!stderr.contains("files that tasks write"), "{stderr}");
 }
@@ -167,7 +161,7 @@ fn a_single_task_prints_its_output_unchanged() {
     let output = output.expect(0);
     let numbers: Vec<String> = (1..=70_000).map(|n| n.to_string()).collect();
     assert_eq!(output.stdout.lines().collect::<Vec<_>>(), numbers);
-    assert!(output.stderr.contains("said\n"), "{}", output.stderr);
+    assert_contains!(output.stderr, "said\n");
 }
 
 /// Node.js gives child processes a socket as standard input, and may write to it later.
@@ -181,7 +175,7 @@ fn an_idle_stdin_socket_suggests_the_stdin_flag() {
         .stdin(std::os::fd::OwnedFd::from(child_end))
         .output();
     let stderr = String::from_utf8_lossy(&output.expect("prismctl runs").stderr).into_owned();
-    assert!(stderr.contains("use --stdin to send it"), "{stderr}");
+    assert_contains!(stderr, "use --stdin to send it");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use prism_e2e::{Server, TIMEOUT, TestEnv, until};
+use prism_test_kit::assert_contains;
 
 use super::SMALL;
 
@@ -39,11 +40,7 @@ fn old_runs_are_removed_and_reading_one_says_so() {
     let printed = env.ctl(&["job", "logs", "second"]).expect(0);
     assert_eq!(printed.stdout, "second\n");
     let gone = env.ctl(&["job", "logs", "first"]).expect(1);
-    assert!(
-        gone.stderr.contains("to free disk space"),
-        "{}",
-        gone.stderr
-    );
+    assert_contains!(gone.stderr, "to free disk space");
 }
 
 #[test]
@@ -58,7 +55,7 @@ fn another_process_can_inspect_and_cancel_an_active_run() {
         got.stdout.contains("RUNNING").then_some(())
     });
     let listed = env.ctl(&["job", "ls"]).expect(0);
-    assert!(listed.stdout.contains("train"), "{}", listed.stdout);
+    assert_contains!(listed.stdout, "train");
     let followed = env.ctl(&["job", "logs", "train", "--follow"]).expect(0);
     assert_eq!(followed.stdout, "epoch 1\nepoch 2\nepoch 3\n");
     run.wait(Duration::from_secs(30)).expect(0);
@@ -90,9 +87,9 @@ fn a_log_follower_is_notified_of_an_interrupted_run() {
     run.wait(Duration::from_secs(30)).expect(130);
     let stderr = follower.wait(Duration::from_secs(20)).expect(1).stderr;
     let next = format!("resume it with: prismctl run {file}");
-    assert!(stderr.contains(&next), "{stderr}");
+    assert_contains!(stderr, &next);
     let listed = env.ctl(&["job", "ls"]).expect(0).stdout;
-    assert!(listed.contains("PAUSED"), "{listed}");
+    assert_contains!(listed, "PAUSED");
 }
 
 #[test]
@@ -125,7 +122,7 @@ fn a_local_run_is_found_when_a_server_is_configured() {
     let printed = server.ctl(&["job", "logs", "alone"]).expect(0);
     assert_eq!(printed.stdout, "here\n");
     let wrong = server.ctl(&["job", "logs", "nothing"]).expect(1).stderr;
-    assert!(wrong.contains("nothing"), "{wrong}");
+    assert_contains!(wrong, "nothing");
 }
 
 #[test]
@@ -139,13 +136,13 @@ fn scripts_get_args_and_env_and_discarded_files_cause_a_hint() {
     command.args(["run", "--file", "data.txt", "--env", "SEED=7"]);
     command.args([name.expect("a name"), "data.txt"]);
     let out = env.launch(command).wait(TIMEOUT).expect(0);
-    assert!(out.stdout.contains("7 12"), "{}", out.stdout);
+    assert_contains!(out.stdout, "7 12");
     let pack = env.write(
         "pack.yaml",
         format!("job: pack\ncommand: touch x.gz\n{SMALL}"),
     );
     let stderr = env.ctl(&["run", &pack]).expect(0).stderr;
-    assert!(stderr.contains("files that tasks write"), "{stderr}");
+    assert_contains!(stderr, "files that tasks write");
 }
 
 #[test]
@@ -156,10 +153,7 @@ fn each_unsandboxed_task_has_its_own_directory() {
     );
     env.ctl(&["run", &env.write("two.yaml", text)]).expect(0);
     let logs = env.ctl(&["job", "logs", "two", "--all"]).expect(0).stdout;
-    assert!(
-        logs.contains("reads 0") && logs.contains("reads 1"),
-        "{logs}"
-    );
+    assert_contains!(logs, "reads 0", "reads 1");
     let env = env.path().display().to_string();
     assert_eq!(logs.matches(&env).count(), 2, "{logs}");
 }
@@ -181,7 +175,7 @@ fn each_run_of_the_same_script_can_be_read_afterwards() {
     let ids = [run(), run()];
     let listed = env.ctl(&["job", "ls"]).expect(0).stdout;
     for id in &ids {
-        assert!(listed.contains(id.trim()), "{listed}");
+        assert_contains!(listed, id.trim());
         let printed = env.ctl(&["job", "logs", id.trim()]).expect(0);
         assert_eq!(printed.stdout, *id);
     }
@@ -204,10 +198,7 @@ fn a_command_given_as_a_file_suggests_the_double_dash() {
     let env = TestEnv::new();
     env.write("train.py", "print(1)\n");
     let stderr = env.ctl(&["run", "python3", "train.py"]).expect(2).stderr;
-    assert!(
-        stderr.contains("prismctl run -- python3 train.py"),
-        "{stderr}"
-    );
+    assert_contains!(stderr, "prismctl run -- python3 train.py");
 }
 
 #[test]
@@ -298,10 +289,7 @@ fn an_interrupted_array_can_be_read_and_cancelled_without_losing_saved_logs() {
     run.signal(rustix::process::Signal::INT);
     run.wait(TIMEOUT).expect(130);
     let stderr = results().expect(0).stderr;
-    assert!(
-        stderr.contains("prismctl run --array 3 --concurrency 1 -- 'echo"),
-        "{stderr}"
-    );
+    assert_contains!(stderr, "prismctl run --array 3 --concurrency 1 -- 'echo");
     env.write("2.out", "saved");
     env.ctl(&["job", "logs", "command", "--out", "."]).expect(3);
     let read = |name: &str| std::fs::read_to_string(env.work().join(name)).expect("it is there");
@@ -315,7 +303,7 @@ fn warns_about_slurm_variables_and_a_missing_item_placeholder() {
     let line = ["run", "--map", "-", "--", "echo $SLURM_ARRAY_TASK_ID"];
     let stderr = TestEnv::new().ctl_with(b"a b\0c\0", &line).expect(0).stderr;
     for expected in ["2 tasks", "SLURM_ARRAY_TASK_ID is not set", "add {item}"] {
-        assert!(stderr.contains(expected), "{stderr}");
+        assert_contains!(stderr, expected);
     }
 }
 
@@ -351,10 +339,7 @@ fn a_volume_replaced_by_an_unsandboxed_task_is_written_back_or_fails_the_task() 
     }
     let failed = run("rm out; echo a file > out");
     let output = format!("{}{}", failed.stdout, failed.stderr);
-    assert!(
-        output.contains("FAILED") && output.contains("replaced"),
-        "{output}"
-    );
+    assert_contains!(output, "FAILED", "replaced");
 }
 
 #[test]
@@ -367,7 +352,7 @@ fn a_missing_shell_variable_is_reported_and_can_be_passed_by_name() {
         env.launch(command).wait(TIMEOUT)
     };
     let stderr = run(&[]).expect(1).stderr;
-    assert!(stderr.contains("--env API_KEY"), "{stderr}");
+    assert_contains!(stderr, "--env API_KEY");
     assert_eq!(run(&["--env", "API_KEY"]).expect(0).stdout, "secret\n");
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use prism_e2e::{Server, TIMEOUT};
+use prism_test_kit::assert_contains;
 
 use super::SMALL;
 
@@ -50,11 +51,7 @@ fn a_finished_job_does_not_prevent_cancelling_the_others() {
     ];
     server.ctl(&["job", "wait", &jobs[0]]).expect(0);
     let output = server.ctl(&["job", "cancel", &jobs[0], &jobs[1]]).expect(1);
-    assert!(
-        output.stderr.contains("1 of 2 not cancelled"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "1 of 2 not cancelled");
     assert_eq!(server.finished(&jobs[1])["status"], "CANCELLED");
 }
 
@@ -108,7 +105,7 @@ fn task_names_take_precedence_over_indexes() {
         assert_eq!(printed.expect(0).stdout, format!("of {task}\n"));
     }
     let output = server.ctl(&["explain", "sales.00"]).expect(0).stdout;
-    assert!(output.contains("FAILED"), "{output}");
+    assert_contains!(output, "FAILED");
     let again = ["job", "retry", "sales", "--task", "00"];
     server.ctl(&again).expect(0);
 }
@@ -175,7 +172,7 @@ fn csv_results_warn_about_unfinished_tasks() {
     let server = Server::start();
     let job = submit_named(&server, "night", "sleep 600");
     let output = server.ctl(&["job", "results", &job, "-o", "csv"]).expect(0);
-    assert!(output.stderr.contains("only 0 of 1"), "{}", output.stderr);
+    assert_contains!(output.stderr, "only 0 of 1");
     server.ctl(&["job", "cancel", &job]).expect(0);
 }
 

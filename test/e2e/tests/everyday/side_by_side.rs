@@ -4,6 +4,7 @@ use std::io::Read;
 use std::process::Stdio;
 
 use prism_e2e::{Server, TIMEOUT, TestEnv, until};
+use prism_test_kit::assert_contains;
 use rustix::process::Signal;
 
 use super::SMALL;
@@ -133,12 +134,9 @@ fn a_queued_run_can_be_listed_and_cancelled() {
         run
     });
     let listed = env.ctl(&["job", "ls"]).expect(0).stdout;
-    assert!(
-        listed.contains("QUEUED") && listed.contains("RUNNING"),
-        "{listed}"
-    );
+    assert_contains!(listed, "QUEUED", "RUNNING");
     let why = env.ctl(&["explain", "sync"]).expect(0).stdout;
-    assert!(why.contains("an earlier run"), "{why}");
+    assert_contains!(why, "an earlier run");
     env.ctl(&["job", "cancel", "sync", "--all"]).expect(0);
     for run in runs {
         run.wait(TIMEOUT).expect(1);

@@ -1,6 +1,7 @@
 //! Tests describing jobs on the command line and submitting unmodified scripts.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::assert_contains;
 
 use super::SMALL;
 
@@ -37,14 +38,14 @@ fn a_script_can_be_submitted_unmodified() {
     let stderr = submit(&[&flags[..], &script_args].concat())
         .expect(0)
         .stderr;
-    assert!(stderr.contains("#SBATCH lines are ignored"), "{stderr}");
+    assert_contains!(stderr, "#SBATCH lines are ignored");
     let printed = server.ctl(&["job", "logs", "say-hello", "--all"]).expect(0);
     assert_eq!(printed.stdout, "me 0: a b --c\nme 1: a b --c\n");
 
     // A script that is only mentioned in a command needs `--file`, like any other file.
     let command = ["--", "sh", "jobs/Say_Hello.sh"];
     let stderr = submit(&command).expect(1).stderr;
-    assert!(stderr.contains("--file jobs/Say_Hello.sh"), "{stderr}");
+    assert_contains!(stderr, "--file jobs/Say_Hello.sh");
     let file = ["--file", "./jobs/Say_Hello.sh"];
     let stderr = submit(&[&file[..], &command].concat()).expect(0).stderr;
     assert!(!stderr.contains("--file"), "{stderr}");
@@ -93,16 +94,16 @@ fn a_submission_that_runs_nothing_says_so() {
     let keyed = ["--name", "load", "--key", "monday", "--wait", "--", "false"];
     submit(&keyed).expect(1);
     let stderr = submit(&keyed).expect(1).stderr;
-    assert!(stderr.contains("no new job was started"), "{stderr}");
+    assert_contains!(stderr, "no new job was started");
     let stderr = submit(&["--after", "load", "--", "true"]).expect(0).stderr;
     assert!(
         stderr.contains("already") && !stderr.contains("accepted"),
         "{stderr}"
     );
     let stderr = submit(&["--", "echo", "{item}"]).expect(0).stderr;
-    assert!(stderr.contains("there is no input list"), "{stderr}");
+    assert_contains!(stderr, "there is no input list");
     let stderr = submit(&["--", "gzip", ":::", "a", "b"]).expect(0).stderr;
-    assert!(stderr.contains("--map -"), "{stderr}");
+    assert_contains!(stderr, "--map -");
 }
 
 #[test]
@@ -116,7 +117,7 @@ fn a_chain_can_be_retried_in_any_argument_order() {
     server.ctl(&["job", "wait", "report"]).expect(0);
     let printed = server.ctl(&["job", "logs", "load.0"]).expect(0);
     assert_eq!(printed.stdout, "try 2\n");
-    assert!(printed.stderr.contains("--stderr"), "{}", printed.stderr);
+    assert_contains!(printed.stderr, "--stderr");
 }
 
 #[test]
@@ -131,7 +132,7 @@ fn a_task_cancelled_between_attempts_reports_its_last_failure() {
     });
     server.ctl(&["job", "cancel", "flaky"]).expect(0);
     server.ctl(&["job", "wait", "flaky"]).expect(1);
-    assert!(explained().contains("no database"), "{}", explained());
+    assert_contains!(explained(), "no database");
 }
 
 #[test]
@@ -154,12 +155,9 @@ fn output_of_a_cancelled_task_is_reported_as_partial() {
     prism_e2e::until("a line", || printed().contains("half").then_some(()));
     server.ctl(&["job", "cancel", "slow.0"]).expect(0);
     let summary = server.ctl(&["job", "wait", "slow"]).expect(1).stdout;
-    assert!(
-        summary.contains("CANCELLED") && summary.contains("1 cancelled"),
-        "{summary}"
-    );
+    assert_contains!(summary, "CANCELLED", "1 cancelled");
     let all = server.ctl(&["job", "logs", "slow", "--all"]).expect(3);
-    assert!(all.stderr.contains("1 task cancelled"), "{}", all.stderr);
+    assert_contains!(all.stderr, "1 task cancelled");
 }
 
 #[test]

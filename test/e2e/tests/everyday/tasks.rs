@@ -1,6 +1,7 @@
 //! Tests leftover task processes, operations on individual tasks, and attributing reasons to tasks.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 use super::{SMALL, submit_and_wait};
@@ -18,11 +19,11 @@ fn background_processes_get_a_grace_period_and_are_then_reported() {
     let warning = "left a program running (sleep)";
     for subcommand in ["results", "get"] {
         let output = server.ctl(&["job", subcommand, "daemon"]).expect(0).stdout;
-        assert!(output.contains(warning), "{output}");
+        assert_contains!(output, warning);
     }
     let run_args = ["run", "--", "sleep 600 >/dev/null 2>&1 & echo begun"];
     let output = server.ctl(&run_args).expect(0).stderr;
-    assert!(output.contains(warning), "{output}");
+    assert_contains!(output, warning);
 }
 
 #[test]
@@ -62,10 +63,7 @@ fn the_failure_reason_ignores_tasks_that_recovered() {
     submit_and_wait(&server, text).expect(3);
     for args in [&["job", "get", "days"][..], &["explain", "days"]] {
         let output = server.ctl(args).expect(0).stdout;
-        assert!(
-            output.contains("task 0") && output.contains("no such input"),
-            "{output}"
-        );
+        assert_contains!(output, "task 0", "no such input");
         assert!(!output.contains("connection reset"), "{output}");
     }
 }
@@ -119,7 +117,7 @@ fn cancel_accepts_several_jobs_and_reports_others_with_the_name() {
     let output = server.ctl(&["job", "cancel", "train"]).expect(0).stderr;
     let hint =
         "2 more jobs with this name still active; cancel all with: prismctl job cancel train --all";
-    assert!(output.contains(hint), "{output}");
+    assert_contains!(output, hint);
     server
         .ctl(&["job", "cancel", ids[0].trim(), ids[1].trim()])
         .expect(0);
@@ -157,20 +155,14 @@ fn cancel_by_name_or_group_handles_many_jobs() {
     }
     server.submit(&spec("good", "night"));
     let output = server.ctl(&["job", "cancel", "bad"]).expect(0).stderr;
-    assert!(output.contains("149 more jobs"), "{output}");
+    assert_contains!(output, "149 more jobs");
     let output = server.ctl(&["job", "cancel", "bad", "--all"]).expect(0);
-    assert!(output.stderr.contains("149 jobs"), "{}", output.stderr);
+    assert_contains!(output.stderr, "149 jobs");
     let list = ["job", "ls", "--group", "night", "--limit", "1000"];
     let listed = server.ctl(&list).expect(0).stdout;
     assert_eq!(listed.matches(" bad ").count(), 150, "{listed}");
     let output = server.ctl(&["job", "cancel", "--group", "night"]).expect(0);
-    assert!(
-        output
-            .stderr
-            .contains("cancelled 1 job with the group night"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "cancelled 1 job with the group night");
     server.ctl(&["job", "wait", "--group", "night"]).expect(1);
     server.ctl(&["job", "wait", "--group", "day"]).expect(1);
 }
@@ -185,7 +177,7 @@ fn numbers_in_results_keep_their_original_text() {
     for format in ["table", "json", "ndjson", "yaml", "csv"] {
         let output = server.ctl(&["job", "results", "seeds", "-o", format]);
         let output = output.expect(0).stdout;
-        assert!(output.contains(seed) && output.contains("3.10"), "{output}");
+        assert_contains!(output, seed, "3.10");
     }
 }
 
@@ -278,7 +270,7 @@ fn an_error_on_stdout_outranks_a_warning_on_stderr() {
   python3 -c 'import warnings; warnings.warn(\"old\", FutureWarning); print(\"Error: no column age\"); exit(2)'";
     submit_and_wait(&server, text).expect(1);
     let output = server.ctl(&["job", "results", "ages"]).expect(0).stdout;
-    assert!(output.contains("Error: no column age"), "{output}");
+    assert_contains!(output, "Error: no column age");
 }
 
 #[test]
@@ -300,10 +292,7 @@ fn a_volume_is_also_mounted_at_its_relative_path() {
     }
     let parent_args = ["run", "--volume", "results", "--", "ls ../results || true"];
     let output = env.ctl(&parent_args).expect(0).stderr;
-    assert!(
-        output.contains("../results is outside the volume"),
-        "{output}"
-    );
+    assert_contains!(output, "../results is outside the volume");
 }
 
 #[test]
@@ -314,10 +303,7 @@ command: |
   echo "{'epoch': 1}"; echo "{'epoch': 9, 'model': deep net}""#;
     submit_and_wait(&server, text).expect(0);
     let output = server.ctl(&["job", "get", "epochs"]).expect(0).stdout;
-    assert!(
-        output.contains("its result comes from an earlier line"),
-        "{output}"
-    );
+    assert_contains!(output, "its result comes from an earlier line");
 }
 
 #[test]
@@ -332,15 +318,12 @@ fn warns_about_crlf_in_an_uploaded_script() {
         ". ./settings.sh; echo $WORD",
     ];
     let output = env.ctl(&line).expect(0).stderr;
-    assert!(
-        output.contains("settings.sh has Windows line endings"),
-        "{output}"
-    );
+    assert_contains!(output, "settings.sh has Windows line endings");
 }
 
 #[test]
 fn an_empty_job_name_is_reported() {
     let server = Server::start();
     let output = server.ctl(&["job", "wait", ""]).expect(1).stderr;
-    assert!(output.contains("is empty"), "{output}");
+    assert_contains!(output, "is empty");
 }

@@ -1,6 +1,7 @@
 //! Tests that items, scripts and directories mean the same as in a shell, or that the difference is reported.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::assert_contains;
 
 use super::submit_and_wait;
 
@@ -52,10 +53,7 @@ fn warns_about_syntax_from_other_tools() {
     ] {
         let flags = ["run", "--timeout", "50s", "--map", "list", "--", line];
         let output = env.ctl(&flags).expect(0).stderr;
-        assert!(
-            output.contains(expected) && output.contains("--time-limit"),
-            "{output}"
-        );
+        assert_contains!(output, expected, "--time-limit");
     }
 }
 
@@ -85,10 +83,7 @@ fn json_embedded_in_text_is_reported_as_ignored() {
         "job: last\ncommand: |\n  echo '{\"acc\": 0.1}'; echo 'Final: {\"acc\": 0.9} in 3 s'";
     submit_and_wait(&server, text).expect(0);
     let output = server.ctl(&["job", "get", "last"]).expect(0).stdout;
-    assert!(
-        output.contains("its result comes from an earlier line"),
-        "{output}"
-    );
+    assert_contains!(output, "its result comes from an earlier line");
 }
 
 #[test]
@@ -106,12 +101,9 @@ fn warns_about_bash_only_syntax() {
     let env = TestEnv::new();
     env.write("list", "echo '&>'\ntrue &> log\n");
     let output = env.ctl(&["run", "--map", "list", "--", "{item}"]).stderr;
-    assert!(
-        output.contains("&> runs the command in the back"),
-        "{output}"
-    );
+    assert_contains!(output, "&> runs the command in the back");
     let output = env.ctl(&["run", "--", "echo '&>' {1..3}"]).stderr;
-    assert!(output.contains("{1..3} is not expanded"), "{output}");
+    assert_contains!(output, "{1..3} is not expanded");
 }
 
 #[test]
@@ -169,11 +161,7 @@ fn command_items_inside_a_longer_command_suggest_eval() {
     let env = TestEnv::new();
     env.write("list", "echo \"a  b\" | tr a c\n");
     let output = env.ctl(&["run", "--map", "list", "--", "cd /tmp && {item}"]);
-    assert!(
-        output.stderr.contains("eval \"{item}\""),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "eval \"{item}\"");
     let line = "cd /tmp && eval \"{item}\"";
     let output = env.ctl(&["run", "--map", "list", "--", line]).expect(0);
     assert!(
@@ -190,7 +178,7 @@ fn tmpdir_exists_and_an_unset_user_variable_causes_a_hint() {
     let line = "test -d \"$TMPDIR\" && echo \"[$USER]\"";
     let result = TestEnv::new().ctl(&["run", "--", line]).expect(0);
     assert_eq!(result.stdout, "[]\n");
-    assert!(result.stderr.contains("--env USER"), "{}", result.stderr);
+    assert_contains!(result.stderr, "--env USER");
 }
 
 #[test]
@@ -199,7 +187,7 @@ fn combined_logs_report_failed_tasks() {
     env.ctl(&["run", "--array", "2", "--", "echo part; exit {index}"]);
     let all = env.ctl(&["job", "logs", "command", "--all"]).expect(0);
     assert_eq!(all.stdout, "part\npart\n");
-    assert!(all.stderr.contains("1 task failed"), "{}", all.stderr);
+    assert_contains!(all.stderr, "1 task failed");
 }
 
 #[test]
@@ -207,7 +195,7 @@ fn warns_when_a_program_uses_index_as_its_own_placeholder() {
     let env = TestEnv::new();
     let code = "for index in 'ab': print(f'{index}')";
     let output = env.ctl(&["run", "--", "python3", "-c", code]).stderr;
-    assert!(output.contains("write {{index}}"), "{output}");
+    assert_contains!(output, "write {{index}}");
     let code = code.replace("{index}", "{{index}}");
     let result = env.ctl(&["run", "--", "python3", "-c", &code]).expect(0);
     assert_eq!(result.stdout, "a\nb\n");
@@ -223,13 +211,10 @@ fn a_command_list_given_as_a_job_file_gets_a_usage_hint() {
     let env = TestEnv::new();
     env.write("lines", "echo {1..2}\n");
     let output = env.ctl(&["run", "lines"]).expect(2).stderr;
-    assert!(output.contains("--map lines -- '{item}'"), "{output}");
+    assert_contains!(output, "--map lines -- '{item}'");
     env.write("lines.sh", "echo {1..2}\n");
     let output = env.ctl(&["run", "lines.sh"]).expect(0).stderr;
-    assert!(
-        output.contains("make #!/bin/bash its first line"),
-        "{output}"
-    );
+    assert_contains!(output, "make #!/bin/bash its first line");
 }
 
 #[test]
@@ -241,7 +226,7 @@ fn a_queued_job_names_its_pending_dependency() {
     submit("job submit --name last --after first,second -- true");
     let output = server.ctl(&["job", "get", "last"]).expect(0);
     let output = output.stdout + &output.stderr;
-    assert!(output.contains("first"), "{output}");
+    assert_contains!(output, "first");
 }
 
 #[test]

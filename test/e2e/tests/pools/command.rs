@@ -1,6 +1,7 @@
 //! The `command` provider, with the program in `examples/pool-provider`.
 
 use prism_e2e::{Server, TestEnv, cluster};
+use prism_test_kit::assert_contains;
 use serde_json::{Value, json};
 
 use super::{
@@ -40,9 +41,6 @@ fn wrong_credentials_pause_the_pool_with_the_providers_message() {
     apply(&server, &spec(&server));
     submit_large_job(&server);
     let message = pause_message(&server);
-    assert!(
-        message.contains("the key [redacted] was revoked"),
-        "{message}"
-    );
+    assert_contains!(message, "the key [redacted] was revoked");
     assert_eq!(cluster::nodes(&server).len(), 1);
 }

@@ -1,6 +1,7 @@
 //! Tests that repeated sweeps reuse and build on earlier results.
 
 use prism_e2e::{Server, TestEnv, until};
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 use super::{SWEEP_TIMEOUT, beam_fields, beams, run, write_sweep};
@@ -19,16 +20,8 @@ fn an_extended_file_runs_only_new_and_failed_beams() {
         };
         env.write("sum.sh", "echo no such column >&2; exit 1");
         let output = env.ctl(&["run", &file("[1, 2]")]).expect(3);
-        assert!(
-            output.stdout.contains("failed, exit_code: no such column"),
-            "{}",
-            output.stdout
-        );
-        assert!(
-            output.stderr.contains("only the failures"),
-            "{}",
-            output.stderr
-        );
+        assert_contains!(output.stdout, "failed, exit_code: no such column");
+        assert_contains!(output.stderr, "only the failures");
         env.write(
             "sum.sh",
             r#"echo "{\"done\": $(grep -o done results.json | wc -l)}""#,

@@ -1,6 +1,7 @@
 //! Tests that a sweep selects the best beam and returns complete results, however beams print and exit.
 
 use prism_e2e::{Server, TestEnv};
+use prism_test_kit::assert_contains;
 use serde_json::json;
 
 use super::{beam_fields, run, write_sweep};
@@ -31,7 +32,7 @@ fn all_result_formats_are_ranked_with_failed_and_diverged_beams_last() {
         .stdout;
     assert!(rows.starts_with("index,acc,status\n0,9,failed"), "{rows}");
     let list = env.ctl(&["sweep", "ls"]).expect(0).stdout;
-    assert!(list.contains("  acc=6 at x=6  "), "{list}");
+    assert_contains!(list, "  acc=6 at x=6  ");
 }
 
 #[test]
@@ -118,7 +119,7 @@ fn common_mistakes_are_reported() {
             .ctl(&["run", &write_sweep(&env, script, &settings)])
             .expect(code);
         let output = output.stdout + &output.stderr;
-        assert!(output.contains(expected), "{output}");
+        assert_contains!(output, expected);
     }
 }
 
@@ -135,13 +136,7 @@ fn nested_fields_become_columns_and_an_early_stopped_best_is_flagged() {
         "{}",
         output.stdout
     );
-    assert!(
-        output
-            .stderr
-            .contains("among completed beams, beam 0 is best"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "among completed beams, beam 0 is best");
 }
 
 #[test]
@@ -155,7 +150,7 @@ fn a_misnamed_metric_is_reported_even_with_a_best_beam() {
         );
         let output = env.ctl(&["run", &file]).expect(3);
         let output = output.stdout + &output.stderr;
-        assert!(output.contains("did you mean Acc?"), "{output}");
+        assert_contains!(output, "did you mean Acc?");
     }
 }
 
@@ -166,8 +161,8 @@ fn null_is_skipped_only_when_it_marks_a_gap_between_measurements() {
     let file = write_sweep(&env, "for v in $X; do say acc $v; done", space);
     let output = env.ctl(&["run", &file]).expect(0);
     let output = output.stdout + &output.stderr;
-    assert!(output.contains("best acc=2"), "{output}");
-    assert!(output.contains("2 diverged or without a value"), "{output}");
+    assert_contains!(output, "best acc=2");
+    assert_contains!(output, "2 diverged or without a value");
 }
 
 #[test]
@@ -215,12 +210,9 @@ fn ineffective_early_stopping_is_explained() {
         "{halving: {rounds: 2, first: 10}}",
         0,
     );
-    assert!(
-        few.contains("2 lines with acc, but the first rung is at line 10"),
-        "{few}"
-    );
+    assert_contains!(few, "2 lines with acc, but the first rung is at line 10");
     let buffered = message_for("sleep 600", "{after: 1s}", 3);
-    assert!(buffered.contains("flush after each line"), "{buffered}");
+    assert_contains!(buffered, "flush after each line");
 }
 
 #[test]
@@ -238,10 +230,7 @@ fn warns_about_a_metric_lost_to_log_truncation() {
     let script = "say acc $X; [ $X = 1 ] || yes $(seq -s. 300) | head -c 40000000";
     let sweep = run(&env, &write_sweep(&env, script, "space: {x: [1, 2]}"), 3);
     let output = sweep["message"].to_string();
-    assert!(
-        output.contains("(log limit); its acc may be missing"),
-        "{output}"
-    );
+    assert_contains!(output, "(log limit); its acc may be missing");
 }
 
 #[test]
@@ -264,7 +253,7 @@ fn warns_about_a_final_result_with_a_text_prefix() {
     let env = TestEnv::new();
     let file = write_sweep(&env, "say acc 1; printf 'Final: '; say acc 2", "");
     let output = run(&env, &file, 3)["message"].to_string();
-    assert!(output.contains("Final: {"), "{output}");
+    assert_contains!(output, "Final: {");
 }
 
 #[test]
@@ -282,7 +271,7 @@ fn unused_parameters_are_reported_before_and_after_the_run() {
         "once per epoch",
         "acc does not change with",
     ] {
-        assert!(output.contains(part), "{output}");
+        assert_contains!(output, part);
     }
 }
 
@@ -293,11 +282,7 @@ fn a_list_search_needs_no_steps_and_a_text_aggregate_points_to_its_log() {
 search: {list: [{x: 0.3, n: 2}]}\naggregate: echo a table";
     let file = write_sweep(&env, "say acc $X # {args}", settings);
     let output = env.ctl(&["run", &file]).expect(0);
-    assert!(
-        output.stderr.contains("seem to receive n, seed:"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "seem to receive n, seed:");
     let words: Vec<&str> = output.stdout.split_whitespace().collect();
     let advice = words.iter().position(|word| *word == "prismctl").unwrap();
     assert_eq!(
@@ -317,7 +302,7 @@ fn warns_about_results_on_stderr_and_ineffective_parameters() {
         "PRISM_PARAM_WD",
         "does not change with wd,",
     ] {
-        assert!(output.stderr.contains(part), "{}", output.stderr);
+        assert_contains!(output.stderr, part);
     }
 }
 
@@ -333,7 +318,7 @@ fn the_budget_warning_persists_after_the_sweep_continues() {
     };
     let compared = || env.ctl(&["sweep", "compare", "s", "s"]).expect(0).stderr;
     for output in [output("5s"), output("1h"), compared()] {
-        assert!(output.contains("partial results: beam 0;"), "{output}");
+        assert_contains!(output, "partial results: beam 0;");
     }
 }
 
@@ -362,11 +347,7 @@ fn a_misnamed_metric_is_reported_despite_other_warnings_and_extensions() {
         "job: n\nafter: [s]\ncommand: echo {s.aggregate.q}\n",
     );
     let next = env.ctl(&["run", &next]);
-    assert!(
-        next.stderr.contains("is not substituted"),
-        "{}",
-        next.stderr
-    );
+    assert_contains!(next.stderr, "is not substituted");
 }
 
 #[test]
@@ -380,13 +361,7 @@ aggregate: 'grep -q withdrawn results.json # {x}'";
     let output = env
         .ctl(&["run", &write_sweep(&env, script, settings), "-o", "json"])
         .expect(0);
-    assert!(
-        output
-            .stderr
-            .contains("are not substituted in the aggregate"),
-        "{}",
-        output.stderr
-    );
+    assert_contains!(output.stderr, "are not substituted in the aggregate");
     let sweep = output.json();
     assert_eq!(sweep["completed"][0]["status"], "withdrawn");
     assert_ne!(sweep["best"]["point"]["x"], 9);
@@ -403,10 +378,7 @@ else trap 'touch meet/stopped; exit' TERM; until [ -e meet/first ]; do sleep 0.1
         .ctl(&["run", &write_sweep(&env, script, settings)])
         .expect(3)
         .stderr;
-    assert!(
-        output.contains("no beam completed with a value"),
-        "{output}"
-    );
+    assert_contains!(output, "no beam completed with a value");
 }
 
 #[test]
@@ -423,7 +395,7 @@ fn wait_and_run_exit_alike_for_a_sweep_with_unranked_beams() {
     );
     server.ctl(&["job", "submit", &file]).expect(0);
     let output = server.ctl(&["job", "wait", "s"]).expect(3).stderr;
-    assert!(output.contains("did you mean accuracy?"), "{output}");
+    assert_contains!(output, "did you mean accuracy?");
 }
 
 #[test]
@@ -436,17 +408,14 @@ fn adding_a_point_to_an_exhausted_search_is_rejected() {
     };
     env.ctl(&["run", &file("{x: 1}")]).expect(0);
     let output = env.ctl(&["run", &file("{x: 1}, {x: 2}")]).expect(1).stderr;
-    assert!(
-        output.contains("ask for more") && output.contains("--new"),
-        "{output}"
-    );
+    assert_contains!(output, "ask for more", "--new");
     let file = write_sweep(
         &env,
         "",
         "space: {a: [0.90, 1], x: {choice: [1], when: {a: 0.9}}}",
     );
     let output = env.ctl(&["run", &file]).expect(2).stderr;
-    assert!(output.contains("spells it 0.90"), "{output}");
+    assert_contains!(output, "spells it 0.90");
 }
 
 #[test]
@@ -455,8 +424,5 @@ fn warns_when_only_an_earlier_attempt_printed_the_metric() {
     let script = "[ $PRISM_TASK_ATTEMPT = 2 ] || { say acc 1; exit 1; }";
     let sweep = run(&env, &write_sweep(&env, script, "retries: 1"), 3);
     let output = sweep["message"].to_string();
-    assert!(
-        output.contains("with acc in attempt 2, and only the last"),
-        "{output}"
-    );
+    assert_contains!(output, "with acc in attempt 2, and only the last");
 }

@@ -4,6 +4,7 @@ mod jobs;
 mod sweeps;
 
 use prism_spec::parse_file;
+use prism_test_kit::assert_contains;
 
 /// Parses and resolves a spec without any files, and returns the error message.
 fn error_message(name: &str, text: &[u8]) -> String {
@@ -215,7 +216,7 @@ fn alias_bombs_and_oversized_documents_are_rejected() {
     );
 
     let recursive = error_message(YAML_FILE, b"job: &a [*a]\n");
-    assert!(recursive.contains("s.yaml:1:"), "{recursive}");
+    assert_contains!(recursive, "s.yaml:1:");
 
     for (name, text) in [
         (
@@ -246,7 +247,7 @@ fn alias_bombs_and_oversized_documents_are_rejected() {
         .map(|i| format!("a{i}: &a{i} [*a{}]\n", i - 1))
         .collect();
     let message = error_message(YAML_FILE, format!("a0: &a0 [1]\n{chain}").as_bytes());
-    assert!(message.contains("deeper than 64"), "{message}");
+    assert_contains!(message, "deeper than 64");
 
     let large = vec![b' '; (16 << 20) + 1];
     assert!(error_message(YAML_FILE, &large).contains("at most 16 MiB"));
@@ -298,7 +299,7 @@ fn oversized_fields_are_rejected() {
         ),
     ] {
         let message = error_message(YAML_FILE, text.as_bytes());
-        assert!(message.contains(&format!(": {field}: ")), "{message}");
+        assert_contains!(message, &format!(": {field}: "));
         assert!(
             message.contains("the limit is") || message.contains("too long"),
             "{message}"
@@ -309,10 +310,7 @@ fn oversized_fields_are_rejected() {
         YAML_FILE,
         format!("job: a\ncommand: [x]\nenv:\n{env}").as_bytes(),
     );
-    assert!(
-        message.contains("300 variables; the limit is 256"),
-        "{message}"
-    );
+    assert_contains!(message, "300 variables; the limit is 256");
     let file = "x".repeat(9 << 20);
     let text = format!("job: a\ncommand: [x]\nfiles: [{{path: a, content: {file}}}]\n");
     assert!(parse_file(YAML_FILE, text.as_bytes()).is_ok());

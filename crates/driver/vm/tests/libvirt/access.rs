@@ -6,6 +6,7 @@ use std::process::Command;
 
 use prism_driver_kit::conformance::{DriverFixture, FIRST, wait_for};
 use prism_spec::VmDisk;
+use prism_test_kit::assert_contains;
 
 use super::fixture::{rig_with, set_mode, start, try_start, virsh};
 use crate::directories::scratch;
@@ -25,12 +26,9 @@ pub fn a_closed_directory_is_named_with_qemus_user() {
     let error = try_start(&rig, FIRST, &spec, &staged)
         .unwrap_err()
         .to_string();
-    assert!(
-        error.contains(&format!(
-            "setfacl -m u:{QEMU_USER}:x '{}'",
-            home.path().display()
-        )),
-        "{error}"
+    assert_contains!(
+        error,
+        &format!("setfacl -m u:{QEMU_USER}:x '{}'", home.path().display())
     );
     assert_eq!(virsh("list --all --name"), "");
     set_mode(home.path(), 0o751);

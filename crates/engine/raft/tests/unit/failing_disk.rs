@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use prism_raft::internals::open_with;
 use prism_raft::{Config, open};
 use prism_store::{Batch, Store};
+use prism_test_kit::assert_contains;
 
 const DIR: &str = "PRISM_RAFT_FAILING_DIR";
 
@@ -57,10 +58,7 @@ async fn a_failed_sync_exits_without_losing_acknowledged_writes() {
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(70), "{stderr}");
     let segment = "00000000000000000001.seg: Input/output error";
-    assert!(
-        stderr.contains("error: cannot sync") && stderr.contains(segment),
-        "{stderr}"
-    );
+    assert_contains!(stderr, "error: cannot sync", segment);
     assert!(
         !stderr.contains("again after a failure") && !stderr.contains("refused"),
         "{stderr}"

@@ -2,6 +2,7 @@
 
 use prism_runtime::Isolation::{Plain, Sandboxed};
 use prism_runtime::{InlineFile, RunEvent, Runtime, RuntimeError, Scratch};
+use prism_test_kit::assert_contains;
 use prism_types::{Bytes, ExitStatus, JobId, Millis, RunId, StopCause, TaskRef};
 
 use super::support::{Node, id, is_root};
@@ -123,11 +124,8 @@ pub fn terminals_work() {
         node.rt().input(&run, b"hello\n", false).unwrap();
         assert_eq!(node.wait_exit(&run).exit, ExitStatus::Code(0));
         let out = node.stdout(&name);
-        assert!(
-            out.contains("/dev/pts/") && out.contains("got hello"),
-            "{out}"
-        );
-        assert!(out.contains("44 55"), "{out}");
+        assert_contains!(out, "/dev/pts/", "got hello");
+        assert_contains!(out, "44 55");
     }
 }
 

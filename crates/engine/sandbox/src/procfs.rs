@@ -135,7 +135,10 @@ pub fn usage(pid: u32) -> (u64, u64) {
     let fields: Vec<&str> = rest.split(' ').collect();
     let number = |i: usize| fields.get(i).and_then(|f| f.parse().ok()).unwrap_or(0u64);
     let ticks: u64 = (11..15).map(number).sum();
-    (ticks * 1_000_000 / TICKS_PER_SECOND, number(21) * 4096)
+    (
+        ticks * 1_000_000 / TICKS_PER_SECOND,
+        number(21) * rustix::param::page_size() as u64,
+    )
 }
 
 /// User-mode CPU time of a process and its reaped children.

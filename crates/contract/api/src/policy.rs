@@ -55,6 +55,8 @@ policies! {
     untraced,
     /// Is too frequent to log each change.
     unlogged,
+    /// A worker may collect a large body from the follower. The handler then sees only its start.
+    direct_body,
     /// Adds work or data, so it is refused when disk space is low. Backups and join tokens do not
     /// count, because they help to recover from a full disk.
     needs_disk,

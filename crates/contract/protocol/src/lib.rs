@@ -45,7 +45,8 @@ pub use rpc::call::{EncodedResponse, NodeCall, NodeFuture, invalid_response};
 pub use rpc::{NodeRequest, NodeResponse};
 pub use snapshot_transfer::SnapshotPart;
 pub use streams::{
-    DirectTarget, FetchHistory, NodeStream, ObjectReader, ObjectSet, PeerLinks, StreamItem,
-    StreamRequest, StreamRoute, StreamTicket, open_stream, stream_from_calls, whole_characters,
+    DirectTarget, FetchHistory, HeldBody, NodeStream, ObjectReader, ObjectSet, PeerLinks,
+    StreamItem, StreamRequest, StreamRoute, StreamTicket, open_stream, stream_from_calls,
+    whole_characters,
 };
 pub use table_keys::TableKeys;

@@ -167,6 +167,15 @@ pub trait NodeRpc: Send + Sync + 'static {
     fn route_stream(&self, items: crate::NodeStream) -> Option<crate::StreamRoute> {
         Some(crate::StreamRoute::Local(crate::ObjectReader::spawn(items)))
     }
+    /// Returns a handle for one write call, whose data the node replaces with `body`. Returns `None`
+    /// if the node cannot reach the follower, which it may test by using up the ticket in `probe`.
+    fn with_body(
+        &self,
+        _body: crate::HeldBody,
+        _probe: crate::DirectTarget,
+    ) -> crate::BoxFuture<'_, Option<std::sync::Arc<dyn NodeRpc>>> {
+        Box::pin(std::future::ready(None))
+    }
     /// Gives a worker the links of its new session.
     fn attach_links(&self, _links: std::sync::Weak<dyn crate::PeerLinks>) {}
     /// Whether the worker can stage a job's inputs. Older workers cannot.

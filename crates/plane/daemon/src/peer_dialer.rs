@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use prism_cluster::{ClusterListener, LeaderHint, MemberError, ServerDirectory};
-use prism_gateway::{GatewayDeps, ServerDialer};
+use prism_gateway::{GatewayDeps, ServerDialer, StreamAcceptor};
+use prism_protocol::{DirectTarget, NodeStream, StreamTicket};
 use prism_raft::{Dial, PeerStream, RaftStatus};
 use prism_store::BoxFuture;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 use crate::error::NodeError;
 use crate::store_backend::StoreBackend;
@@ -28,6 +29,17 @@ pub(crate) struct PeerDialer(
     Arc<[String]>,
 );
 
+impl StreamAcceptor for PeerDialer {
+    fn receive(&self) -> Option<(DirectTarget, NodeStream)> {
+        self.0.get()?.expect_stream()
+    }
+
+    fn send(&self, items: NodeStream, lifetime: Duration) -> Option<(StreamTicket, AbortHandle)> {
+        let (_, tickets) = self.0.get()?.stream_endpoint();
+        tickets.offer_for(items, lifetime)
+    }
+}
+
 impl PeerDialer {
     pub(crate) fn new(configured: &[String]) -> Self {
         Self(Arc::default(), Arc::default(), configured.into())
@@ -43,12 +55,11 @@ impl PeerDialer {
         leader_watch: &prism_control::LeaderWatch,
         store: &StoreBackend,
     ) -> GatewayDeps {
-        let listener = self.0.clone();
         GatewayDeps {
             leader_watch: leader_watch.clone(),
             store: store.store(),
             dialer: Some(self.api_dialer()),
-            streams: Some(Arc::new(move || listener.get()?.expect_stream())),
+            streams: Some(Arc::new(self.clone())),
         }
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::{
-    DirectTarget, NodeCall, NodeError, NodeFuture, NodeRequest, NodeResponse, NodeRpc, NodeStream,
-    StreamRequest, StreamRoute, too_old,
+    BoxFuture, DirectTarget, HeldBody, NodeCall, NodeError, NodeFuture, NodeRequest, NodeResponse,
+    NodeRpc, NodeStream, StreamRequest, StreamRoute, too_old,
 };
 use prism_types::{Reason, Rejection};
 
@@ -74,13 +74,25 @@ impl RemoteNode {
     }
 
     pub(crate) async fn exchange(&self, request: NodeRequest) -> Result<NodeResponse, NodeError> {
+        self.exchange_with(request, None).await
+    }
+
+    /// Makes a call. With `held`, the worker collects the call's data from a follower.
+    pub(crate) async fn exchange_with(
+        &self,
+        request: NodeRequest,
+        held: Option<&HeldBody>,
+    ) -> Result<NodeResponse, NodeError> {
         if self.version < request.since() {
             return Err(too_old());
         }
         let body = encode(self.version, &request).map_err(|e| {
             Rejection::new(Reason::Internal, format!("cannot encode the request: {e}"))
         })?;
-        let response = self.send_encoded(body).await?;
+        let response = match held {
+            Some(held) => Box::pin(self.send_with_held(body, held)).await?,
+            None => self.send_encoded(body).await?,
+        };
         decode_response(self.version, &request, &response)
     }
 
@@ -121,7 +133,7 @@ impl NodeRpc for RemoteNode {
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
         match request {
             NodeRequest::Channel { .. } if self.streams.tickets.is_some() => {
-                Box::pin(self.exchange_pipelined(request))
+                Box::pin(self.exchange_pipelined(request, None))
             }
             _ => Box::pin(self.exchange(request)),
         }
@@ -137,6 +149,14 @@ impl NodeRpc for RemoteNode {
             .as_ref()?
             .offer(items)
             .map(StreamRoute::Leader)
+    }
+
+    fn with_body(
+        &self,
+        body: HeldBody,
+        probe: DirectTarget,
+    ) -> BoxFuture<'_, Option<Arc<dyn NodeRpc>>> {
+        Box::pin(self.prepare_upload(body, probe))
     }
 
     fn supports_staging(&self) -> bool {

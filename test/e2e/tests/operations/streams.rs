@@ -35,3 +35,24 @@ sed -n 's/^data: .*"text":"\([^"]*\)".*/\1/p' events | while read -r text; do pr
 grep "^id: .*\.$(wc -c < data)\.end$" events"#,
     );
 }
+
+#[test]
+fn a_worker_collects_uploads_from_the_follower() {
+    run_with_curl(
+        r#"first; servers s1 s2; worker s1 w1; for m in s1 s2; do soon on s1 node cordon $m; done
+token=$(on s1 token create app --role submitter); ask s2 sandboxes -f -d '{"name": "box"}'
+seq 1000000 > data; tar cf data.tar data
+put() { ask $1 "sandboxes/$2" -f -X PUT --data-binary @$3 -H "idempotency-key: $2"; }
+written() { sed -n 's/^wchar: //p' /proc/${pid[s1]}/io; }; before=$(written)
+on s2 sandbox cp data box:copied; put s2 'box/files?path=file' data; put s2 'box/archive?path=.' data.tar
+test $(($(written) - before)) -lt 5000000
+for name in copied file data; do on s2 sandbox exec box -- cat $name | cmp - data; done
+# A retry is recognised on the other path, and another body is not.
+on s2 sandbox exec box -- rm file; put s1 'box/files?path=file' data
+echo more >> data; ends 22 put s2 'box/files?path=file' data
+on s2 sandbox exec box -- test ! -e file
+# The leader asks for the body when the sandbox is on its own node.
+on s1 node cordon w1; on s1 node uncordon s1; ask s2 sandboxes -f -d '{"name": "near"}'
+put s2 'near/files?path=file' data; on s2 sandbox exec near -- cat file | cmp - data"#,
+    );
+}

@@ -154,7 +154,8 @@ declare_routes! {
         .no_failover()
         .unaudited()
         .untraced()
-        .no_retry();
+        .no_retry()
+        .direct_body();
 
     /// Send a signal to an exec
     ExecSignal(SignalBody) = post("/api/v1/sandboxes/{id}/execs/{exec}/signal", Noun::Sandboxes)
@@ -210,7 +211,8 @@ declare_routes! {
         .optional()
         .replay(Replay::Cached)
         .needs_disk()
-        .etag();
+        .etag()
+        .direct_body();
 
     /// Delete a file or a directory tree
     FileDelete() = delete("/api/v1/sandboxes/{id}/files", Noun::Sandboxes)
@@ -276,7 +278,8 @@ declare_routes! {
         .query(&[WITHIN, PATH])
         .optional()
         .replay(Replay::Cached)
-        .needs_disk();
+        .needs_disk()
+        .direct_body();
 
     /// Open a byte stream to a port or to files in a sandbox
     ChannelOpen(ChannelOpen) -> ChannelView =
@@ -298,7 +301,8 @@ declare_routes! {
         .unaudited()
         .untraced()
         .unlogged()
-        .no_retry();
+        .no_retry()
+        .direct_body();
 
     /// Close a channel and report any error from the sandbox side
     ChannelClose() = delete("/api/v1/sandboxes/{id}/channels/{channel}", Noun::Sandboxes)

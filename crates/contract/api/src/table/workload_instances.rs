@@ -89,7 +89,8 @@ declare_routes! {
         .no_failover()
         .unaudited()
         .untraced()
-        .no_retry();
+        .no_retry()
+        .direct_body();
 
     /// Send a signal to an exec
     WorkloadExecSignal(SignalBody) =

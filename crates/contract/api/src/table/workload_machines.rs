@@ -29,7 +29,8 @@ declare_routes! {
         .unaudited()
         .untraced()
         .unlogged()
-        .no_retry();
+        .no_retry()
+        .direct_body();
 
     /// Detach from the console
     WorkloadConsoleClose() = delete("/api/v1/workloads/{name}/console/{channel}", Noun::Workloads)

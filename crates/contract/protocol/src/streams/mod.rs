@@ -88,6 +88,17 @@ pub struct DirectTarget {
     pub ticket: StreamTicket,
 }
 
+/// A request body that a follower holds for a worker to collect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldBody {
+    /// The follower and the body's ticket.
+    pub source: DirectTarget,
+    /// The length in bytes.
+    pub length: usize,
+    /// Whether a channel write must take everything, because the client cannot resend a part.
+    pub write_all: bool,
+}
+
 /// Opens a stream. If the node can reach `direct`, the bytes go there and the only item is
 /// [`StreamItem::Delivered`]. Dropping the result cancels that delivery too.
 pub fn open_stream(

@@ -20,6 +20,7 @@ use crate::handler::accept::BYTES;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::direct::StreamDelivery;
+use crate::handler::direct::upload::NodeUpload;
 use crate::handler::response;
 use crate::handler::stream::Sink;
 use crate::handler::workload_lookup::LocatedInstance;
@@ -59,13 +60,25 @@ impl Channel {
         self.instance.node.call(call).await
     }
 
-    /// Returns the number of bytes accepted.
-    pub(crate) async fn write(&self, data: Bytes, eof: bool) -> Result<usize, NodeError> {
-        let len = data.len();
-        let call = rpc::WriteChannel(self.instance.id, self.number, data, eof);
-        usize::try_from(self.instance.node.call(call).await?)
+    /// Writes an upload from `offset`, and returns the number of bytes accepted.
+    pub(crate) async fn write(
+        &self,
+        upload: &NodeUpload,
+        offset: usize,
+        eof: bool,
+    ) -> Result<usize, NodeError> {
+        if offset > upload.data.len() {
+            return Err(invalid_response());
+        }
+        let call = rpc::WriteChannel(
+            self.instance.id,
+            self.number,
+            upload.data.slice(offset..),
+            eof,
+        );
+        usize::try_from(upload.node.call(call).await?)
             .ok()
-            .filter(|n| *n <= len)
+            .filter(|n| *n <= upload.length - offset)
             .ok_or_else(invalid_response)
     }
 
@@ -206,9 +219,8 @@ pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
 
 pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::from_request(app, request, request.param("channel")?).await?;
-    let bytes = channel
-        .write(request.body.clone(), request.query.flag("eof"))
-        .await? as u64;
+    let upload = NodeUpload::new(app, request, &channel.instance.node, false).await?;
+    let bytes = channel.write(&upload, 0, request.query.flag("eof")).await? as u64;
     response::json(&ChannelTaken { bytes })
 }
 

@@ -19,6 +19,7 @@ use crate::handler::accept::BYTES;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::direct::StreamDelivery;
+use crate::handler::direct::upload::NodeUpload;
 use crate::handler::workload_lookup::LocatedInstance;
 use crate::handler::{list, response, stream};
 
@@ -76,23 +77,31 @@ pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
             "the body must be a tar archive, either uncompressed or sent with Content-Encoding: gzip",
         ));
     }
+    let upload = NodeUpload::new(app, request, &sandbox.node, true).await?;
     let work = async {
         let channel = Channel::open(&sandbox, Endpoint::Unpack(format!("{path}/"))).await?;
-        let mut rest = request.body.clone();
-        // Ignore a write error here, because closing the channel reports its cause.
-        while !rest.is_empty()
-            && let Ok(written) = channel.write(rest.clone(), false).await
-        {
-            rest = rest.slice(written..);
+        let (mut offset, mut sent) = (0, Ok(()));
+        while offset < upload.length {
+            match channel.write(&upload, offset, false).await {
+                Ok(written) => offset += written,
+                Err(error) => {
+                    // Closing the channel reports the cause of any other error.
+                    if error.reason == Reason::Lost {
+                        sent = Err(error);
+                    }
+                    break;
+                }
+            }
         }
         // Files that were already extracted remain even if this fails.
-        Ok(channel.close().await)
+        let closed = channel.close().await;
+        Ok(sent.and(closed))
     };
     app.on_node(request, Subject::Sandbox(sandbox.id), work)
         .await??;
     response::json(&Written {
         path,
-        bytes: request.body.len() as u64,
+        bytes: upload.length as u64,
     })
 }
 
@@ -173,7 +182,8 @@ pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
     let path = path_of(&request)?;
     let mode = mode_of(&request)?;
     let sandbox = locate(app, &request, false).await?;
-    let bytes = request.body.len() as u64;
+    let upload = NodeUpload::new(app, &request, &sandbox.node, false).await?;
+    let bytes = upload.length as u64;
     if request.query.flag("mkdir") {
         if bytes > 0 {
             return Err(ApiError::invalid(
@@ -187,10 +197,10 @@ pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
         app.on_node(&request, Subject::Sandbox(sandbox.id), work)
             .await?;
     } else {
-        let work = sandbox.node.call(rpc::FileWrite {
+        let work = upload.node.call(rpc::FileWrite {
             sandbox: sandbox.id,
             path: path.clone(),
-            data: request.body.clone(),
+            data: upload.data,
             mode,
         });
         app.on_node(&request, Subject::Sandbox(sandbox.id), work)

@@ -5,9 +5,11 @@
 //! body stays open meanwhile, so aborting it also ends the stream.
 
 pub(crate) mod events;
+pub(crate) mod upload;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use axum::http::header::CONTENT_LENGTH;
@@ -15,10 +17,12 @@ use axum::http::{HeaderMap, HeaderValue, Method, Request, Response};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use prism_protocol::{
-    DirectTarget, NodeError, NodeRpc, NodeStream, StreamItem, StreamRequest, open_stream,
+    DirectTarget, NodeError, NodeRpc, NodeStream, StreamItem, StreamRequest, StreamTicket,
+    open_stream,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::task::AbortHandle;
 
 use crate::app::App;
 use crate::handler::api_request::ApiRequest;
@@ -28,8 +32,13 @@ use crate::handler::stream::{self, Sink};
 /// A [`DirectTarget`] in a request, and a [`Splice`] in a response.
 pub(crate) const X_STREAM: &str = "x-prism-stream";
 
-/// Prepares this server to receive one stream from a worker.
-pub type StreamAcceptor = Arc<dyn Fn() -> Option<(DirectTarget, NodeStream)> + Send + Sync>;
+/// Issues tickets for streams that a worker opens to this server.
+pub trait StreamAcceptor: Send + Sync {
+    /// Prepares to receive one stream.
+    fn receive(&self) -> Option<(DirectTarget, NodeStream)>;
+    /// Offers `items` under a ticket that is valid for `lifetime`. The handle withdraws the offer.
+    fn send(&self, items: NodeStream, lifetime: Duration) -> Option<(StreamTicket, AbortHandle)>;
+}
 
 /// Describes how a stream fits into a response body.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -98,6 +107,20 @@ impl DirectProgress {
     }
 }
 
+/// Returns the ticket that a follower has offered with the request.
+async fn offered_target(app: &App, request: &ApiRequest) -> Option<DirectTarget> {
+    let target = read_header::<DirectTarget>(&request.headers)?;
+    // An older follower forwards this header from clients, who must not choose what workers dial.
+    let is_server = app
+        .control
+        .read(|s| {
+            s.servers()
+                .any(|server| !server.gone && server.address == target.address)
+        })
+        .await;
+    is_server.then_some(target)
+}
+
 /// The leader's side: copies node streams into a response.
 pub(crate) struct StreamDelivery {
     target: Option<DirectTarget>,
@@ -107,19 +130,8 @@ pub(crate) struct StreamDelivery {
 
 impl StreamDelivery {
     pub async fn new(app: &App, request: &ApiRequest) -> Self {
-        let mut target = read_header::<DirectTarget>(&request.headers);
-        // An older follower forwards this header from clients, who must not choose what workers dial.
-        if let Some(DirectTarget { address, .. }) = &target {
-            let is_server = app.control.read(|s| {
-                s.servers()
-                    .any(|server| !server.gone && server.address == *address)
-            });
-            if !is_server.await {
-                target = None;
-            }
-        }
         Self {
-            target,
+            target: offered_target(app, request).await,
             delivered: Arc::default(),
             splice: Splice::default(),
         }
@@ -215,10 +227,13 @@ impl StreamDelivery {
 
 /// Adds a new ticket to a request that is about to be forwarded.
 pub(crate) fn offer(
-    acceptor: Option<&StreamAcceptor>,
+    acceptor: &dyn StreamAcceptor,
     request: &mut Request<Body>,
 ) -> Option<NodeStream> {
-    let (target, items) = acceptor.filter(|_| request.method() != Method::HEAD)?()?;
+    if request.method() == Method::HEAD {
+        return None;
+    }
+    let (target, items) = acceptor.receive()?;
     write_header(request.headers_mut(), &target);
     Some(items)
 }

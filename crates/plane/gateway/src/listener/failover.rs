@@ -54,7 +54,8 @@ pub(crate) async fn forward_to_leader(
     {
         request.headers_mut().insert(X_CLIENT, value);
     }
-    let (mut request, mut replay) = ReplayableRequest::buffer(route, request).await?;
+    let (request, mut replay) = ReplayableRequest::buffer(route, request).await?;
+    let mut request = router.forwarder.bodies.buffer(route, request).await?;
     if route.is_mutating() {
         effect.mark_started();
     }

@@ -1,13 +1,16 @@
-//! Proxies requests to the leader unchanged. The leader does all authentication and validation.
+//! Proxies requests to the leader. The leader does all authentication and validation.
 
+mod held_bodies;
 mod stale_leader;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
 use axum::http::{HeaderMap, HeaderValue, Request, Response, Uri};
 use bytes::Bytes;
+use held_bodies::HeldBodies;
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
@@ -18,6 +21,7 @@ use prism_types::{Id, Reason, Rejection};
 use stale_leader::{REPLACED, abort_on_leader_change, wait_abandoned};
 
 use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::direct::upload::{BODY_NEEDED, X_UPLOAD};
 use crate::handler::direct::{self, StreamAcceptor};
 use crate::listener::leader_router::ServerDialer;
 
@@ -154,38 +158,85 @@ impl ReplayableRequest {
     }
 }
 
+struct LeaderConnection {
+    sender: SendRequest<Body>,
+    /// Whether the last response allowed offers. An older leader would take a preview for the whole body.
+    takes_offers: bool,
+}
+
 /// Sends requests to the leader over pooled connections.
 pub(crate) struct Forwarder {
     dialer: Option<ServerDialer>,
-    streams: Option<StreamAcceptor>,
-    pool: Mutex<Vec<(String, SendRequest<Body>)>>,
+    streams: Option<Arc<dyn StreamAcceptor>>,
+    pool: Mutex<Vec<(String, LeaderConnection)>>,
+    pub(crate) bodies: HeldBodies,
 }
 
 impl Forwarder {
-    pub(crate) fn new(dialer: Option<ServerDialer>, streams: Option<StreamAcceptor>) -> Self {
+    pub(crate) fn new(
+        dialer: Option<ServerDialer>,
+        streams: Option<Arc<dyn StreamAcceptor>>,
+    ) -> Self {
         Self {
             dialer,
             streams,
             pool: Mutex::default(),
+            bodies: HeldBodies::new(),
         }
     }
 
     /// Sends a request to the leader at an address.
     pub(crate) async fn send(
         &self,
+        to: (&str, &LeaderWatch),
+        mut request: Request<Body>,
+        replay: Option<Box<ReplayableRequest>>,
+    ) -> Result<Response<Body>, ForwardError> {
+        let mut may_offer = true;
+        loop {
+            let connection = tokio::select! {
+                connection = self.connection(to.0) => connection,
+                () = to.1.wait_replaced(to.0) => Err(REPLACED.to_owned()),
+            };
+            let LeaderConnection {
+                sender,
+                takes_offers,
+            } = match connection {
+                Ok(connection) => connection,
+                Err(why) => return Err(ForwardError::Unsent(why, replay)),
+            };
+            let offered = match &self.streams {
+                Some(streams) if may_offer && takes_offers => {
+                    held_bodies::offer(&**streams, &mut request)
+                }
+                _ => None,
+            };
+            let Some((original, offer)) = offered else {
+                return self.send_on(sender, to, request, replay).await;
+            };
+            let response = self.send_on(sender, to, request, replay.clone()).await?;
+            if response.status().is_client_error() {
+                offer.abort();
+            }
+            if response.status() != BODY_NEEDED {
+                return Ok(response);
+            }
+            self.bodies.decline(original.uri().path());
+            (request, may_offer) = (original, false);
+        }
+    }
+
+    async fn send_on(
+        &self,
+        mut connection: SendRequest<Body>,
         (leader, leader_watch): (&str, &LeaderWatch),
         mut request: Request<Body>,
         replay: Option<Box<ReplayableRequest>>,
     ) -> Result<Response<Body>, ForwardError> {
-        let connection = tokio::select! {
-            connection = self.connection(leader) => connection,
-            () = leader_watch.wait_replaced(leader) => Err(REPLACED.to_owned()),
-        };
-        let mut connection = match connection {
-            Ok(connection) => connection,
-            Err(why) => return Err(ForwardError::Unsent(why, replay)),
-        };
-        let offered = direct::offer(self.streams.as_ref(), &mut request);
+        let offered = self
+            .streams
+            .as_ref()
+            .and_then(|streams| direct::offer(&**streams, &mut request));
         let is_head = request.method() == axum::http::Method::HEAD;
         let sent = tokio::select! {
             sent = connection.try_send_request(for_next_hop(request, leader)) => sent,
@@ -193,7 +244,7 @@ impl Forwarder {
                 return Err(ForwardError::Unknown(REPLACED.to_owned(), replay.filter(|a| a.is_idempotent)));
             }
         };
-        let response = match sent {
+        let mut response = match sent {
             Ok(response) => response,
             Err(mut failed) => {
                 let unsent = failed.take_message().is_some();
@@ -203,6 +254,10 @@ impl Forwarder {
                     false => ForwardError::Unknown(why, replay.filter(|a| a.is_idempotent)),
                 });
             }
+        };
+        let connection = LeaderConnection {
+            sender: connection,
+            takes_offers: response.headers_mut().remove(X_UPLOAD).is_some(),
         };
         self.return_to_pool(leader, connection);
         let mut response = response.map(|body| {
@@ -216,12 +271,12 @@ impl Forwarder {
         Ok(direct::splice(response, offered))
     }
 
-    async fn connection(&self, leader: &str) -> Result<SendRequest<Body>, String> {
+    async fn connection(&self, leader: &str) -> Result<LeaderConnection, String> {
         let mut found = None;
         {
             let mut pool = self.pool.lock();
-            pool.retain(|(to, connection)| to == leader && !connection.is_closed());
-            if let Some(at) = pool.iter().position(|(_, c)| c.is_ready()) {
+            pool.retain(|(to, connection)| to == leader && !connection.sender.is_closed());
+            if let Some(at) = pool.iter().position(|(_, c)| c.sender.is_ready()) {
                 found = Some(pool.swap_remove(at).1);
             }
         }
@@ -245,10 +300,13 @@ impl Forwarder {
                 tracing::debug!(%error, "a connection to the leader closed");
             }
         });
-        Ok(connection)
+        Ok(LeaderConnection {
+            sender: connection,
+            takes_offers: false,
+        })
     }
 
-    fn return_to_pool(&self, leader: &str, connection: SendRequest<Body>) {
+    fn return_to_pool(&self, leader: &str, connection: LeaderConnection) {
         let mut pool = self.pool.lock();
         if pool.len() < POOL_SIZE {
             pool.push((leader.to_owned(), connection));

@@ -42,8 +42,8 @@ pub struct GatewayDeps {
     pub store: Arc<dyn Store>,
     /// Connects to a remote leader, if there can be one.
     pub dialer: Option<ServerDialer>,
-    /// Receives streams from workers while this server is a follower.
-    pub streams: Option<crate::StreamAcceptor>,
+    /// Exchanges streams with workers while this server is a follower.
+    pub streams: Option<Arc<dyn crate::StreamAcceptor>>,
 }
 
 impl std::fmt::Debug for GatewayDeps {

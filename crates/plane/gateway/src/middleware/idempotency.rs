@@ -19,6 +19,7 @@ use tokio::sync::OnceCell;
 use crate::app::{App, run_to_completion};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::direct::upload;
 use crate::handler::query::Query;
 use crate::handler::response;
 use crate::middleware::conditions;
@@ -55,7 +56,11 @@ pub(crate) async fn key_of(
     let canonical = head(&query.canonical());
     let (request_digest, raw_digest) = if matches!(route.request, Payload::Raw) {
         // These keys never outlive their leader, so no legacy digest is needed.
-        let digest = canonical.chain_update(body).finalize().into();
+        let hasher = match route.policy.direct_body {
+            true => canonical.chain_update(upload::digest(&parts.headers, body)),
+            false => canonical.chain_update(body),
+        };
+        let digest = hasher.finalize().into();
         (digest, digest)
     } else {
         let normalized = without_times(body);

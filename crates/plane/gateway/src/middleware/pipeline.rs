@@ -22,6 +22,8 @@ use crate::app::{App, EntryPoint};
 use crate::config::DiskSpace;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::direct::X_STREAM;
+use crate::handler::direct::upload::X_UPLOAD;
 use crate::handler::effect::EffectTracker;
 use crate::handler::query::Query;
 use crate::handler::{list, response, watch};
@@ -63,10 +65,10 @@ pub(crate) async fn run(
         LoginSecret::read_header(&mut request);
         sandbox_credential::read_header(&mut request);
     } else {
-        request
-            .headers_mut()
-            .remove(crate::handler::direct::X_STREAM);
+        request.headers_mut().remove(X_STREAM);
+        request.headers_mut().remove(X_UPLOAD);
     }
+    let follower_has_streams = request.headers().contains_key(X_STREAM);
     // Only the server that the client connected to sends heartbeats.
     let heartbeat = Heartbeat::for_request(
         route.filter(|_| !is_forwarded),
@@ -84,6 +86,9 @@ pub(crate) async fn run(
     let response = request_span::around(span, response.boxed());
     let mut response = heartbeat.wrap(response).await;
     let headers = response.headers_mut();
+    if follower_has_streams {
+        headers.insert(X_UPLOAD, HeaderValue::from_static("1"));
+    }
     // Python's `requests` assumes Latin-1 for text without a charset.
     if !is_forwarded
         && let Some(kind) = headers

@@ -3,19 +3,22 @@
 //! After one large write, the following writes return once they are on a stream. As with TCP, a
 //! later call reports their failure. If any are lost, the channel closes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, NodeRequest, NodeResponse};
+use futures::FutureExt;
+use prism_protocol::{ChannelAnswer, ChannelCall, HeldBody, NodeError, NodeRequest, NodeResponse};
 use prism_tunnel::TunnelStream;
 use prism_types::{InstanceId, Reason, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::server::has_ended;
+use super::channel_sink::{REFUSED, WINDOW_WRITES, WRITTEN};
+use super::frames::{DATA, HELD, MAX_ITEM, write_frame};
+use super::uploads::encode_held;
 use super::{BULK_BYTES, StreamPurpose};
 use crate::RemoteNode;
 use crate::calls::connection_lost;
@@ -30,7 +33,9 @@ const CLOSE_WAIT: Duration = Duration::from_secs(50);
 const CONNECTION_CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// How long unread data is kept for a channel that is not closed.
 const DRAIN_WAIT: Duration = Duration::from_secs(3600);
-/// Pipelines per worker, each of which can hold 4 MiB there. Further channels use calls.
+/// A write waits while this many bytes are unacknowledged.
+const WINDOW_BYTES: usize = 4 << 20;
+/// Pipelines per worker, each of which can hold a window there. Further channels use calls.
 const PIPELINES_MAX: usize = 32;
 
 type ChannelKey = (InstanceId, u64);
@@ -43,6 +48,42 @@ pub(super) struct Pipeline {
     is_active: bool,
     /// Whether the channel failed before it had taken all data.
     was_refused: bool,
+    /// The lengths of the unacknowledged writes.
+    in_flight: VecDeque<usize>,
+}
+
+impl Pipeline {
+    /// Waits until another write fits. Returns `false` if the stream has ended. Safe to cancel.
+    async fn wait_for_window(&mut self) -> bool {
+        let Some(stream) = &mut self.stream else {
+            return false;
+        };
+        let mut bytes: usize = self.in_flight.iter().sum();
+        loop {
+            let reply = if bytes >= WINDOW_BYTES || self.in_flight.len() >= WINDOW_WRITES {
+                Some(stream.read_u8().await)
+            } else {
+                stream.read_u8().now_or_never()
+            };
+            match reply {
+                None => return true,
+                Some(Ok(WRITTEN)) => bytes -= self.in_flight.pop_front().unwrap_or(0),
+                Some(reply) => {
+                    self.was_refused |= reply.is_ok();
+                    return false;
+                }
+            }
+        }
+    }
+
+    async fn send(&mut self, kind: u8, payload: &[u8]) -> Result<(), NodeError> {
+        let stream = self.stream.as_mut().ok_or_else(connection_lost)?;
+        if write_frame(&mut *stream, kind, 0, payload).await.is_err() {
+            stream.reset();
+            return Err(connection_lost());
+        }
+        Ok(())
+    }
 }
 
 fn unread_data() -> NodeError {
@@ -51,16 +92,20 @@ fn unread_data() -> NodeError {
 }
 
 impl RemoteNode {
-    /// Like `exchange`, with channel writes pipelined.
+    /// Like `exchange_with`, with channel writes pipelined.
     pub(crate) async fn exchange_pipelined(
         &self,
         request: NodeRequest,
+        held: Option<&HeldBody>,
     ) -> Result<NodeResponse, NodeError> {
         Ok(NodeResponse::Channel(match request {
             NodeRequest::Channel {
                 sandbox,
                 call: ChannelCall::Write(channel, data, eof),
-            } => ChannelAnswer::Taken(self.write_channel((sandbox, channel), data, eof).await?),
+            } => ChannelAnswer::Taken(
+                self.write_channel((sandbox, channel), data, eof, held)
+                    .await?,
+            ),
             NodeRequest::Channel {
                 sandbox,
                 call: ChannelCall::Close(channel),
@@ -75,7 +120,7 @@ impl RemoteNode {
                 }
                 ChannelAnswer::End
             }
-            request => return self.exchange(request).await,
+            request => return self.exchange_with(request, held).await,
         }))
     }
 
@@ -89,32 +134,42 @@ impl RemoteNode {
         key: ChannelKey,
         data: Bytes,
         eof: bool,
+        held: Option<&HeldBody>,
     ) -> Result<u64, NodeError> {
-        let length = data.len() as u64;
+        let length = held.map_or(data.len(), |held| held.length);
         let Some(pipeline) = self.pipeline(key) else {
-            let taken = self.write_by_call(key, data, eof).await?;
+            let taken = self.write_by_call(key, data, eof, held).await?;
             if taken >= BULK_BYTES as u64 && !eof {
                 self.start_pipeline(key).await;
             }
             return Ok(taken);
         };
         let deadline = Instant::now() + WRITE_WAIT;
-        let mut rest = data.clone();
-        if !data.is_empty()
-            && let Ok(mut state) = timeout_at(deadline, pipeline.lock()).await
+        let mut taken = 0;
+        if length > 0
+            && let Ok(mut state) = timeout_at(deadline, pipeline.clone().lock_owned()).await
         {
-            if state.stream.as_mut().is_some_and(has_ended) {
-                self.finish_pipeline(key, &mut state).await?;
-            }
             state.is_active = true;
-            let Some(stream) = &mut state.stream else {
-                return self.write_by_call(key, data, eof).await;
+            let Ok(is_open) = timeout_at(deadline, state.wait_for_window()).await else {
+                return Ok(0);
             };
-            if let Ok(Err(_)) = timeout_at(deadline, stream.write_all_buf(&mut rest)).await {
-                return Err(connection_lost());
+            if !is_open {
+                self.finish_pipeline(key, &mut state).await?;
+                return self.write_by_call(key, data, eof, held).await;
+            }
+            taken = held.map_or(length.min(MAX_ITEM), |held| held.length);
+            let (kind, payload) = match held {
+                Some(held) => (HELD, Bytes::from(encode_held(held)?)),
+                None => (DATA, data.slice(..taken)),
+            };
+            state.in_flight.push_back(taken);
+            // The frame must be completed even if the caller stops waiting.
+            let sent = prism_spawn::task(async move { state.send(kind, &payload).await });
+            if let Ok(sent) = timeout_at(deadline, sent).await {
+                sent.map_err(|_| connection_lost())??;
             }
         }
-        if eof && rest.is_empty() {
+        if eof && taken == length {
             // The end follows the pipelined data, however long the sandbox takes to read that.
             let node = self.clone();
             let end = prism_spawn::task(async move {
@@ -123,13 +178,13 @@ impl RemoteNode {
                 if state.was_refused {
                     return Err(unread_data());
                 }
-                node.write_by_call(key, Bytes::new(), true).await
+                node.write_by_call(key, Bytes::new(), true, None).await
             });
             if let Ok(Ok(result)) = timeout_at(deadline, end).await {
                 result?;
             }
         }
-        Ok(length - rest.len() as u64)
+        Ok(taken as u64)
     }
 
     /// Closes a channel after its pipelined data.
@@ -187,13 +242,14 @@ impl RemoteNode {
         let Some(stream) = &mut state.stream else {
             return Ok(());
         };
+        let mut replies = Vec::new();
         let drain = async {
             stream.shutdown().await?;
-            stream.read(&mut [0]).await
+            stream.read_to_end(&mut replies).await
         };
         let drained = timeout(DRAIN_WAIT, drain).await;
-        let result = if let Ok(Ok(length)) = drained {
-            state.was_refused = length > 0;
+        let result = if let Ok(Ok(_)) = drained {
+            state.was_refused |= replies.contains(&REFUSED);
             Ok(())
         } else {
             stream.reset();
@@ -216,13 +272,17 @@ impl RemoteNode {
         (instance, channel): ChannelKey,
         data: Bytes,
         eof: bool,
+        held: Option<&HeldBody>,
     ) -> Result<u64, NodeError> {
         let call = ChannelCall::Write(channel, data, eof);
         match self
-            .exchange(NodeRequest::Channel {
-                sandbox: instance,
-                call,
-            })
+            .exchange_with(
+                NodeRequest::Channel {
+                    sandbox: instance,
+                    call,
+                },
+                held,
+            )
             .await?
         {
             NodeResponse::Channel(ChannelAnswer::Taken(bytes)) => Ok(bytes),

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use prism_protocol::{NodeError, NodeStream, Stream, StreamItem};
 use prism_tunnel::TunnelStream;
 use prism_types::named;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use crate::calls::connection_lost;
@@ -21,7 +21,9 @@ const STDERR: u8 = 2;
 const DELIVERED: u8 = 3;
 const END: u8 = 4;
 const ERROR: u8 = 5;
-const MAX_ITEM: usize = 1 << 20;
+/// An encoded [`prism_protocol::HeldBody`], in place of a write or before the call that it belongs to.
+pub(super) const HELD: u8 = 6;
+pub(super) const MAX_ITEM: usize = 1 << 20;
 
 /// The server's reply to a valid ticket.
 pub(super) const ACCEPTED: u8 = 0;
@@ -50,7 +52,7 @@ pub(super) async fn write_frame(
 }
 
 pub(super) async fn read_frame(
-    stream: &mut TunnelStream,
+    stream: &mut (impl AsyncRead + Unpin),
     limit: usize,
 ) -> io::Result<(u8, u64, Vec<u8>)> {
     let (kind, number) = (stream.read_u8().await?, stream.read_u64().await?);

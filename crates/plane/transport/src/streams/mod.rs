@@ -3,11 +3,13 @@
 //! The leader sends an [`OpenStream`] call. The worker opens a stream and writes the ticket, and
 //! the server replies with one byte. The rest depends on the [`StreamPurpose`].
 
+mod channel_sink;
 mod channel_writes;
 mod frames;
 mod links;
 mod server;
 mod tickets;
+mod uploads;
 mod worker;
 
 use prism_protocol::{DirectTarget, StreamRequest, StreamTicket};
@@ -36,9 +38,11 @@ struct OpenStream {
 enum StreamPurpose {
     /// Framed items from the worker, which the server acknowledges.
     Read(Box<StreamRequest>, Option<DirectTarget>),
-    /// Raw bytes for a channel. The worker closes its half when all are written. If the channel
-    /// fails, it sends one byte and closes its half early.
+    /// Framed writes to a channel, each of which the worker acknowledges. The worker closes its
+    /// half when all are written, or after it has refused one.
     WriteChannel(InstanceId, u64),
     /// Framed calls and responses, one at a time.
     Calls,
+    /// Carries nothing. The worker opens it only if a follower accepts this ticket.
+    Probe(DirectTarget),
 }

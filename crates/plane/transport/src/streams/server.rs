@@ -1,5 +1,6 @@
 //! The leader's side: asks a worker for streams, and falls back to calls if it cannot open them.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use prism_protocol::{
 use prism_tunnel::TunnelStream;
 use prism_types::named;
 use tokio::io::AsyncReadExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::channel_writes::ChannelPipelines;
@@ -32,10 +33,12 @@ pub(crate) struct SessionStreams {
     /// An unused stream for calls, and the timer that closes it.
     spare: Mutex<Option<(TunnelStream, AbortOnDropHandle<()>)>>,
     pub(super) pipelines: ChannelPipelines,
+    /// When the worker last passed a probe, by follower address.
+    pub(super) probed: Mutex<HashMap<String, Instant>>,
 }
 
 /// Whether the worker has closed a stream on which it has nothing to send.
-pub(super) fn has_ended(stream: &mut TunnelStream) -> bool {
+fn has_ended(stream: &mut TunnelStream) -> bool {
     stream.read_u8().now_or_never().is_some()
 }
 
@@ -106,7 +109,7 @@ impl RemoteNode {
         self.send_on_session(body).await
     }
 
-    async fn call_stream(&self) -> Result<Option<TunnelStream>, NodeError> {
+    pub(super) async fn call_stream(&self) -> Result<Option<TunnelStream>, NodeError> {
         let spare = self.streams.spare.lock().take();
         if let Some((mut stream, _)) = spare
             && !has_ended(&mut stream)
@@ -116,7 +119,7 @@ impl RemoteNode {
         self.open(StreamPurpose::Calls).await
     }
 
-    async fn send_on_stream(
+    pub(super) async fn send_on_stream(
         &self,
         mut stream: TunnelStream,
         body: Vec<u8>,

@@ -11,6 +11,7 @@ use prism_protocol::{NodeError, NodeStream, StreamTicket};
 use prism_tunnel::{BulkLink, LinkSocket, TunnelStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot};
+use tokio::task::AbortHandle;
 
 use super::frames::{ACCEPTED, SHARED_UNITS, receive_items, send_items};
 use crate::calls::connection_lost;
@@ -67,16 +68,25 @@ impl StreamTickets {
 
     /// Sends the items to the node that presents the returned ticket before it expires.
     pub(crate) fn offer(&self, items: NodeStream) -> Option<StreamTicket> {
+        Some(self.offer_for(items, TICKET_TIMEOUT)?.0)
+    }
+
+    /// Offers items under a ticket that is valid for `lifetime`. The handle withdraws the offer.
+    pub fn offer_for(
+        &self,
+        items: NodeStream,
+        lifetime: Duration,
+    ) -> Option<(StreamTicket, AbortHandle)> {
         static BUDGET: Semaphore = Semaphore::const_new(SHARED_UNITS);
         let expected = self.issue()?;
         let ticket = expected.ticket;
-        prism_spawn::task(async move {
-            if let Ok(Ok(stream)) = tokio::time::timeout(TICKET_TIMEOUT, expected.arrival()).await {
+        let sender = prism_spawn::task(async move {
+            if let Ok(Ok(stream)) = tokio::time::timeout(lifetime, expected.arrival()).await {
                 // The reader reports failures.
                 let _ = send_items(stream, items, &BUDGET).await;
             }
         });
-        Some(ticket)
+        Some((ticket, sender.abort_handle()))
     }
 
     /// Accepts streams on an authenticated connection until it closes.

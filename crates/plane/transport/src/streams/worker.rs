@@ -3,34 +3,33 @@
 use std::io;
 use std::sync::{Arc, Weak};
 
-use bytes::BytesMut;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use prism_protocol::{
-    DirectTarget, NodeError, NodeRpc, NodeStream, ObjectReader, PeerLinks, StreamItem,
-    StreamRequest, StreamTicket, open_stream, rpc,
+    DirectTarget, HeldBody, NodeError, NodeRpc, NodeStream, ObjectReader, PeerLinks, StreamItem,
+    StreamRequest, StreamTicket, open_stream,
 };
 use prism_tunnel::{BulkLink, TunnelStream};
-use prism_types::{InstanceId, Reason, Rejection, named};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use prism_types::{Reason, Rejection, named};
+use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::frames::{DATA, SHARED_UNITS, read_frame, receive_items, send_items, write_frame};
+use super::channel_sink::ChannelSink;
+use super::frames::{DATA, HELD, SHARED_UNITS, read_frame, receive_items, send_items, write_frame};
 use super::links::{LinkPool, accepted};
 use super::{OpenStream, StreamDialer, StreamPurpose, StreamTickets};
+use crate::call_codec::encode_answer;
 use crate::calls::connection_lost;
 use crate::limits;
 use crate::rpc_server::dispatch;
 
-const WRITE_BYTES: usize = 256 << 10;
-
 /// The streams of one session.
 pub(crate) struct WorkerStreams {
-    service: Arc<dyn NodeRpc>,
+    pub(super) service: Arc<dyn NodeRpc>,
     version: u16,
     leader: String,
-    links: LinkPool,
+    pub(super) links: LinkPool,
     /// The last link on which the leader accepted a ticket.
     confirmed: Mutex<Weak<BulkLink>>,
     /// The address and tickets of this node's own listener, if it has one.
@@ -71,6 +70,15 @@ impl WorkerStreams {
         let Ok(OpenStream { ticket, purpose }) = named::decode(call) else {
             return false;
         };
+        if let StreamPurpose::Probe(target) = &purpose
+            && self
+                .links
+                .redeem(&target.address, target.ticket)
+                .await
+                .is_none()
+        {
+            return false;
+        }
         let Some((link, mut stream)) = self.links.open(&self.leader, ticket).await else {
             return false;
         };
@@ -114,15 +122,12 @@ impl WorkerStreams {
                 Ok(())
             }
             StreamPurpose::WriteChannel(instance, channel) => {
-                let sink = ChannelSink {
-                    service: self.service.clone(),
-                    instance,
-                    channel,
-                    is_intact: false,
-                };
+                let sink = ChannelSink::new(self.service.clone(), instance, channel);
                 stream.read_exact(reply).await?;
-                Box::pin(sink.copy_from(stream)).await
+                Box::pin(sink.copy_from(stream, self)).await
             }
+            // Closing before the leader does could discard the ticket.
+            StreamPurpose::Probe(_) => stream.read_exact(&mut [0; 2]).await.map(drop),
             StreamPurpose::Calls => {
                 stream.read_exact(reply).await?;
                 Box::pin(self.serve_calls(stream)).await
@@ -140,12 +145,26 @@ impl WorkerStreams {
     }
 
     async fn serve_calls(&self, mut stream: TunnelStream) -> io::Result<()> {
+        let mut next_held: Option<HeldBody> = None;
         loop {
-            let (_, _, body) = read_frame(&mut stream, limits::TO_WORKER.message).await?;
+            let (kind, _, body) = read_frame(&mut stream, limits::TO_WORKER.message).await?;
+            if kind == HELD {
+                next_held = Some(named::decode(&body).map_err(io::Error::other)?);
+                continue;
+            }
             let request = named::decode(&body).map_err(io::Error::other)?;
             drop(body);
+            let held = next_held.take();
+            let served = async move {
+                match held {
+                    Some(held) => {
+                        encode_answer(self.version, self.serve_upload(request, &held).await)
+                    }
+                    None => dispatch(&*self.service, request, self.version).await,
+                }
+            };
             let response = tokio::select! {
-                response = dispatch(&*self.service, request, self.version) => response,
+                response = served => response,
                 // The server resets the stream to cancel the call.
                 _ = stream.read_u8() => return Ok(()),
             };
@@ -182,54 +201,5 @@ impl PeerLinks for WorkerStreams {
         let items = stream::once(async move { open_stream(service, request, None) });
         let ticket = tickets.offer(items.flatten().boxed())?;
         Some(DirectTarget { address, ticket })
-    }
-}
-
-/// Closes the channel if its stream breaks, so that later writes cannot follow a gap.
-struct ChannelSink {
-    service: Arc<dyn NodeRpc>,
-    instance: InstanceId,
-    channel: u64,
-    is_intact: bool,
-}
-
-impl ChannelSink {
-    async fn copy_from(mut self, mut stream: TunnelStream) -> io::Result<()> {
-        loop {
-            let mut data = BytesMut::with_capacity(WRITE_BYTES);
-            if stream.read_buf(&mut data).await? == 0 {
-                break;
-            }
-            if self.write_all(data.freeze()).await.is_err() {
-                stream.write_u8(0).await?;
-                break;
-            }
-        }
-        // A channel that failed stays open, to report its error to the next call.
-        self.is_intact = true;
-        stream.shutdown().await?;
-        tokio::io::copy(&mut stream, &mut tokio::io::sink())
-            .await
-            .map(drop)
-    }
-
-    async fn write_all(&self, mut data: bytes::Bytes) -> Result<(), NodeError> {
-        while !data.is_empty() {
-            let call = rpc::WriteChannel(self.instance, self.channel, data.clone(), false);
-            let taken = self.service.call(call).await?;
-            data = data.slice(data.len().min(taken as usize)..);
-        }
-        Ok(())
-    }
-}
-
-impl Drop for ChannelSink {
-    fn drop(&mut self) {
-        if !self.is_intact && tokio::runtime::Handle::try_current().is_ok() {
-            let (service, instance, channel) = (self.service.clone(), self.instance, self.channel);
-            prism_spawn::task(async move {
-                drop(service.call(rpc::CloseChannel(instance, channel)).await)
-            });
-        }
     }
 }

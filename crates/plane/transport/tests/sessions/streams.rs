@@ -8,8 +8,9 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use prism_protocol::{
-    ChannelAnswer, ChannelCall, DirectTarget, NodeError, NodeFuture, NodeRequest, NodeResponse,
-    NodeRpc, NodeStream, StreamItem, StreamRequest, not_found, open_stream, pair, rpc,
+    ChannelAnswer, ChannelCall, DirectTarget, HeldBody, NodeError, NodeFuture, NodeRequest,
+    NodeResponse, NodeRpc, NodeStream, StreamItem, StreamRequest, not_found, open_stream, pair,
+    rpc,
 };
 use prism_transport::{
     LinkSocket, StreamDialer, StreamTickets, handshake_with_control, relay_control,
@@ -162,6 +163,29 @@ impl Cluster {
             }),
             items,
         )
+    }
+
+    /// Holds `data` on the follower, and returns the node for its write call.
+    async fn hold(&self, data: &[u8], length: usize) -> Option<Arc<dyn NodeRpc>> {
+        let items = futures::stream::iter([Ok(StreamItem::Data(Bytes::copy_from_slice(data)))]);
+        let lifetime = std::time::Duration::from_secs(60);
+        let (ticket, _) = self.follower.offer_for(items.boxed(), lifetime).unwrap();
+        let source = DirectTarget {
+            address: "follower".into(),
+            ticket,
+        };
+        let body = HeldBody {
+            source,
+            length,
+            write_all: false,
+        };
+        let (probe, _expected) = self.offer();
+        with_timeout(self.node.with_body(body, probe.unwrap())).await
+    }
+
+    async fn write_held(&self, data: &[u8]) -> Result<u64, NodeError> {
+        let node = self.hold(data, CHUNK).await.unwrap();
+        with_timeout(node.call(rpc::WriteChannel(sandbox(), FINITE, Bytes::new(), false))).await
     }
 
     /// Writes one chunk, which starts a pipeline, and then `data`.
@@ -349,4 +373,34 @@ async fn a_stream_finishes_after_stalled_readers_exhaust_the_budget() {
     .await;
     assert!(collect(cluster.read(FINITE, None)).await.unwrap() == content());
     assert!(reads() <= BUDGET_CHUNKS + 4 * READERS, "{} reads", reads());
+}
+
+#[tokio::test]
+async fn held_and_inline_writes_keep_their_order() {
+    let cluster = Cluster::start(&["leader", "follower"]).await;
+    for (index, chunk) in content().chunks(CHUNK).enumerate() {
+        match index % 3 {
+            2 => cluster.write(Bytes::copy_from_slice(chunk)).await.unwrap(),
+            _ => assert_eq!(cluster.write_held(chunk).await, Ok(CHUNK as u64)),
+        }
+    }
+    let closed = cluster.node.call(rpc::CloseChannel(sandbox(), FINITE));
+    assert_eq!(with_timeout(closed).await, Ok(()));
+    assert!(*cluster.service.written.lock() == content());
+}
+
+#[tokio::test]
+async fn a_body_on_an_unreachable_follower_is_declined() {
+    let cluster = Cluster::start(&["leader"]).await;
+    assert!(cluster.hold(b"x", 1).await.is_none());
+}
+
+#[tokio::test]
+async fn an_incomplete_held_body_fails_the_transfer() {
+    let cluster = Cluster::start(&["leader", "follower"]).await;
+    cluster.write_held(&vec![0; CHUNK]).await.unwrap();
+    cluster.write_held(b"short").await.unwrap();
+    let closed = cluster.node.call(rpc::CloseChannel(sandbox(), FINITE));
+    assert!(with_timeout(closed).await.is_err());
+    assert_eq!(cluster.service.written.lock().len(), CHUNK);
 }

@@ -12,18 +12,20 @@ use super::{legacy, locate_instance};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::direct::upload::NodeUpload;
 use crate::handler::response;
 
 pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let place = locate_instance(app, &api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
     let eof = api_request.query.flag("eof");
-    place
+    let upload = NodeUpload::new(app, &api_request, &place.node, false).await?;
+    upload
         .node
         .call(rpc::ExecInput {
             sandbox: place.id,
             exec,
-            data: api_request.body.clone(),
+            data: upload.data,
             eof,
         })
         .await

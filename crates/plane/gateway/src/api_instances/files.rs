@@ -9,7 +9,7 @@ use prism_api::{FileList, Page, Written};
 use prism_protocol::{FileEntry, StreamRequest, rpc};
 use prism_spec::TASK_DIR;
 use prism_state::Subject;
-use prism_types::{Endpoint, Reason};
+use prism_types::{Endpoint, Outcome, Reason};
 
 use crate::api_instances::channels::Channel;
 use crate::api_instances::sandboxes::locate;
@@ -84,9 +84,10 @@ pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         while offset < upload.length {
             match channel.write(&upload, offset, false).await {
                 Ok(written) => offset += written,
-                Err(error) => {
+                Err(mut error) => {
                     // Closing the channel reports the cause of any other error.
                     if error.reason == Reason::Lost {
+                        error.outcome = Outcome::Unknown;
                         sent = Err(error);
                     }
                     break;

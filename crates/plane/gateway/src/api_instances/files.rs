@@ -86,7 +86,7 @@ pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
                 Ok(written) => offset += written,
                 Err(mut error) => {
                     // Closing the channel reports the cause of any other error.
-                    if error.reason == Reason::Lost {
+                    if matches!(error.reason, Reason::Lost | Reason::Overloaded) {
                         error.outcome = Outcome::Unknown;
                         sent = Err(error);
                     }

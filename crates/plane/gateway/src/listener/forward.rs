@@ -215,7 +215,7 @@ impl Forwarder {
                 return self.send_on(sender, to, request, replay).await;
             };
             let response = self.send_on(sender, to, request, replay.clone()).await?;
-            if response.status().is_client_error() {
+            if !response.status().is_success() {
                 offer.abort();
             }
             if response.status() != BODY_NEEDED {

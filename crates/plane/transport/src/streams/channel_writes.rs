@@ -139,7 +139,8 @@ impl RemoteNode {
         let length = held.map_or(data.len(), |held| held.length);
         let Some(pipeline) = self.pipeline(key) else {
             let taken = self.write_by_call(key, data, eof, held).await?;
-            if taken >= BULK_BYTES as u64 && !eof {
+            let is_last = eof || held.is_some_and(|held| held.write_all);
+            if taken >= BULK_BYTES as u64 && !is_last {
                 self.start_pipeline(key).await;
             }
             return Ok(taken);

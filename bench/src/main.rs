@@ -198,7 +198,8 @@ const BENCHES: &[Bench] = &[
 ];
 
 fn main() -> ExitCode {
-    // Before any thread or runtime exists: a supervisor is single-threaded.
+    // This binary is re-executed as the sandbox supervisor, which must be single-threaded. Check
+    // for that before starting any thread or runtime.
     prism_sandbox::maybe_supervise();
     prism_server::maybe_service_process();
     match real_main() {
@@ -238,8 +239,8 @@ fn real_main() -> Result<ExitCode> {
         return Ok(usage("expected one name"));
     };
     let Some(bench) = BENCHES.iter().find(|b| b.name == name) else {
-        let near = nearest(name, BENCHES.iter().map(|b| b.name));
-        let hint = near.map_or_else(String::new, |n| format!("; did you mean {n:?}?"));
+        let suggestion = nearest(name, BENCHES.iter().map(|b| b.name));
+        let hint = suggestion.map_or_else(String::new, |n| format!("; did you mean {n:?}?"));
         return Ok(usage(&format!("no bench {name:?}{hint}")));
     };
     let profiles = profile::BuildProfiles::detect(&servers::bin_dir()?);

@@ -1,4 +1,4 @@
-//! An in-process node, accessed through the HTTP API.
+//! Benchmark helpers that start an in-process Prism node and run jobs and sandboxes on it through the HTTP API.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl BenchNode {
         let mut config = NodeConfig::new(dir.path().join("node"));
         config.name = Some("bench".parse()?);
         config.extension = Some(Arc::new(prism_server::ServerExtension::default()));
-        config.allow_plain = true;
+        config.allow_unsandboxed = true;
         config.capacity = capacity;
         // Unrelated load on the host must not stall the benchmark.
         config.pressure_threshold = 0.97;
@@ -79,7 +79,7 @@ impl BenchNode {
                 )
                 .await?;
         }
-        let took = start.elapsed();
+        let elapsed = start.elapsed();
         ensure!(
             view.status == JobState::Completed && view.counts.completed == view.counts.total,
             "the job ended as {} with {:?}: {}",
@@ -87,7 +87,7 @@ impl BenchNode {
             view.counts,
             view.message.unwrap_or_default()
         );
-        Ok(took)
+        Ok(elapsed)
     }
 
     /// Stops the node and its workloads. Returns its directory, so that the caller can check for leaks.

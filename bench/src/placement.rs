@@ -102,7 +102,7 @@ fn node(number: u32) -> Result<Registration> {
             disk: Bytes(1 << 40),
             gpu: Default::default(),
         },
-        allow_plain: false,
+        allow_unsandboxed: false,
         facts,
     })
 }

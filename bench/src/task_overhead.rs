@@ -8,8 +8,9 @@ use crate::host::cpus;
 use crate::plane::Plane;
 use crate::stats::{block_on, median, per_s, round};
 
-/// Concurrency slots of the single worker. As many as on a large machine, so that round-trip
-/// latency does not limit the rate. One slot per CPU is measured separately.
+/// Number of tasks that the single worker runs concurrently, reported as `lanes`. The value matches
+/// a large machine, so that round-trip latency does not limit the rate. One slot per CPU is
+/// measured separately, as `lanes_few`.
 const SLOTS: u32 = 2048;
 /// Runs per job size, each on a new control plane; the median is reported. The largest size runs once.
 const REPEATS: usize = 3;
@@ -26,15 +27,15 @@ pub fn run(scale: Scale) -> Result<Value> {
         curve.push(json!({"tasks": size, "tasks_per_s": rate, "us_per_task": round(1e6 / rate)}));
     }
     let cpu_slots = u32::try_from(cpus()).unwrap_or(u32::MAX);
-    let rate_few = block_on(measure(sizes[0], cpu_slots, REPEATS))?;
+    let cpu_slots_rate = block_on(measure(sizes[0], cpu_slots, REPEATS))?;
     eprintln!(
-        "{} tasks, {cpu_slots} at once: {rate_few:.0} tasks/s",
+        "{} tasks, {cpu_slots} at once: {cpu_slots_rate:.0} tasks/s",
         sizes[0]
     );
     Ok(json!({
         "lanes": SLOTS,
         "lanes_few": cpu_slots,
-        "tasks_per_s_10k_few_lanes": rate_few,
+        "tasks_per_s_10k_few_lanes": cpu_slots_rate,
         "tasks_per_s_10k": rates[0],
         "tasks_per_s_1m": rates[2],
         "cost_ratio": round(rates[0] / rates[2]),

@@ -38,7 +38,8 @@ pub async fn measure(scale: Scale) -> Result<Value> {
     }))
 }
 
-/// Uses a new server, because memory that earlier work freed would hide growth.
+/// Measures memory growth per sleeping agent. Starts a new server, because reusing memory freed by
+/// earlier work would hide the growth.
 async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
     let method = match kind {
         SleeperKind::External => "external agents, each started and put to sleep over HTTP",
@@ -48,17 +49,17 @@ async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
     };
     eprintln!("{agents} {method}");
     let node = AgentNode::start()?;
-    let settle = Duration::from_secs(scale.pick(5, 0));
-    let empty = rss_kib(node.pid) as f64;
+    let settle_time = Duration::from_secs(scale.pick(5, 0));
+    let rss_empty = rss_kib(node.pid) as f64;
     // The first agents also fill buffers of a fixed size: two rings of 10,000 events, and the store's history.
     let (fillers, warm_up) = scale.pick((11_000, 12_000), (5, 10));
     add_sleepers(&node, SleeperKind::External, 0..fillers).await?;
     add_sleepers(&node, kind, fillers..warm_up).await?;
-    tokio::time::sleep(settle).await;
-    let (before, began) = (rss_kib(node.pid) as f64, Instant::now());
+    tokio::time::sleep(settle_time).await;
+    let (before, started) = (rss_kib(node.pid) as f64, Instant::now());
     add_sleepers(&node, kind, warm_up..warm_up + agents).await?;
-    let rate = per_s(agents, began.elapsed());
-    tokio::time::sleep(settle).await;
+    let rate = per_s(agents, started.elapsed());
+    tokio::time::sleep(settle_time).await;
     let after = rss_kib(node.pid) as f64;
     ensure!(after > 0.0, "prismd has exited");
     Ok(json!({
@@ -67,11 +68,11 @@ async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
         "warm_up_agents": warm_up,
         "agents_per_s": rate,
         "idempotency_keys": false,
-        "rss_empty_mib": round(empty / 1024.0),
+        "rss_empty_mib": round(rss_empty / 1024.0),
         "rss_before_mib": round(before / 1024.0),
         "rss_after_mib": round(after / 1024.0),
         "kib_per_agent": ratio(after - before, agents as f64),
-        "kib_per_agent_with_warm_up": ratio(after - empty, (warm_up + agents) as f64),
+        "kib_per_agent_with_warm_up": ratio(after - rss_empty, (warm_up + agents) as f64),
     }))
 }
 

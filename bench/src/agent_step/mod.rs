@@ -70,21 +70,22 @@ async fn compare(
     for name in &names {
         node.start_python(name, "never").await?;
     }
-    let [mut ours, mut theirs] = <[StepSamples; 2]>::default();
+    let [mut prism_stats, mut restate_stats] = <[StepSamples; 2]>::default();
     for turn in 0..=turns {
         let calls = names.iter().map(|name| node.run_steps(name, steps));
-        ours.measure(&node.processes(), calls)
+        prism_stats
+            .measure(&node.processes(), calls)
             .await
             .context("cannot measure Prism")?;
         if let Some(restate) = restate {
             let calls = (0..agents).map(|agent| restate.run_steps(agent, steps));
-            theirs
+            restate_stats
                 .measure(&restate.processes(), calls)
                 .await
                 .context("cannot measure Restate")?;
         }
         if turn == 0 {
-            [ours, theirs] = <[StepSamples; 2]>::default();
+            [prism_stats, restate_stats] = <[StepSamples; 2]>::default();
         }
     }
     let expected = (turns + 1) * steps;
@@ -106,14 +107,17 @@ async fn compare(
             "Restate recorded {journals} of {expected} journals with {steps} steps"
         );
     }
-    let (ours, theirs) = (ours.summary(), json!(restate.map(|_| theirs.summary())));
+    let (prism_stats, restate_stats) = (
+        prism_stats.summary(),
+        json!(restate.map(|_| restate_stats.summary())),
+    );
     let divide = |a: &Value, b: &Value, key: &str| ratio(a[key].as_f64()?, b[key].as_f64()?);
     Ok(json!({
         "agents": agents,
-        "prism": ours,
-        "restate": theirs,
-        "p50_speedup": divide(&theirs, &ours, "p50_ms"),
-        "p99_speedup": divide(&theirs, &ours, "p99_ms"),
-        "throughput_speedup": divide(&ours, &theirs, "steps_per_s"),
+        "prism": prism_stats,
+        "restate": restate_stats,
+        "p50_speedup": divide(&restate_stats, &prism_stats, "p50_ms"),
+        "p99_speedup": divide(&restate_stats, &prism_stats, "p99_ms"),
+        "throughput_speedup": divide(&prism_stats, &restate_stats, "steps_per_s"),
     }))
 }

@@ -39,7 +39,7 @@ impl Sweep {
                 labels: Labels::new(),
                 offers: Default::default(),
                 capacity: crate::node::ample_capacity(),
-                allow_plain: true,
+                allow_unsandboxed: true,
                 facts: NodeFacts {
                     isolation: true,
                     ..NodeFacts::default()

@@ -1,5 +1,7 @@
-//! The time to plan, validate and apply the placement of one instance. It runs in memory with no jobs queued, and excludes the
-//! commit and the leader's upkeep of node views.
+//! Measures the time to plan, validate and apply the placement of one workload instance.
+//!
+//! The benchmark runs in memory with no jobs queued. It excludes the store commit and the time that
+//! the leader spends updating the scheduler's view of each node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +16,8 @@ use crate::placement::{START_TIME, cluster, execute};
 use crate::stats::{median, round};
 use crate::workloads;
 
-/// Returns the median round for each cluster size, in microseconds. The clusters take turns.
+/// Returns the median time of one placement for each cluster size, in microseconds. Measurements
+/// alternate between the two clusters.
 pub fn round_micros(nodes: [u32; 2], rounds: u32) -> Result<[f64; 2]> {
     let mut clusters = [cluster(nodes[0])?, cluster(nodes[1])?];
     let mut samples: [Vec<Duration>; 2] = Default::default();
@@ -53,13 +56,13 @@ fn add_pending_instance(state: &mut State, number: u32) -> Result<()> {
 
 fn place(state: &mut State, views: &BTreeMap<NodeId, NodeView>) -> Result<Duration> {
     let config = Config::default();
-    let began = Instant::now();
+    let started = Instant::now();
     let plan = prism_scheduler::plan(state, views, &config);
     let reply = execute(state, &Command::Job(JobCommand::Assign(plan)))?;
-    let took = began.elapsed();
+    let elapsed = started.elapsed();
     ensure!(
         matches!(reply, Reply::Assigned { accepted: 1, .. }),
         "expected one placement, but the result was {reply:?}"
     );
-    Ok(took)
+    Ok(elapsed)
 }

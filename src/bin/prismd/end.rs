@@ -108,7 +108,7 @@ fn stop_all(
     let options = EndOptions {
         external: true,
         remove,
-        hurry: &AtomicBool::new(false),
+        force_kill: &AtomicBool::new(false),
         report,
     };
     let external = prism_server::end_workloads(data, supervisor, options);

@@ -267,16 +267,16 @@ fn node_config(settings: &Settings) -> NodeConfig {
         e2b: settings.e2b.clone(),
         history: settings.history.clone(),
         acme: settings.services.acme.clone(),
-        ends_external_work: stops_external_work(settings),
-        hurry: (settings.mode == Mode::Dev).then_some(&signals::HURRY),
+        stops_external_workloads: stops_external_work(settings),
+        force_kill: (settings.mode == Mode::Dev).then_some(&signals::HURRY),
     }));
     config.retention = settings.retention;
     config.timeouts = settings.timeouts;
     config.offers = settings.offers.clone();
     config.cors_origins = settings.cors_origins.clone();
-    config.allow_plain = settings.allow_plain;
+    config.allow_unsandboxed = settings.allow_plain;
     config.pressure_threshold = settings.pressure_threshold;
-    config.serf = settings.serf;
+    config.cluster_listen = settings.serf;
     config.advertise = settings.advertise.clone();
     config.etcd = settings.etcd.clone();
     config.vault = settings.vault.issuer.clone();
@@ -285,7 +285,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.announce_mdns = settings.announce_mdns;
     config.forget_workers_after = settings.forget_workers_after;
     config.sandboxes_in_memory = settings.mode == Mode::Dev;
-    config.remove_gone_after = settings.remove_gone_after;
+    config.remove_servers_after = settings.remove_gone_after;
     config.is_container_main = container_init::is_main_process();
     config.runs_end_with_node = settings.mode == Mode::Dev || container_init::is_main_process();
     config
@@ -317,7 +317,7 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
         Mode::Bootstrap => Some("bootstrap"),
         Mode::Join | Mode::Expect => {
             config.join = Some(settings.join.clone());
-            config.expect = settings.expect;
+            config.bootstrap_expect = settings.expect;
             None
         }
         Mode::Worker => return run_worker(config, settings).await,

@@ -138,7 +138,7 @@ pub(crate) fn link_service_data(data: &Path) {
     let old_target = link.read_link().ok();
     if defaults.iter().any(|default_dir| default_dir == data) {
         // Keep the link while work still runs there, so that `prismd end` can find it.
-        if old_target.is_some_and(|target| !prism_daemon::still_runs(&target)) {
+        if old_target.is_some_and(|target| !prism_daemon::has_running_work(&target)) {
             // On failure, a stale link remains.
             let _ = std::fs::remove_file(&link);
         }

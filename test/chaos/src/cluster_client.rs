@@ -11,10 +11,10 @@ use tokio::runtime::{Builder, Runtime};
 
 /// Addresses and credentials of the servers.
 #[derive(Clone, Debug, Default)]
-pub struct Access {
+pub struct ClusterAccess {
     /// The servers' API URLs.
     pub urls: Vec<String>,
-    /// The pin of the cluster's root.
+    /// The pinned fingerprint of the cluster's root certificate.
     pub pin: String,
     /// An administrator's token.
     pub token: String,
@@ -38,7 +38,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// Fails if the runtime cannot start or an address is invalid.
-    pub fn new(access: &Access) -> Result<Self> {
+    pub fn new(access: &ClusterAccess) -> Result<Self> {
         Self::with_timeout(access, REQUEST_TIMEOUT)
     }
 
@@ -46,7 +46,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// See [`Self::new`].
-    pub fn with_timeout(access: &Access, timeout: Duration) -> Result<Self> {
+    pub fn with_timeout(access: &ClusterAccess, timeout: Duration) -> Result<Self> {
         let tls = TlsOptions {
             pin: Some(access.pin.clone()),
             ..TlsOptions::default()

@@ -11,7 +11,7 @@ use prism_api::routes;
 use prism_e2e::chaos::Random;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{Access, ClusterClient};
+use crate::cluster_client::{ClusterAccess, ClusterClient};
 use crate::counts::{CallOutcome, Counts};
 
 /// Timeout for one submission attempt.
@@ -89,7 +89,7 @@ pub struct JobTotals {
 /// # Errors
 /// Fails if one idempotency key produces two jobs.
 pub fn client(
-    access: &Access,
+    access: &ClusterAccess,
     counts: &Mutex<Counts>,
     mut random: Random,
     stop: &AtomicBool,
@@ -123,7 +123,11 @@ pub fn client(
 ///
 /// # Errors
 /// Fails if a job does not complete, or a job or result does not exist exactly once.
-pub fn check(access: &Access, counts: &Mutex<Counts>, jobs: &mut [Job]) -> Result<JobTotals> {
+pub fn check(
+    access: &ClusterAccess,
+    counts: &Mutex<Counts>,
+    jobs: &mut [Job],
+) -> Result<JobTotals> {
     let api = ClusterClient::with_timeout(access, Duration::from_secs(20))?;
     let mut totals = JobTotals::default();
     for (at, job) in jobs.iter_mut().enumerate() {

@@ -11,7 +11,7 @@ use prism_e2e::chaos::Random;
 use prism_types::{Outcome, Reason};
 use serde_json::{Value, json};
 
-use crate::cluster_client::{Access, ClusterClient};
+use crate::cluster_client::{ClusterAccess, ClusterClient};
 use crate::counts::{CallOutcome, Counts};
 use crate::linear::Span;
 use crate::register::{Answer, Call, Operation};
@@ -122,7 +122,7 @@ impl Histories {
     ///
     /// # Errors
     /// Fails if a register is unreadable although no fault is active.
-    pub fn read_all(&self, access: &Access, counts: &Mutex<Counts>) -> Result<()> {
+    pub fn read_all(&self, access: &ClusterAccess, counts: &Mutex<Counts>) -> Result<()> {
         let api = ClusterClient::with_timeout(access, Duration::from_secs(20))?;
         let names: Vec<String> = self
             .registers
@@ -228,7 +228,7 @@ fn classify(op: Operation, response: &Result<Value, ClientError>) -> (Answer, Ca
 /// # Errors
 /// Fails if the API client cannot be created.
 pub fn client(
-    access: &Access,
+    access: &ClusterAccess,
     histories: &Histories,
     counts: &Mutex<Counts>,
     mut random: Random,

@@ -1,4 +1,4 @@
-//! One server or worker: its network namespace, directory, small disk and process.
+//! One node (member) of the chaos test cluster: its network namespace, directory, small disk and `prismd` process.
 
 use std::fs;
 use std::path::PathBuf;
@@ -21,13 +21,13 @@ const DATABASE_DISK_MIB: u32 = 384;
 pub enum Kind {
     /// One of the servers.
     Server,
-    /// A worker on the bridge.
+    /// A worker attached directly to the cluster's network bridge.
     Worker,
     /// A worker behind the NAT router.
     NatWorker,
 }
 
-/// A server or a worker.
+/// A server or worker node of the test cluster.
 #[derive(Debug)]
 pub struct Member {
     // Dropped in this order.
@@ -38,7 +38,7 @@ pub struct Member {
     /// The tmpfs that holds the member's data.
     pub disk: Tmpfs,
     /// The member's test directory and process tracking.
-    pub place: TestEnv,
+    pub env: TestEnv,
     leftovers: Leftovers,
     /// The member's network namespace.
     pub machine: Machine,
@@ -58,7 +58,7 @@ impl Member {
     /// # Errors
     /// Fails if its disk cannot be created.
     pub fn new(kind: Kind, name: String, addresses: Vec<String>, machine: Machine) -> Result<Self> {
-        let place = TestEnv::new();
+        let env = TestEnv::new();
         let shim = match kind {
             Kind::Server => Some(Shim::new()?),
             Kind::Worker | Kind::NatWorker => None,
@@ -72,7 +72,7 @@ impl Member {
                 Kind::Worker => DATABASE_DISK_MIB,
                 Kind::Server | Kind::NatWorker => DISK_MIB,
             })?,
-            place,
+            env,
             leftovers: Leftovers::default(),
             machine,
             kind,
@@ -97,7 +97,7 @@ impl Member {
     /// # Errors
     /// Fails if it is already running.
     pub fn start(&mut self, extra_args: &[&str]) -> Result<()> {
-        let mut command = self.machine.prism(&self.place, "prismd");
+        let mut command = self.machine.prism(&self.env, "prismd");
         command
             .arg(format!("--name={}", self.name))
             .arg(format!("--data-dir={}", self.data().display()))
@@ -115,16 +115,16 @@ impl Member {
                 command.arg("--role=worker");
             }
         }
-        // The founding server joins nobody. After joining, a member discovers the others by itself.
-        let is_founder = self.name == "s1";
-        command.args(match is_founder {
+        // The first server bootstraps the cluster. After joining, a node discovers the others by itself.
+        let is_bootstrap_server = self.name == "s1";
+        command.args(match is_bootstrap_server {
             true => ["--bootstrap"].as_slice(),
             false => &["--join=10.73.0.1:4200,10.73.0.2:4200,10.73.0.3:4200"],
         });
         if let Some(shim) = &self.shim {
             command.envs(shim.env());
         }
-        self.program.start(&self.place, command)
+        self.program.start(&self.env, command)
     }
 
     /// Kills the daemon, the supervisor, the proxy and all work, as a crash of the machine would.
@@ -133,7 +133,7 @@ impl Member {
     /// Fails if the daemon was not running.
     pub fn kill_all(&mut self) -> Result<()> {
         ensure!(self.program.kill(), "{} did not run", self.name);
-        self.place.kill_all();
+        self.env.kill_all();
         Ok(())
     }
 
@@ -150,7 +150,7 @@ impl Member {
     /// # Errors
     /// Fails if it was not running or exits with a non-zero status.
     pub fn stop(&mut self) -> Result<()> {
-        self.leftovers.record(&self.place);
+        self.leftovers.record(&self.env);
         self.program.signal(Signal::TERM);
         let output = self.program.wait().context("it runs")?;
         ensure!(
@@ -173,18 +173,18 @@ impl Member {
     pub fn assert_nothing_left(self) -> Result<()> {
         let logs = self.logs();
         let panicked = logs.find("panicked at");
-        let excerpt = panicked.map(|address| {
-            let (from, to) = (address.saturating_sub(200), logs.len().min(address + 1_000));
+        let excerpt = panicked.map(|offset| {
+            let (from, to) = (offset.saturating_sub(200), logs.len().min(offset + 1_000));
             String::from_utf8_lossy(&logs.as_bytes()[from..to]).into_owned()
         });
         ensure!(excerpt.is_none(), "{} panicked: {excerpt:?}", self.name);
-        // Its supervisor ends by itself when it has nothing to do, and needs its directory for that.
+        // The supervisor exits by itself once it is idle, and needs its data directory until then.
         until("its supervisor to end", || {
-            self.place.processes().is_empty().then_some(())
+            self.env.processes().is_empty().then_some(())
         });
         let disk = self.disk.path().to_owned();
         drop(self.disk);
-        self.leftovers.assert_none(&self.place);
+        self.leftovers.assert_none(&self.env);
         let mounts = fs::read_to_string("/proc/self/mounts")?;
         let is_mounted = mounts.contains(&*disk.to_string_lossy());
         ensure!(
@@ -198,7 +198,7 @@ impl Member {
 
     /// The daemon's standard error from all its starts.
     pub fn logs(&self) -> String {
-        let directory = self.place.path().join("logs");
+        let directory = self.env.path().join("logs");
         let mut files: Vec<PathBuf> = fs::read_dir(directory)
             .into_iter()
             .flatten()

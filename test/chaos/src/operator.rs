@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use prism_e2e::TestEnv;
 use serde_json::Value;
 
-use crate::cluster_client::Access;
+use crate::cluster_client::ClusterAccess;
 
 /// The longest wait for a recovery. A crashed service's restart backoff alone can take a minute.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(240);
@@ -29,12 +29,12 @@ pub fn eventually<T>(goal: &str, mut attempt: impl FnMut() -> Result<T>) -> Resu
 #[derive(Debug)]
 pub struct Operator {
     pub place: TestEnv,
-    access: Access,
+    access: ClusterAccess,
     commands: AtomicUsize,
 }
 
 impl Operator {
-    pub fn new(access: &Access) -> Self {
+    pub fn new(access: &ClusterAccess) -> Self {
         Self {
             place: TestEnv::new(),
             access: access.clone(),

@@ -9,7 +9,7 @@ use prism_e2e::TestEnv;
 use prism_e2e::net::{Machine, connect_machines};
 use rustix::process::Signal;
 
-use crate::cluster_client::{Access, ClusterClient};
+use crate::cluster_client::{ClusterAccess, ClusterClient};
 use crate::delay::Delay;
 use crate::etcd::{self, Etcd};
 use crate::member::{Kind, Member};
@@ -81,7 +81,7 @@ pub struct TestCluster {
     /// Index of the router's current address.
     router_address_index: usize,
     /// URLs and credentials of the servers.
-    pub access: Access,
+    pub access: ClusterAccess,
     // Dropped last, because its processes keep the network namespaces alive.
     pub(crate) holders: TestEnv,
 }
@@ -170,7 +170,7 @@ impl TestCluster {
             start_etcd: etcds,
             router,
             router_address_index: 0,
-            access: Access::default(),
+            access: ClusterAccess::default(),
             holders,
         };
         cluster.bootstrap()?;
@@ -189,7 +189,7 @@ impl TestCluster {
     fn bootstrap(&mut self) -> Result<()> {
         self.members[0].start(&[])?;
         let context = self.members[0]
-            .place
+            .env
             .path()
             .join("config/prism/contexts.toml");
         let mut pin = String::new();
@@ -205,12 +205,12 @@ impl TestCluster {
                 .trim_start_matches([' ', '='])
                 .trim_matches('"')
                 .to_owned();
-            let output = self.members[0].place.ctl(&["info"]);
+            let output = self.members[0].env.ctl(&["info"]);
             (output.code == Some(0)).then_some(())
         });
         // The token in a server's own context becomes invalid on restart, so create a separate one.
         let created = self.members[0]
-            .place
+            .env
             .ctl(&[
                 "token",
                 "create",
@@ -225,19 +225,19 @@ impl TestCluster {
             .json();
         let token = created["token"].as_str().context("a token")?.to_owned();
         let urls = self.members[..SERVERS].iter().map(Member::url).collect();
-        self.access = Access { urls, pin, token };
+        self.access = ClusterAccess { urls, pin, token };
         for n in 1..self.members.len() {
             let role = match self.members[n].kind {
                 Kind::Server => "server",
                 Kind::Worker | Kind::NatWorker => "worker",
             };
             let created = self.members[0]
-                .place
+                .env
                 .ctl(&["server", "join-token", "--role", role, "-o", "json"])
                 .expect(0)
                 .json();
             let token = created["token"].as_str().context("a token")?;
-            let file = self.members[n].place.write("token", token);
+            let file = self.members[n].env.write("token", token);
             self.members[n].start(&["--token-file", &file])?;
         }
         self.wait_until_ready()?;

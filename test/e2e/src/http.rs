@@ -1,4 +1,4 @@
-//! Just enough HTTP/1.1 to send any bytes to a server, well formed or not, and to read what comes back.
+//! A minimal HTTP/1.1 client for tests, which can also send malformed requests.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

@@ -9,14 +9,14 @@ use prism_e2e::{Output, Server, TIMEOUT, TestEnv, until};
 use rustix::process::Signal;
 
 /// Runs the hello job with whatever context is current, such as one left by `prismd dev`.
-fn hello(place: &TestEnv) -> Output {
-    place.ctl(&["run", &TestEnv::repo("examples/hello-job/job.yaml")])
+fn run_hello_job(env: &TestEnv) -> Output {
+    env.ctl(&["run", &TestEnv::repo("examples/hello-job/job.yaml")])
 }
 
 /// Asserts that the job falls back to a local run, with one line on stderr that gives `reason`.
 #[track_caller]
-fn assert_runs_locally(place: &TestEnv, reason: &str) {
-    let out = hello(place).expect(0);
+fn assert_runs_locally(env: &TestEnv, reason: &str) {
+    let out = run_hello_job(env).expect(0);
     assert!(out.stdout.contains("hello from task 7 of 8"), "{out:?}");
     let notices: Vec<&str> = out
         .stderr
@@ -32,7 +32,7 @@ fn assert_runs_locally(place: &TestEnv, reason: &str) {
     );
 }
 
-fn port(server: &Server) -> SocketAddr {
+fn api_address(server: &Server) -> SocketAddr {
     let address = server.api().address.parse();
     address.expect("the kit knows where its server listens")
 }
@@ -50,7 +50,7 @@ fn run_falls_back_to_local_when_the_dev_node_is_down() {
 #[test]
 fn run_falls_back_when_another_program_has_the_dev_port() {
     let mut server = Server::start();
-    let address = port(&server);
+    let address = api_address(&server);
     server.stop().expect(0);
     let listener = TcpListener::bind(address).expect("its port is free again");
     std::thread::spawn(move || {
@@ -68,7 +68,7 @@ fn run_falls_back_when_another_program_has_the_dev_port() {
 #[test]
 fn run_falls_back_when_another_server_has_the_dev_port() {
     let mut server = Server::start();
-    let address = port(&server);
+    let address = api_address(&server);
     server.stop().expect(0);
     let _other = Server::start_with(&[&format!("--api={address}")]);
     assert_runs_locally(&server.place, "another server is using its address");
@@ -76,28 +76,26 @@ fn run_falls_back_when_another_server_has_the_dev_port() {
 
 #[test]
 fn run_fails_when_an_explicitly_selected_server_is_down() {
-    let place = TestEnv::new();
+    let env = TestEnv::new();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it has an address");
     drop(listener);
     let api = format!("http://{address}");
-    place
-        .ctl(&["context", "add", "lab", "--api", &api])
-        .expect(0);
-    let out = hello(&place).expect(4);
+    env.ctl(&["context", "add", "lab", "--api", &api]).expect(0);
+    let out = run_hello_job(&env).expect(4);
     assert!(out.stderr.contains("--local"), "{}", out.stderr);
     assert!(out.stdout.is_empty(), "{}", out.stdout);
     let file = TestEnv::repo("examples/hello-job/job.yaml");
-    place.ctl(&["run", "--local", &file]).expect(0);
+    env.ctl(&["run", "--local", &file]).expect(0);
 }
 
 /// A larger node can never join a local run, so the job is rejected instead of queued.
 #[test]
 fn local_run_rejects_only_jobs_that_exceed_the_machine() {
-    let place = TestEnv::new();
+    let env = TestEnv::new();
     let job = |resources: &str| {
         let text = format!("job: one\ncommand: [\"true\"]\nresources: {resources}\n");
-        place.ctl(&["run", &place.write("one.yaml", text)])
+        env.ctl(&["run", &env.write("one.yaml", text)])
     };
     let stderr = job("{cpu: 4000}").expect(2).stderr;
     assert!(stderr.contains("each task requests 4000 cpu"), "{stderr}");
@@ -106,13 +104,13 @@ fn local_run_rejects_only_jobs_that_exceed_the_machine() {
 
 #[test]
 fn a_run_that_nohup_started_outlives_its_terminal() {
-    let place = TestEnv::new();
+    let env = TestEnv::new();
     let job = "job: night\ncommand: [sh, -c, \"sleep 2; echo done\"]\nresources: {cpu: 100m, memory: 32Mi}\n";
-    let job = place.write("job.yaml", job);
-    let prismctl = place.command("prismctl");
-    let mut command = place.command("/usr/bin/nohup");
+    let job = env.write("job.yaml", job);
+    let prismctl = env.command("prismctl");
+    let mut command = env.command("/usr/bin/nohup");
     command.arg(prismctl.get_program()).args(["run", &job]);
-    let running = place.launch(command);
+    let running = env.launch(command);
     until("the job", || {
         running.stderr().contains("job night").then_some(())
     });
@@ -123,8 +121,8 @@ fn a_run_that_nohup_started_outlives_its_terminal() {
 
 #[test]
 fn host_volumes_are_mounted_and_respect_read_only() {
-    let place = TestEnv::new();
-    let path = |name: &str| place.work().join(name);
+    let env = TestEnv::new();
+    let path = |name: &str| env.work().join(name);
     for dir in ["disk/scans", "project/out"] {
         std::fs::create_dir_all(path(dir)).expect("a folder is made");
     }
@@ -135,15 +133,15 @@ fn host_volumes_are_mounted_and_respect_read_only() {
         volumes: ['data:data:ro', out, {path: ../disk, at: /table, read_only: true}]\n";
     std::fs::write(path("project/read.yaml"), job).expect("a file is written");
     // Also check that new files respect the user's umask.
-    let prismctl = place.command("prismctl");
+    let prismctl = env.command("prismctl");
     let mut shell = std::process::Command::new("sh");
     let envs = prismctl.get_envs();
     shell.envs(envs.filter_map(|(name, value)| Some((name, value?))));
     shell.args(["-c", "umask 027 && exec \"$0\" run project/read.yaml"]);
-    shell.arg(prismctl.get_program()).current_dir(place.work());
+    shell.arg(prismctl.get_program()).current_dir(env.work());
     let out = shell.output().expect("there is a shell");
     assert!(out.status.success(), "{out:?}");
-    let logs = place.ctl(&["job", "logs", "read"]).expect(0).stdout;
+    let logs = env.ctl(&["job", "logs", "read"]).expect(0).stdout;
     assert_eq!(logs, "20000000\nscans\n");
     let written = std::fs::read_to_string(path("project/out/bytes")).expect("it was written");
     assert_eq!(written.trim(), "20000000");
@@ -154,11 +152,11 @@ fn host_volumes_are_mounted_and_respect_read_only() {
 
 #[test]
 fn hint_for_an_absolute_path_suggests_a_volume_not_an_upload() {
-    let place = TestEnv::new();
-    place.write("in.csv", "1\n");
-    let stderr_of = |name: &str| place.ctl(&["run", "--", "cat", name]).stderr;
+    let env = TestEnv::new();
+    env.write("in.csv", "1\n");
+    let stderr_of = |name: &str| env.ctl(&["run", "--", "cat", name]).stderr;
     assert!(stderr_of("in.csv").contains("--file in.csv"));
-    let full = stderr_of(&place.work().join("in.csv").to_string_lossy());
+    let full = stderr_of(&env.work().join("in.csv").to_string_lossy());
     assert!(
         full.contains("--volume") && !full.contains("--file"),
         "{full}"
@@ -185,18 +183,18 @@ fn host_volumes_on_a_server_require_allow_plain() {
 
 #[test]
 fn a_run_works_where_a_preloaded_library_starts_a_thread() {
-    let place = TestEnv::new();
+    let env = TestEnv::new();
     let source = "#include <pthread.h>\n#include <unistd.h>\n\
         static void *idle(void *none) { for (;;) pause(); return none; }\n\
         __attribute__((constructor)) static void begin(void) { pthread_t t; pthread_create(&t, 0, idle, 0); }\n";
-    let source = place.write("threaded.c", source);
-    let library = place.work().join("threaded.so");
+    let source = env.write("threaded.c", source);
+    let library = env.work().join("threaded.so");
     let mut cc = std::process::Command::new("cc");
     cc.args(["-shared", "-fPIC", "-pthread", &source, "-o"])
         .arg(&library);
-    assert!(cc.current_dir(place.work()).status().unwrap().success());
-    let mut run = place.command("prismctl");
+    assert!(cc.current_dir(env.work()).status().unwrap().success());
+    let mut run = env.command("prismctl");
     run.args(["run", "--", "echo", "ran"])
         .env("LD_PRELOAD", &library);
-    assert_eq!(place.launch(run).wait(TIMEOUT).expect(0).stdout, "ran\n");
+    assert_eq!(env.launch(run).wait(TIMEOUT).expect(0).stdout, "ran\n");
 }

@@ -70,7 +70,7 @@ fn a_map_job_gives_a_result_for_every_line_of_its_file() {
 }
 
 #[test]
-fn a_listed_job_runs_each_task_with_its_own_command_and_environment() {
+fn each_task_in_a_task_list_has_its_own_command_and_environment() {
     let server = SERVER.get();
     let id = server.submit(&json!({
         "job": "listed",
@@ -165,10 +165,10 @@ fn a_job_waits_for_its_dependencies_and_fails_with_them() {
     );
     let fails = "echo no rows >&2; exit 1";
     let broken = server.submit(&job("broken", fails, json!({})));
-    let behind = server.submit(&job("behind", "true", json!({"after": [broken.as_str()]})));
-    let behind = server.finished(&behind);
-    assert_eq!(behind["reason"], "dependency_failed", "{behind}");
-    assert_eq!(behind["counts"]["completed"], 0);
+    let dependent = server.submit(&job("behind", "true", json!({"after": [broken.as_str()]})));
+    let dependent = server.finished(&dependent);
+    assert_eq!(dependent["reason"], "dependency_failed", "{dependent}");
+    assert_eq!(dependent["counts"]["completed"], 0);
     let last = server.submit(&job("last", "true", json!({"after": ["behind"]})));
     let explanation = server.ctl(&["explain", &last]).expect(0).stdout;
     assert_contains!(explanation, "depends on job broken, which ended as FAILED");
@@ -240,7 +240,7 @@ fn exceeding_max_failures_fails_the_job() {
 }
 
 #[test]
-fn failed_tasks_can_be_run_again_by_request() {
+fn job_retry_reruns_failed_tasks() {
     let server = SERVER.get();
     let id = server.submit(&job("again", "exit 1", json!({"array": 3})));
     assert_eq!(server.finished(&id)["counts"]["failed"], 3);
@@ -319,7 +319,7 @@ fn a_million_tasks_are_accepted_in_one_small_request() {
 }
 
 #[test]
-fn an_archive_of_any_owner_is_unpacked() {
+fn a_task_can_extract_a_tar_with_another_users_files() {
     TestEnv::new().bash(
         r#"echo one > a; tar --owner 1234 -cf a.tar a
 same "$(prismctl run --file a.tar -- 'tar xf a.tar && tar cf b.tar a && cat a')" one"#,

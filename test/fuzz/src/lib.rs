@@ -14,4 +14,4 @@ mod run;
 pub use mutate::mutated;
 pub use parsers::{PARSERS, Parser};
 pub use rng::Rng;
-pub use run::{Failure, Report, Until, run};
+pub use run::{Failure, Report, StopCondition, run};

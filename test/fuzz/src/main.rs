@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
-use prism_fuzz::{PARSERS, Parser, Until, run};
+use prism_fuzz::{PARSERS, Parser, StopCondition, run};
 
 const USAGE: &str =
     "usage: prism-fuzz [--minutes N] [--seed N] [--parser NAME] [--input FILE] [--save DIRECTORY]";
@@ -92,7 +92,7 @@ fn fuzz(options: &Options) -> Result<ExitCode> {
         let report = run(
             parser,
             options.seed,
-            Until::Time(Instant::now() + time_per_parser),
+            StopCondition::Time(Instant::now() + time_per_parser),
         );
         inputs += report.inputs;
         println!(

@@ -14,7 +14,7 @@ const CORPUS_MAX: usize = 2_000;
 
 /// When to stop.
 #[derive(Clone, Copy, Debug)]
-pub enum Until {
+pub enum StopCondition {
     /// After this many inputs.
     Inputs(u64),
     /// At this deadline.
@@ -26,7 +26,7 @@ pub enum Until {
 pub struct Report {
     /// Number of inputs run.
     pub inputs: u64,
-    /// Number of distinct result shapes seen.
+    /// Number of distinct kinds of result, ignoring their digits and quoted text.
     pub shapes: usize,
     /// Run time of the slowest input.
     pub slowest: Duration,
@@ -44,7 +44,7 @@ pub struct Failure {
 }
 
 /// Fuzzes a parser. The same seed produces the same inputs.
-pub fn run(parser: &Parser, seed: u64, until: Until) -> Report {
+pub fn run(parser: &Parser, seed: u64, until: StopCondition) -> Report {
     let mut rng = Rng::new(seed);
     let mut harness = (parser.harness)();
     let mut corpus = (parser.seeds)();
@@ -81,11 +81,11 @@ pub fn run(parser: &Parser, seed: u64, until: Until) -> Report {
     report
 }
 
-fn should_continue(until: Until, done: u64) -> bool {
+fn should_continue(until: StopCondition, done: u64) -> bool {
     match until {
-        Until::Inputs(max) => done < max,
+        StopCondition::Inputs(max) => done < max,
         // Reading the clock costs more than running some parsers, so check it every 16 inputs.
-        Until::Time(end) => !done.is_multiple_of(16) || Instant::now() < end,
+        StopCondition::Time(end) => !done.is_multiple_of(16) || Instant::now() < end,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Fuzzes every parser with fixed seeds. Checks for panics and, where applicable, round trips and independence from chunk
 //! boundaries.
 
-use prism_fuzz::{PARSERS, Until, run};
+use prism_fuzz::{PARSERS, StopCondition, run};
 
 fn fuzz_shard(shard: usize, shards: usize) {
     let is_long = std::env::var_os("PRISM_TEST_LONG").is_some_and(|value| value == "1");
@@ -11,7 +11,7 @@ fn fuzz_shard(shard: usize, shards: usize) {
         } else {
             parser.quick_inputs.div_ceil(20)
         };
-        let report = run(parser, 1, Until::Inputs(inputs));
+        let report = run(parser, 1, StopCondition::Inputs(inputs));
         assert_eq!(
             report.inputs, inputs,
             "{}: {:?}",

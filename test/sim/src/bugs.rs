@@ -25,7 +25,7 @@ bugs! {
     AckBeforeCommit = "ack-before-commit",
     /// The log reports writes as durable without syncing them.
     SkipFsync = "skip-fsync",
-    /// The state machine applies writes without checking their fence.
+    /// The state machine applies writes without checking their fence (the leader's fencing token).
     FenceNotChecked = "fence-not-checked",
     /// A heartbeat from an old session renews the node's lease.
     OldHeartbeatRenews = "old-heartbeat-renews",
@@ -51,7 +51,7 @@ bugs! {
     CapacityTwice = "capacity-counted-twice",
     /// A snapshot omits the fence.
     SnapshotLosesFence = "snapshot-loses-fence",
-    /// A stop order is not resent in the next session.
+    /// A request to stop a task is not resent in the worker's next session.
     CancelLost = "cancel-lost",
     /// A leader serves reads without confirming its leadership.
     StaleRead = "stale-read",
@@ -77,21 +77,21 @@ bugs! {
     SyncRetried = "sync-retried",
     /// A restarted daemon treats the driver's runs as missing.
     RunsNotAdopted = "runs-not-adopted",
-    /// The leader does not repeat its instance orders in a new session.
+    /// The leader does not resend the desired state of instances in a new session.
     OrdersNotRepeated = "orders-not-repeated",
     /// A rollout stops all old replicas at once.
     OldReplicasStopAtOnce = "old-replicas-stop-at-once",
     /// A worker confirms the deletion of a replica that is still running.
     StopReportedEarly = "stop-reported-early",
-    /// An extension replaces a longer lifetime.
+    /// Extending a sandbox's lifetime overwrites a longer one.
     ExtensionOverwrites = "extension-overwrites",
     /// A paused sandbox loses its retention when it stops.
     StopEndsPause = "stop-ends-pause",
-    /// A restored archive lacks its local steps.
+    /// An agent's journal lacks its local steps after it is restored from an archive.
     ArchiveLosesSteps = "archive-loses-steps",
-    /// Each attempt of a step has its own effect key.
+    /// Each attempt of an agent step gets its own effect key (idempotency key).
     EffectKeyPerAttempt = "effect-key-per-attempt",
-    /// A step that must park is recorded as one that may be retried.
+    /// An agent step that must park (wait for an operator) is recorded as one that may be retried.
     ParkIgnored = "park-ignored",
     /// A supervisor lets an agent run beyond its lease.
     AgentOutlivesLease = "agent-outlives-lease",

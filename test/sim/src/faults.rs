@@ -102,7 +102,7 @@ impl World {
     }
 
     fn partition(&mut self) {
-        let one = self.random_node();
+        let target = self.random_node();
         // Some partitions outlast a lease.
         let duration = match self.sim.rng.permille(400) {
             true => self.sim.rng.within(18_000, 45_000),
@@ -123,13 +123,13 @@ impl World {
         }
         let is_partial = self.sim.rng.permille(400);
         for other in others {
-            if other == one || is_partial && self.sim.rng.permille(500) {
+            if other == target || is_partial && self.sim.rng.permille(500) {
                 continue;
             }
-            for (from, to) in [(other, one)]
+            for (from, to) in [(other, target)]
                 .into_iter()
                 .filter(|_| inbound)
-                .chain([(one, other)].into_iter().filter(|_| outbound))
+                .chain([(target, other)].into_iter().filter(|_| outbound))
             {
                 self.act(FaultAction::Cut(from, to, true));
                 self.schedule_fault(duration, FaultAction::Cut(from, to, false));
@@ -138,15 +138,15 @@ impl World {
     }
 
     fn flap(&mut self) {
-        let (one, other) = (self.random_node(), Addr::Server(self.random_server()));
+        let (target, other) = (self.random_node(), Addr::Server(self.random_server()));
         let period = self.sim.rng.within(100, 1_500);
         for n in 0..self.sim.rng.within(4, 16) {
             let cut = n % 2 == 0;
-            self.schedule_fault(n * period, FaultAction::Cut(one, other, cut));
-            self.schedule_fault(n * period, FaultAction::Cut(other, one, cut));
+            self.schedule_fault(n * period, FaultAction::Cut(target, other, cut));
+            self.schedule_fault(n * period, FaultAction::Cut(other, target, cut));
         }
-        self.schedule_fault(17 * period, FaultAction::Cut(one, other, false));
-        self.schedule_fault(17 * period, FaultAction::Cut(other, one, false));
+        self.schedule_fault(17 * period, FaultAction::Cut(target, other, false));
+        self.schedule_fault(17 * period, FaultAction::Cut(other, target, false));
     }
 
     fn crash_server(&mut self) {
@@ -244,15 +244,15 @@ impl World {
             | FaultAction::SupervisorCrash(_)
             | FaultAction::BothCrash(_)
             | FaultAction::PowerLoss(_) => {
-                self.act_on_worker(&act);
+                self.apply_to_worker(&act);
             }
-            FaultAction::ClockJump(..) => self.jump(&act),
-            _ => self.act_on_server(&act),
+            FaultAction::ClockJump(..) => self.jump_clock(&act),
+            _ => self.apply_to_server(&act),
         }
     }
 
-    fn jump(&mut self, act: &FaultAction) {
-        let FaultAction::ClockJump(node, by) = act else {
+    fn jump_clock(&mut self, act: &FaultAction) {
+        let FaultAction::ClockJump(node, offset) = act else {
             return;
         };
         let clock = match node {
@@ -265,12 +265,12 @@ impl World {
             Addr::Client(_) => None,
         };
         if let Some(clock) = clock {
-            clock.offset += by;
+            clock.offset += offset;
             self.sim.sometimes("a wall clock jumped");
         }
     }
 
-    fn act_on_worker(&mut self, act: &FaultAction) {
+    fn apply_to_worker(&mut self, act: &FaultAction) {
         let (FaultAction::DaemonCrash(index)
         | FaultAction::SupervisorCrash(index)
         | FaultAction::BothCrash(index)
@@ -280,8 +280,12 @@ impl World {
         };
         let sim = &mut self.sim;
         let worker = &mut self.workers[*index];
-        let soon = sim.rng.permille(300);
-        let wait = if soon { 20 } else { sim.rng.within(50, 12_000) };
+        let restarts_quickly = sim.rng.permille(300);
+        let wait = if restarts_quickly {
+            20
+        } else {
+            sim.rng.within(50, 12_000)
+        };
         match act {
             FaultAction::DaemonCrash(_) => {
                 sim.sometimes("a daemon fell while its runs went on");
@@ -298,7 +302,7 @@ impl World {
         sim.timer(addr, boot, wait, Timer::Daemon);
     }
 
-    fn act_on_server(&mut self, act: &FaultAction) {
+    fn apply_to_server(&mut self, act: &FaultAction) {
         let (FaultAction::Crash(id)
         | FaultAction::CrashAtSync(id, _)
         | FaultAction::CrashAfterVote(id)
@@ -375,18 +379,18 @@ impl World {
         let old = &mut self.workers[index];
         old.lose_power(sim);
         sim.sometimes("a worker was replaced");
-        let (no, boot, life) = (old.no, old.boot, old.incarnation);
+        let (no, boot, incarnation) = (old.no, old.boot, old.incarnation);
         let clock = clock(sim);
         let mut new = Worker::new(no, clock, sim);
         // Advance the generations so that the old worker's timers are ignored.
         new.up = false;
-        (new.boot, new.incarnation) = (boot + 1, life + 1);
+        (new.boot, new.incarnation) = (boot + 1, incarnation + 1);
         new.start(sim);
         self.workers[index] = new;
     }
 
     /// Acts as the operator, making one membership change at a time. New servers join as learners first.
-    pub fn reconcile_members(&mut self) {
+    pub fn reconcile_raft_membership(&mut self) {
         self.sim.after(1_000, Event::Operator);
         let gone: Vec<u32> = self
             .servers
@@ -517,8 +521,8 @@ fn injectors(kinds: &Kinds) -> Vec<Injector> {
         }),
         (kinds.clocks, |w| {
             let node = w.random_node();
-            let by = clock_skew(&mut w.sim);
-            w.act(FaultAction::ClockJump(node, by));
+            let offset = clock_skew(&mut w.sim);
+            w.act(FaultAction::ClockJump(node, offset));
         }),
         (kinds.slow_disks, |w| {
             let (id, times) = (w.random_server(), w.sim.rng.within(5, 400));

@@ -1,7 +1,8 @@
-//! A compact model of consensus: pre-vote, log matching, commit on a majority, snapshots, learners, one change of members at a
-//! time, transfer of leadership. Sans I/O: it takes messages and the time, and leaves what to send and to write in `out`.
+//! A compact Raft implementation for the simulation: pre-vote, log matching, majority commit,
+//! snapshots, learners, single-server membership changes and leadership transfer. It does no I/O:
+//! it takes messages and the time, and queues its sends and disk writes in `out`.
 //!
-//! After Ongaro, "Consensus: bridging theory and practice" (2014), chapters 3, 4, 6 and 9.6.
+//! Follows Ongaro, "Consensus: bridging theory and practice" (2014), chapters 3, 4, 6 and 9.6.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -371,8 +372,8 @@ impl Raft {
             return;
         }
         let last = self.last_index();
-        let mine = (self.term_at(last).unwrap_or(0), last);
-        let up_to_date = (last_term, index) >= mine;
+        let own_last_entry = (self.term_at(last).unwrap_or(0), last);
+        let up_to_date = (last_term, index) >= own_last_entry;
         if pre {
             let granted = up_to_date && term > self.term;
             let term = if granted { term } else { self.term };
@@ -408,11 +409,11 @@ impl Raft {
             self.role == Role::PreCandidate,
             self.role == Role::Candidate,
         );
-        let counts = match pre {
+        let is_current_election = match pre {
             true => pre_candidate && term == self.term + 1,
             false => candidate && term == self.term,
         };
-        if !counts || !self.config.voters.contains(&from) {
+        if !is_current_election || !self.config.voters.contains(&from) {
             return;
         }
         self.votes.insert(from);

@@ -26,7 +26,7 @@ macro_rules! kinds {
 
         impl Kinds {
             fn draw(rng: &mut Rng) -> Self {
-                // Vary the probability, so that some runs have few kinds of fault and others most.
+                // Vary the probability, so that some runs enable few kinds of fault and others enable most.
                 let odds = [150, 400, 700][rng.index(3)];
                 Self { $($name: rng.permille(odds)),+ }
             }

@@ -200,7 +200,7 @@ impl World {
             Event::Timer(Addr::Client(no), _, timer) => self.on_client_timer(no, timer),
             Event::Fault(act) => self.act(act),
             Event::NextFault => self.inject(),
-            Event::Operator => self.reconcile_members(),
+            Event::Operator => self.reconcile_raft_membership(),
             Event::InstanceActivity => self.on_instance_activity(),
             Event::AgentActivity => self.on_agent_activity(),
         }

@@ -56,7 +56,7 @@ pub struct Session<'a> {
     pub timings: Timings,
     /// Copies of the programs and examples that every account can read.
     pub stage: PathBuf,
-    /// The variable and the directory of each release that a selected test needs.
+    /// The environment variable and binary directory of each earlier release that a selected test needs.
     pub released: Vec<(&'static str, PathBuf)>,
     built: Option<BuildArtifacts>,
     scratch: PathBuf,
@@ -101,7 +101,7 @@ impl<'a> Session<'a> {
         let built = build::parse_output(&output)?;
         self.runs = catalog::select(self.repo, &built.tests, self.options)?;
         if !self.options.no_run {
-            self.fill_stage(&built)?;
+            self.copy_programs_to_stage(&built)?;
         }
         for release in &super::released::RELEASES {
             if release.is_needed(self) {
@@ -113,7 +113,7 @@ impl<'a> Session<'a> {
         Ok(Outcome::empty())
     }
 
-    fn fill_stage(&self, built: &BuildArtifacts) -> Result<()> {
+    fn copy_programs_to_stage(&self, built: &BuildArtifacts) -> Result<()> {
         create_readable(&self.stage)?;
         let tests = self.runs.iter().filter(|run| run.depends_on_account());
         let mut files: Vec<PathBuf> = tests.map(|run| run.program.path.clone()).collect();
@@ -170,7 +170,7 @@ impl<'a> Session<'a> {
         Ok(home)
     }
 
-    /// The account to change to, if a change is needed.
+    /// The UID to run a test as, or `None` to stay with the current user.
     pub fn account(&self, run_as: RunAs) -> Option<u32> {
         (run_as == RunAs::User && is_root()).then(|| {
             let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();

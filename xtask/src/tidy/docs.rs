@@ -59,10 +59,10 @@ fn links(line: &str) -> impl Iterator<Item = &str> {
 fn paths(line: &str) -> impl Iterator<Item = &str> {
     line.split('`').skip(1).step_by(2).filter_map(|code| {
         let path = code.split(':').next()?;
-        let plain = path
+        let is_literal_path = path
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"._-/".contains(&b));
-        (plain && TOP_LEVEL_DIRS.iter().any(|f| path.starts_with(f))).then_some(path)
+        (is_literal_path && TOP_LEVEL_DIRS.iter().any(|f| path.starts_with(f))).then_some(path)
     })
 }
 

@@ -321,7 +321,7 @@ wire! {
         pub cordoned: bool,
         /// Explanation, if jobs avoid the node because of task failures there.
         pub failing: Option<String>,
-        /// The pool that borrowed this machine.
+        /// The pool that provisioned this node.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub pool: Option<Name>,
         /// Drain progress; `null` if no drain was requested.

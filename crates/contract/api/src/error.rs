@@ -59,7 +59,7 @@ impl ErrorBody {
         }
         Some(SpecError {
             file: file.to_owned(),
-            place: locate_field(file, text, field),
+            position: locate_field(file, text, field),
             field: field.to_owned(),
             message: message.to_owned(),
             cause: None,

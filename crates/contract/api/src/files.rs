@@ -1,4 +1,4 @@
-//! API types for sandbox files, snapshots and channels.
+//! API types for sandbox files, snapshots and channels. A channel is a byte stream between a client and a sandbox.
 
 use prism_types::{InstanceId, TimeMs};
 

@@ -38,7 +38,7 @@ wire! {
         pub cancelled: u64,
     }
 
-    /// The job that a name in `after` selected.
+    /// The job that a dependency name in `after` resolved to.
     pub struct SelectedJobView {
         /// Job name.
         pub name: String,

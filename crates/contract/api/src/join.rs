@@ -1,4 +1,5 @@
-//! API types for join tokens, cluster members and certificates.
+//! API types for join tokens, cluster members and certificates. A member is a node, either a server
+//! or a worker, that has joined the cluster.
 
 use prism_types::{Labels, Name, NodeId, Noun, TimeMs, TokenId, Verb};
 
@@ -92,7 +93,7 @@ wire! {
         pub denied: Vec<DeniedView>,
     }
 
-    /// A cluster member.
+    /// A node that has joined the cluster.
     pub struct JoinedView {
         /// Unique ID.
         pub id: NodeId,

@@ -94,7 +94,7 @@ pub use overview::{
 pub use policy::{Policy, Replay};
 pub use pool::{MachineView, PoolCandidateView, PoolRemoval, PoolState, PoolView};
 pub use request::{ApiRequest, Untyped};
-pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};
+pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Route, RouteScope};
 pub use sandbox::{
     SandboxCreate, SandboxForks, SandboxUpdate, SandboxUsage, SandboxView, TimeoutBody,
 };

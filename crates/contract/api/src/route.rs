@@ -43,14 +43,15 @@ pub enum Access {
 
 /// How namespace restrictions apply to the route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum RouteScope {
     /// Available to tokens of any namespace.
     Shared,
     /// A token sees only the resources in its namespaces.
     Namespaced,
     /// Requires a token for all namespaces.
     Cluster,
-    /// No scope applies: it concerns the caller's own token, or the handler checks the rights.
+    /// The token's scope is not checked: either the route concerns the caller's own token, or the
+    /// handler checks permissions itself.
     Caller,
 }
 
@@ -145,11 +146,11 @@ pub struct Route {
     /// Required authentication.
     pub access: Access,
     /// Resource type, checked against the token's scope.
-    pub noun: Noun,
+    pub resource_type: Noun,
     /// Action, checked against the token's scope.
     pub verb: Verb,
     /// How namespace restrictions apply to the route.
-    pub reach: Reach,
+    pub scope: RouteScope,
     /// One-line summary for the OpenAPI document.
     pub summary: &'static str,
     /// Query parameters; others are refused.
@@ -198,10 +199,10 @@ impl Route {
         if !role.satisfies(needed) {
             return Err(Denied::Role(needed));
         }
-        if self.reach != Reach::Caller && !scope.allows(self.noun, self.verb) {
+        if self.scope != RouteScope::Caller && !scope.allows(self.resource_type, self.verb) {
             return Err(Denied::Scope);
         }
-        if self.reach == Reach::Cluster && !scope.allows_all_namespaces() {
+        if self.scope == RouteScope::Cluster && !scope.allows_all_namespaces() {
             return Err(Denied::Namespaces);
         }
         Ok(())
@@ -249,7 +250,7 @@ pub(crate) const fn events<T: Described + Serialize>() -> Payload {
     }
 }
 
-/// A type that a row can name as its request or response body.
+/// A type that a route table entry can use as its request or response body.
 pub(crate) trait BodyType {
     const PAYLOAD: Payload;
 }

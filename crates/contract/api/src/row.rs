@@ -3,7 +3,7 @@
 
 use prism_types::{Noun, Verb};
 
-use crate::route::{Access, Method, Op, Param, ParamKind, Payload, Reach, Route};
+use crate::route::{Access, Method, Op, Param, ParamKind, Payload, Route, RouteScope};
 use crate::{BODY_MAX, BODY_MAX_LARGE, LIMIT_MAX, Policy, Role};
 
 pub(crate) const fn param(name: &'static str, kind: ParamKind, doc: &'static str) -> Param {
@@ -221,20 +221,22 @@ pub(crate) const fn row(method: Method, path: &'static str, noun: Noun) -> Route
     };
     let (reach, query): (_, &[Param]) = match noun {
         Noun::Jobs | Noun::Sweeps | Noun::Sandboxes | Noun::Explain if one => {
-            (Reach::Namespaced, &[WITHIN])
+            (RouteScope::Namespaced, &[WITHIN])
         }
-        Noun::Jobs | Noun::Sweeps | Noun::Sandboxes | Noun::Explain => (Reach::Namespaced, &[]),
+        Noun::Jobs | Noun::Sweeps | Noun::Sandboxes | Noun::Explain => {
+            (RouteScope::Namespaced, &[])
+        }
         Noun::Secrets
         | Noun::Volumes
         | Noun::Webhooks
         | Noun::Workloads
         | Noun::Schedules
-        | Noun::Agents => (Reach::Namespaced, &[WITHIN]),
-        Noun::Tokens | Noun::Events | Noun::Namespaces => (Reach::Namespaced, &[]),
-        Noun::Members | Noun::JoinTokens => (Reach::Cluster, &[]),
+        | Noun::Agents => (RouteScope::Namespaced, &[WITHIN]),
+        Noun::Tokens | Noun::Events | Noun::Namespaces => (RouteScope::Namespaced, &[]),
+        Noun::Members | Noun::JoinTokens => (RouteScope::Cluster, &[]),
         Noun::Server | Noun::Cluster | Noun::Nodes | Noun::Images => match method {
-            Method::Get => (Reach::Shared, &[]),
-            Method::Post | Method::Put | Method::Delete => (Reach::Cluster, &[]),
+            Method::Get => (RouteScope::Shared, &[]),
+            Method::Post | Method::Put | Method::Delete => (RouteScope::Cluster, &[]),
         },
     };
     Route {
@@ -242,9 +244,9 @@ pub(crate) const fn row(method: Method, path: &'static str, noun: Noun) -> Route
         method,
         path,
         access: Access::Token(role),
-        noun,
+        resource_type: noun,
         verb,
-        reach,
+        scope: reach,
         summary: "",
         policy: Policy::DEFAULT,
         query,
@@ -322,12 +324,12 @@ impl Route {
     }
 
     pub(crate) const fn for_any_token(mut self) -> Self {
-        self.reach = Reach::Caller;
+        self.scope = RouteScope::Caller;
         self.role(Role::Viewer)
     }
 
     pub(crate) const fn everywhere(mut self) -> Self {
-        self.reach = Reach::Cluster;
+        self.scope = RouteScope::Cluster;
         self
     }
 

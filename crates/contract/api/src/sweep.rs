@@ -1,4 +1,5 @@
-//! API types for sweeps. A beam is one trial of a sweep.
+//! API types for parameter sweeps. A point is one set of parameter values, a runner is a program
+//! that evaluates points, and a beam is one trial of one point by one runner.
 
 use prism_types::{JobId, JobState, Labels, Reason, RunNotes, TimeMs};
 use serde_json::{Map, Value};

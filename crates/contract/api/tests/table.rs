@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_api::{Access, Denied, Op, ROUTES, Reach, Role, Route};
+use prism_api::{Access, Denied, Op, ROUTES, Role, Route, RouteScope};
 use prism_types::{Name, Noun, Scope, Verb};
 use proptest::prelude::*;
 
@@ -14,78 +14,78 @@ fn each_path_and_method_has_one_route() {
 }
 
 #[rustfmt::skip]
-const EXPECTED_PERMISSIONS: &[(Op, Noun, Verb, Role, Reach)] = &[
-    (Op::JobSubmit, Noun::Jobs, Verb::Create, Role::Submitter, Reach::Namespaced),
-    (Op::JobList, Noun::Jobs, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::JobCancel, Noun::Jobs, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::JobLogs, Noun::Jobs, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::SweepGet, Noun::Sweeps, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::SandboxDelete, Noun::Sandboxes, Verb::Delete, Role::Submitter, Reach::Namespaced),
-    (Op::ExecStart, Noun::Sandboxes, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::FileGet, Noun::Sandboxes, Verb::Read, Role::Submitter, Reach::Namespaced),
-    (Op::FileDelete, Noun::Sandboxes, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::SecretLink, Noun::Secrets, Verb::Change, Role::Admin, Reach::Cluster),
-    (Op::ScheduleApply, Noun::Schedules, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::ScheduleRun, Noun::Schedules, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadApply, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadDelete, Noun::Workloads, Verb::Delete, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadLogs, Noun::Workloads, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::WorkloadPlan, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadRevisions, Noun::Workloads, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::WorkloadInstances, Noun::Workloads, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::WorkloadScale, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadStop, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadStart, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadRestart, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadRollback, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadExecStart, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadExecGet, Noun::Workloads, Verb::Read, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadExecEvents, Noun::Workloads, Verb::Read, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadExecInput, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadExecSignal, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadExecResize, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::SandboxFork, Noun::Sandboxes, Verb::Create, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadConsoleRead, Noun::Workloads, Verb::Read, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadConsoleClose, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::WorkloadSnapshotRestore, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::StackGet, Noun::Workloads, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::StackDelete, Noun::Workloads, Verb::Delete, Role::Submitter, Reach::Namespaced),
-    (Op::StackApply, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::StackPlan, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::StackBinds, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::StackRedeploy, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::StackWebhookGet, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
-    (Op::PoolGet, Noun::Nodes, Verb::Read, Role::Viewer, Reach::Shared),
-    (Op::PoolApply, Noun::Nodes, Verb::Change, Role::Admin, Reach::Cluster),
-    (Op::PoolResume, Noun::Nodes, Verb::Change, Role::Admin, Reach::Cluster),
-    (Op::PoolRemove, Noun::Nodes, Verb::Delete, Role::Admin, Reach::Cluster),
-    (Op::NodeList, Noun::Nodes, Verb::Read, Role::Viewer, Reach::Shared),
-    (Op::NodeLabel, Noun::Nodes, Verb::Change, Role::Operator, Reach::Cluster),
-    (Op::NodeDrain, Noun::Nodes, Verb::Change, Role::Operator, Reach::Cluster),
-    (Op::NodeCordon, Noun::Nodes, Verb::Change, Role::Operator, Reach::Cluster),
-    (Op::NodeRemove, Noun::Nodes, Verb::Delete, Role::Admin, Reach::Cluster),
-    (Op::TokenCreate, Noun::Tokens, Verb::Create, Role::Admin, Reach::Namespaced),
-    (Op::TokenRevoke, Noun::Tokens, Verb::Delete, Role::Admin, Reach::Namespaced),
-    (Op::CaGet, Noun::Members, Verb::Read, Role::Admin, Reach::Cluster),
-    (Op::CaDeny, Noun::Members, Verb::Change, Role::Admin, Reach::Cluster),
-    (Op::CaIssue, Noun::Tokens, Verb::Create, Role::Admin, Reach::Namespaced),
-    (Op::CaRotate, Noun::Members, Verb::Change, Role::Admin, Reach::Cluster),
-    (Op::JoinTokenCreate, Noun::JoinTokens, Verb::Create, Role::Admin, Reach::Cluster),
-    (Op::NamespaceList, Noun::Namespaces, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::NamespacePut, Noun::Namespaces, Verb::Change, Role::Admin, Reach::Cluster),
-    (Op::NamespaceRemove, Noun::Namespaces, Verb::Delete, Role::Admin, Reach::Cluster),
-    (Op::EventList, Noun::Events, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::EventVerify, Noun::Events, Verb::Read, Role::Admin, Reach::Cluster),
-    (Op::Explain, Noun::Explain, Verb::Read, Role::Viewer, Reach::Namespaced),
-    (Op::ImageLoad, Noun::Images, Verb::Create, Role::Operator, Reach::Cluster),
-    (Op::ImageList, Noun::Images, Verb::Read, Role::Viewer, Reach::Shared),
+const EXPECTED_PERMISSIONS: &[(Op, Noun, Verb, Role, RouteScope)] = &[
+    (Op::JobSubmit, Noun::Jobs, Verb::Create, Role::Submitter, RouteScope::Namespaced),
+    (Op::JobList, Noun::Jobs, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::JobCancel, Noun::Jobs, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::JobLogs, Noun::Jobs, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::SweepGet, Noun::Sweeps, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::SandboxDelete, Noun::Sandboxes, Verb::Delete, Role::Submitter, RouteScope::Namespaced),
+    (Op::ExecStart, Noun::Sandboxes, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::FileGet, Noun::Sandboxes, Verb::Read, Role::Submitter, RouteScope::Namespaced),
+    (Op::FileDelete, Noun::Sandboxes, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::SecretLink, Noun::Secrets, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::ScheduleApply, Noun::Schedules, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::ScheduleRun, Noun::Schedules, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadApply, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadDelete, Noun::Workloads, Verb::Delete, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadLogs, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::WorkloadPlan, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadRevisions, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::WorkloadInstances, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::WorkloadScale, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadStop, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadStart, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadRestart, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadRollback, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadExecStart, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadExecGet, Noun::Workloads, Verb::Read, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadExecEvents, Noun::Workloads, Verb::Read, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadExecInput, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadExecSignal, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadExecResize, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::SandboxFork, Noun::Sandboxes, Verb::Create, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadConsoleRead, Noun::Workloads, Verb::Read, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadConsoleClose, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::WorkloadSnapshotRestore, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::StackGet, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::StackDelete, Noun::Workloads, Verb::Delete, Role::Submitter, RouteScope::Namespaced),
+    (Op::StackApply, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::StackPlan, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::StackBinds, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::StackRedeploy, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::StackWebhookGet, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
+    (Op::PoolGet, Noun::Nodes, Verb::Read, Role::Viewer, RouteScope::Shared),
+    (Op::PoolApply, Noun::Nodes, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::PoolResume, Noun::Nodes, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::PoolRemove, Noun::Nodes, Verb::Delete, Role::Admin, RouteScope::Cluster),
+    (Op::NodeList, Noun::Nodes, Verb::Read, Role::Viewer, RouteScope::Shared),
+    (Op::NodeLabel, Noun::Nodes, Verb::Change, Role::Operator, RouteScope::Cluster),
+    (Op::NodeDrain, Noun::Nodes, Verb::Change, Role::Operator, RouteScope::Cluster),
+    (Op::NodeCordon, Noun::Nodes, Verb::Change, Role::Operator, RouteScope::Cluster),
+    (Op::NodeRemove, Noun::Nodes, Verb::Delete, Role::Admin, RouteScope::Cluster),
+    (Op::TokenCreate, Noun::Tokens, Verb::Create, Role::Admin, RouteScope::Namespaced),
+    (Op::TokenRevoke, Noun::Tokens, Verb::Delete, Role::Admin, RouteScope::Namespaced),
+    (Op::CaGet, Noun::Members, Verb::Read, Role::Admin, RouteScope::Cluster),
+    (Op::CaDeny, Noun::Members, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::CaIssue, Noun::Tokens, Verb::Create, Role::Admin, RouteScope::Namespaced),
+    (Op::CaRotate, Noun::Members, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::JoinTokenCreate, Noun::JoinTokens, Verb::Create, Role::Admin, RouteScope::Cluster),
+    (Op::NamespaceList, Noun::Namespaces, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::NamespacePut, Noun::Namespaces, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::NamespaceRemove, Noun::Namespaces, Verb::Delete, Role::Admin, RouteScope::Cluster),
+    (Op::EventList, Noun::Events, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::EventVerify, Noun::Events, Verb::Read, Role::Admin, RouteScope::Cluster),
+    (Op::Explain, Noun::Explain, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::ImageLoad, Noun::Images, Verb::Create, Role::Operator, RouteScope::Cluster),
+    (Op::ImageList, Noun::Images, Verb::Read, Role::Viewer, RouteScope::Shared),
 ];
 
 #[test]
 fn routes_have_the_expected_permissions() {
     for (op, noun, verb, role, reach) in EXPECTED_PERMISSIONS.iter().copied() {
         let r = Route::of(op);
-        let actual = (r.noun, r.verb, r.access, r.reach);
+        let actual = (r.resource_type, r.verb, r.access, r.scope);
         assert_eq!(
             actual,
             (noun, verb, Access::Token(role), reach),
@@ -110,7 +110,7 @@ fn routes_have_the_expected_permissions() {
     );
     // A token limited to some namespaces must not be able to change nodes or the cluster.
     for r in ROUTES.iter().filter(|r| r.is_mutating()) {
-        assert_ne!(r.reach, Reach::Shared, "{}", r.op.name());
+        assert_ne!(r.scope, RouteScope::Shared, "{}", r.op.name());
     }
 }
 
@@ -169,12 +169,12 @@ proptest! {
                 prop_assert_eq!(route.authorize(role, &scope), Ok(()));
                 continue;
             };
-            let in_scope = scope.nouns.as_ref().is_none_or(|all| all.contains(&route.noun))
+            let in_scope = scope.nouns.as_ref().is_none_or(|all| all.contains(&route.resource_type))
                 && scope.verbs.as_ref().is_none_or(|all| all.contains(&route.verb));
-            let in_reach = route.reach != Reach::Cluster || scope.namespaces.is_none();
+            let in_reach = route.scope != RouteScope::Cluster || scope.namespaces.is_none();
             let expected = match () {
                 () if role < needed => Err(Denied::Role(needed)),
-                () if !in_scope && route.reach != Reach::Caller => Err(Denied::Scope),
+                () if !in_scope && route.scope != RouteScope::Caller => Err(Denied::Scope),
                 () if !in_reach => Err(Denied::Namespaces),
                 () => Ok(()),
             };

@@ -1,4 +1,5 @@
-//! Finds the objects that the cluster state references, directly or through other objects.
+//! Reachability analysis for the blob store: finds the objects that the cluster state references,
+//! directly or through other objects.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -11,14 +12,14 @@ use crate::{
 
 const ARCHIVE_FORMAT: u8 = 1;
 
-/// A blob that the state names.
+/// A blob that the cluster state references directly. Traversal starts from these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Root {
     /// A value that references nothing.
     Payload(BlobRef),
     /// A manifest, which references chunks.
     Directory(BlobRef),
-    /// An archive, which references payloads.
+    /// An agent's archived journal, which references payloads.
     Archive(BlobRef),
 }
 
@@ -41,7 +42,7 @@ pub(crate) fn encode_archive(body: &[u8], references: &[BlobRef]) -> Bytes {
 pub(crate) fn decode_archive(archive: &Bytes) -> Result<(Vec<BlobRef>, Bytes), BlobError> {
     let (references, body) = archive
         .strip_prefix(&[ARCHIVE_FORMAT])
-        .and_then(|rest| postcard::take_from_bytes(rest).ok())
+        .and_then(|batch_start| postcard::take_from_bytes(batch_start).ok())
         .ok_or_else(|| {
             BlobError::Invalid("the archived journal has an unknown format".to_owned())
         })?;
@@ -51,21 +52,22 @@ pub(crate) fn decode_archive(archive: &Bytes) -> Result<(Vec<BlobRef>, Bytes), B
 #[derive(Default)]
 struct Traversal {
     objects: HashSet<ObjectId>,
-    unread: Vec<Root>,
+    pending: Vec<Root>,
 }
 
 impl Traversal {
     fn add(&mut self, root: Root) {
         self.objects.insert(root.blob().into());
         if !matches!(root, Root::Payload(blob) if blob.size <= OBJECT_BYTES as u64) {
-            self.unread.push(root);
+            self.pending.push(root);
         }
     }
 }
 
 impl ReplicatedBlobs {
-    /// Returns the objects reachable from `roots`, and an error if the set may be incomplete.
-    /// `Lost` is the error only if there is no other, because nothing below a lost object is usable.
+    /// Returns the objects reachable from `roots`, and an error if the set may be incomplete. Any
+    /// other error takes precedence over `Lost`, because the objects that a lost object references
+    /// are unusable anyway.
     pub async fn reachable(
         &self,
         namespace: &Name,
@@ -73,9 +75,9 @@ impl ReplicatedBlobs {
     ) -> (HashSet<ObjectId>, Option<BlobError>) {
         let (mut traversal, mut failure) = (Traversal::default(), None);
         roots.iter().for_each(|root| traversal.add(*root));
-        while !traversal.unread.is_empty() {
-            let rest = traversal.unread.len().saturating_sub(FULL_BATCH);
-            let batch = traversal.unread.split_off(rest);
+        while !traversal.pending.is_empty() {
+            let batch_start = traversal.pending.len().saturating_sub(FULL_BATCH);
+            let batch = traversal.pending.split_off(batch_start);
             let ids = Vec::from_iter(batch.iter().map(|root| ObjectId::from(root.blob())));
             let heads = self.find(namespace, &ids).await;
             for (root, head) in batch.into_iter().zip(heads) {

@@ -37,7 +37,7 @@ pub enum Tone {
     Muted,
 }
 
-/// Points that are drawn alike. Series with the same label share a legend entry.
+/// Points that are drawn in one style. Series with the same label share a legend entry.
 #[derive(Clone, Debug, Serialize)]
 pub struct Series {
     pub(crate) label: String,
@@ -47,7 +47,7 @@ pub struct Series {
     pub(crate) x: Vec<f64>,
     #[serde(serialize_with = "compact")]
     pub(crate) y: Vec<f64>,
-    /// The beam of each point, or one beam for all points.
+    /// The index of the beam (sweep trial) of each point, or a single index for all points.
     pub(crate) beams: Vec<u32>,
 }
 
@@ -80,12 +80,12 @@ pub(crate) fn extent(values: impl IntoIterator<Item = f64>) -> Option<(f64, f64)
         .reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
 }
 
-/// Writes six significant digits, and more if the values lie close together.
-fn compact<S: Serializer>(values: &[f64], to: S) -> Result<S::Ok, S::Error> {
+/// Serializes values with six significant digits, or more if the values lie close together.
+fn compact<S: Serializer>(values: &[f64], serializer: S) -> Result<S::Ok, S::Error> {
     let (low, high) = extent(values.iter().copied()).unwrap_or_default();
     let shared_digits = (low.abs().max(high.abs()) / (high - low)).log10();
     let decimals = 5 + shared_digits.clamp(0.0, 11.0) as usize;
-    to.collect_seq(values.iter().map(|&value| {
+    serializer.collect_seq(values.iter().map(|&value| {
         if value.fract() == 0.0 && value.abs() < 1e15 {
             return Some(Number::from(value as i64));
         }
@@ -97,7 +97,7 @@ fn compact<S: Serializer>(values: &[f64], to: S) -> Result<S::Ok, S::Error> {
 mod tests {
     use super::*;
 
-    fn written(values: &[f64]) -> String {
+    fn serialized(values: &[f64]) -> String {
         compact(values, serde_json::value::Serializer)
             .unwrap()
             .to_string()
@@ -106,11 +106,14 @@ mod tests {
     #[test]
     fn fractions_are_shortened_and_gaps_are_null() {
         let values = [1.0 / 3.0, f64::NAN, f64::INFINITY, 1_700_000_000_123.0];
-        assert_eq!(written(&values), "[0.333333,null,null,1700000000123]");
+        assert_eq!(serialized(&values), "[0.333333,null,null,1700000000123]");
     }
 
     #[test]
     fn close_values_stay_distinct() {
-        assert_eq!(written(&[1e6 + 0.25, 1e6 + 0.5]), "[1000000.25,1000000.5]");
+        assert_eq!(
+            serialized(&[1e6 + 0.25, 1e6 + 0.5]),
+            "[1000000.25,1000000.5]"
+        );
     }
 }

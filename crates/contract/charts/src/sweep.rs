@@ -1,4 +1,5 @@
-//! The charts of a sweep: training curves, the best value so far, and the objective by parameter.
+//! Builds the charts of a sweep: training curves, the best value so far, and the objective by
+//! parameter. A beam is one trial of the sweep.
 
 #[cfg(test)]
 mod tests;
@@ -13,17 +14,17 @@ use crate::{Chart, Mark, Series, Tone, Unit};
 
 /// A metric's axis is logarithmic if its values differ by this factor.
 const METRIC_LOG_RATIO: f64 = 1000.0;
-/// The same for a parameter whose spec implies no scale.
+/// A parameter's axis is logarithmic if its values differ by this factor and its spec implies no scale.
 const PARAMETER_LOG_RATIO: f64 = 20.0;
 
 /// Builds the charts of one sweep.
 #[derive(Clone, Copy, Debug)]
 pub struct SweepCharts<'a> {
-    /// The data.
+    /// The sweep results to plot.
     pub analysis: &'a SweepAnalysis,
     /// A beam whose curve is highlighted.
     pub selected: Option<u32>,
-    /// Where a click on a beam leads, with `{beam}` in place of its index.
+    /// URL template for the link to a beam. `{beam}` is replaced with the beam's index.
     pub beam_url: Option<&'a str>,
 }
 
@@ -44,7 +45,7 @@ impl SweepCharts<'_> {
         html
     }
 
-    /// Sentences that say what the charts leave out.
+    /// Returns user-facing notes about the data that the charts omit.
     pub fn notes(&self) -> Vec<String> {
         let SweepAnalysis {
             samples,
@@ -178,7 +179,7 @@ impl SweepCharts<'_> {
         Some(self.chart(metric, axis, series))
     }
 
-    /// A dot for each sample that has an x, with the best beam on top.
+    /// Builds the scatter series, with the best beam drawn on top. Skips samples for which `x` returns `None`.
     fn dots(&self, x: &dyn Fn(&BeamSample) -> Option<f64>) -> Vec<Series> {
         let mut others = Series::new("Beams", Mark::Dots, Tone::Muted, []);
         let mut best = Series::new("Best", Mark::Dots, Tone::Good, []);
@@ -194,7 +195,8 @@ impl SweepCharts<'_> {
     }
 }
 
-/// A numeric axis if the values are distinct numbers, which the versions `3.1` and `3.10` are not.
+/// Builds a numeric axis if the values parse as distinct numbers, and otherwise a categorical one.
+/// For example, the versions `3.1` and `3.10` parse as the same number.
 fn parameter_axis(name: &str, log: Option<bool>, texts: &BTreeSet<&str>) -> Axis {
     let numbers = texts.iter().filter_map(|text| text.parse::<f64>().ok());
     let numbers: Vec<f64> = numbers.filter(|number| number.is_finite()).collect();

@@ -26,7 +26,7 @@ impl DriverFixture for FakeFixture {
     }
 
     fn open_driver(&mut self) -> Box<dyn Driver> {
-        Box::new(FakeDriver::new(&self.host, &[KIND]).with_facets())
+        Box::new(FakeDriver::new(&self.host, &[KIND]).with_optional_features())
     }
 
     fn directory(&self) -> &Path {
@@ -37,7 +37,7 @@ impl DriverFixture for FakeFixture {
         test_spec(program.fake_kind(KIND), Bytes::mib(8))
     }
 
-    fn has_traces(&self, id: InstanceId) -> bool {
+    fn has_leftovers(&self, id: InstanceId) -> bool {
         self.host.instances().contains(&id)
     }
 }

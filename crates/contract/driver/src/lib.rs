@@ -1,8 +1,10 @@
 //! The interface through which a worker runs instances.
 //!
 //! A *run* is one start of an instance, up to its exit. For each run the worker calls `prepare`,
-//! `start`, perhaps `stop`, and after the exit `release`. It calls `destroy` after the last release.
-//! All five are idempotent, and the last three succeed for an unknown instance.
+//! `start`, optionally `stop`, and after the exit `release`. It calls `destroy` after the last
+//! release. All five are idempotent, and the last three succeed for an unknown instance.
+//!
+//! A *facet* is a trait for an optional driver feature, such as exec or pausing.
 
 #![forbid(unsafe_code)]
 
@@ -45,17 +47,18 @@ pub type DriverFuture<'a, T> = Pin<Box<dyn Future<Output = DriverResult<T>> + Se
 pub struct Fingerprint {
     /// The subset of [`Driver::kinds`] that can start now.
     pub kinds: BTreeSet<String>,
-    /// Shown on the node for each of the driver's kinds, unless it is the default.
+    /// Status that the node reports for each of the driver's instance kinds. A default value is not reported.
     pub status: DriverOffer,
 }
 
-/// Runs the instances of some kinds. Runs outlive the driver object and the daemon.
+/// A backend that runs instances of one or more kinds, such as `docker`. Runs outlive the driver
+/// object and the daemon.
 pub trait Driver: Debug + Send + Sync + 'static {
     /// The names of the kinds that this driver handles.
     fn kinds(&self) -> Vec<String>;
 
-    /// Checks which kinds can start. Called at every heartbeat; after an error none is offered.
-    /// The error is shown on the node, and failed health probes do not count while it lasts.
+    /// Checks which instance kinds can start. Called at every heartbeat. While this fails, the node
+    /// offers none of the driver's kinds, shows the error and ignores failed health probes.
     fn fingerprint(&self) -> DriverFuture<'_, Fingerprint>;
 
     /// The first call. Returns the runs that are not yet released, and sends all later events to
@@ -102,8 +105,9 @@ pub trait Driver: Debug + Send + Sync + 'static {
         Box::pin(async { Ok(()) })
     }
 
-    /// Deletes the directory of an unused managed volume, after the worker was denied permission.
-    /// Returns false if the driver has no means to. The parent directory belongs to the worker.
+    /// Deletes the directory of an unused managed volume that the worker lacks permission to
+    /// delete. Returns false if the driver does not support this. The parent directory belongs to
+    /// the worker.
     fn remove_volume<'a>(&'a self, _dir: &'a Path) -> DriverFuture<'a, bool> {
         Box::pin(async { Ok(false) })
     }
@@ -126,7 +130,7 @@ pub trait Driver: Debug + Send + Sync + 'static {
     /// Forgets a run that has finished or was only prepared. The disk stays.
     fn release(&self, id: InstanceId) -> DriverFuture<'_, ()>;
 
-    /// Removes everything of a released instance except its logs, which belong to the worker.
+    /// Removes all state of a released instance except its logs, which belong to the worker.
     fn destroy(&self, id: InstanceId) -> DriverFuture<'_, ()>;
 
     /// The run's resource usage, or `NotFound` if the instance is not running.

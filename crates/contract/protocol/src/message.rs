@@ -1,4 +1,6 @@
-//! Messages and endpoints of a worker session.
+//! The messages that a worker and the control plane exchange during a session, and the channels that carry them.
+//!
+//! A *borrowed* worker runs on a machine that a pool added to the cluster temporarily.
 
 use std::sync::Arc;
 
@@ -18,7 +20,8 @@ use crate::{NodeFacts, Readings, TableKeys};
 /// Queue capacity in messages. A full queue blocks the sender.
 const QUEUE_CAPACITY: usize = 1024;
 
-/// A worker's opening message. Its work is listed here or summarised in a [`Resume`].
+/// The first message of a session, which identifies the worker. The worker's tasks and instances
+/// are either listed here or summarised in a [`Resume`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Hello {
     /// Node ID.
@@ -66,7 +69,8 @@ impl Hello {
     }
 }
 
-/// A worker's opening message since protocol version 3.
+/// The first message of a session since protocol version 3. It carries a digest of the worker's
+/// tasks and instances, so that only differences from the leader's state need to be exchanged.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Resume {
     /// The worker's identity, without its tasks and instances.
@@ -155,13 +159,14 @@ pub enum ToControl {
     /// Opens the session, like [`ToControl::Hello`]. Until [`ToWorker::Unwanted`] arrives, the
     /// worker only responds to [`ToWorker::Compare`]. Since protocol version 3.
     Resume(Box<Resume>),
-    /// Response to [`ToWorker::Compare`]. Since protocol version 3.
+    /// The worker's tasks, instances and jobs in the hash buckets that differ. Response to
+    /// [`ToWorker::Compare`]. Since protocol version 3.
     Held(Box<InventoryDiff>),
     /// Lists the jobs and instances with logs on this worker. The response is
     /// [`ToWorker::LogOwners`]. Since protocol version 8.
     LogsHeld(Vec<Id>),
-    /// A numbered request. The response is [`ToWorker::Given`] with the same number. Since protocol
-    /// version 9.
+    /// A request ID and a request for data. The response is [`ToWorker::Given`] with the same ID.
+    /// Since protocol version 9.
     Want(u64, crate::DataRequest),
     /// An instance differed from its record, and the node is repairing it. Since protocol
     /// version 10.
@@ -228,7 +233,7 @@ pub enum ToWorker {
     Assign {
         /// Job ID.
         job: JobId,
-        /// Number of concurrency slots.
+        /// Number of task slots: how many of the job's tasks the worker may run at once.
         lanes: u32,
         /// The tasks; may be empty when only `lanes` changes.
         tasks: Vec<AssignedTask>,
@@ -254,7 +259,8 @@ pub enum ToWorker {
         /// Timestamp from the request.
         sent: u64,
     },
-    /// Requests the worker's items in each bucket whose sum differs. Since protocol version 3.
+    /// The leader's hash sum for each bucket of the worker's state. Requests the worker's items in
+    /// each bucket whose sum differs. Since protocol version 3.
     Compare(Vec<HashSum>),
     /// Response to [`ToControl::Resume`], listing the work to stop and discard. Since protocol
     /// version 3.
@@ -270,9 +276,10 @@ pub enum ToWorker {
     /// The namespace of each job or instance. `None` means it no longer exists and its logs can be
     /// deleted. Since protocol version 8.
     LogOwners(Vec<(Id, Option<Name>)>),
-    /// Response to [`ToControl::Want`]. Since protocol version 9.
+    /// The request ID and result of a [`ToControl::Want`] data request. Since protocol version 9.
     Given(u64, Result<crate::DataAnswer, String>),
-    /// Changes the service table, ahead of the orders that need it. Since protocol version 10.
+    /// Updates the service table. Sent before the [`ToWorker::Apply`] messages that depend on the
+    /// update. Since protocol version 10.
     Services(TableUpdate),
     /// Starts a full service table, whose entries follow as [`ToWorker::Services`]. Since protocol
     /// version 10.

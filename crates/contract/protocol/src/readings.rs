@@ -33,7 +33,7 @@ pub struct NodeFacts {
     /// The node's [`prism_types::DATA_FORMAT`], or 0 if its protocol version does not report it.
     #[serde(default, with = "prism_types::named::only")]
     pub data_format: u32,
-    /// Whether the worker runs with `--borrowed`.
+    /// Whether the worker runs with `--borrowed`, as a temporary node of a pool.
     #[serde(default, with = "prism_types::named::only")]
     pub borrowed: bool,
 }

@@ -1,6 +1,9 @@
-//! Reconciles leader and worker state in one round trip. Both sides sum the hashes of their items;
-//! if the totals differ, they compare sums per bucket and exchange only the differing buckets. A
-//! nonce drawn after the items are fixed prevents crafted collisions (chance: 2^-128).
+//! Reconciles the leader's and a worker's view of the worker's tasks, instances and jobs when a
+//! session starts, in one round trip.
+//!
+//! Both sides sum the hashes of their items. If the totals differ, they compare sums per bucket and
+//! exchange only the differing buckets. A nonce generated after the items are fixed prevents
+//! crafted collisions (chance: 2^-128).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,12 +28,12 @@ pub enum SyncPhase {
     Waiting = 0,
     /// Running.
     Running = 1,
-    /// Finished but not yet forgotten.
+    /// Finished, but still tracked.
     Over = 2,
 }
 
-/// The restarts and health of an instance. The default, which every sandbox has, hashes as zeros,
-/// as protocol versions below 10 require.
+/// The restart count and health of an instance. Sandboxes always have the default value, which is
+/// hashed as zeros for compatibility with protocol versions below 10.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RunDigest {
     /// Number of restarts.
@@ -159,7 +162,7 @@ impl WorkerInventory {
 pub struct InventoryDiff {
     /// Bucket numbers in strictly ascending order.
     pub buckets: Vec<u16>,
-    /// Contents of those buckets.
+    /// The worker's tasks, instances and jobs in those buckets.
     pub holdings: WorkerInventory,
 }
 
@@ -171,7 +174,7 @@ pub enum Mismatch {
     /// A bucket was not requested or appears twice.
     Bucket(u16),
     /// An item belongs to none of the listed buckets.
-    Stray,
+    UnexpectedItem,
     /// The items do not match the summary.
     Sum,
 }
@@ -181,7 +184,7 @@ impl fmt::Display for Mismatch {
         match self {
             Self::Count(n) => write!(f, "expected 1 to {BUCKETS_MAX} buckets, found {n}"),
             Self::Bucket(n) => write!(f, "bucket {n} was not requested or appears twice"),
-            Self::Stray => f.write_str("an item belongs to none of the listed buckets"),
+            Self::UnexpectedItem => f.write_str("an item belongs to none of the listed buckets"),
             Self::Sum => f.write_str("the listed items do not match the summary"),
         }
     }
@@ -256,22 +259,22 @@ impl HashedItems {
 /// The worker's side of reconciliation: its state when it sent the summary.
 #[derive(Clone, Debug)]
 pub struct ReportedInventory {
-    view: HashedItems,
-    holdings: WorkerInventory,
+    hashed: HashedItems,
+    inventory: WorkerInventory,
 }
 
 impl ReportedInventory {
     /// Captures the current state. `nonce` must be freshly generated.
-    pub fn new(nonce: Nonce, holdings: WorkerInventory) -> Self {
+    pub fn new(nonce: Nonce, inventory: WorkerInventory) -> Self {
         Self {
-            view: HashedItems::new(nonce, holdings.items()),
-            holdings,
+            hashed: HashedItems::new(nonce, inventory.items()),
+            inventory,
         }
     }
 
     /// Returns the summary that opens the exchange.
     pub fn summary(&self) -> Summary {
-        self.view.summary()
+        self.hashed.summary()
     }
 
     /// Returns the items in each bucket whose sum differs from the leader's.
@@ -282,21 +285,21 @@ impl ReportedInventory {
         if !(1..=BUCKETS_MAX).contains(&leader_sums.len()) {
             return Err(Mismatch::Count(leader_sums.len()));
         }
-        let own_sums = self.view.sums(leader_sums.len());
+        let own_sums = self.hashed.sums(leader_sums.len());
         let differs: Vec<bool> = own_sums
             .iter()
             .zip(leader_sums)
             .map(|(a, b)| a != b)
             .collect();
         let in_differing_bucket = |item: SyncItem| {
-            let hash = self.view.hashes.get(&item);
+            let hash = self.hashed.hashes.get(&item);
             hash.is_some_and(|hash| differs[hash.bucket(leader_sums.len())])
         };
         let WorkerInventory {
             tasks,
             instances,
             jobs,
-        } = &self.holdings;
+        } = &self.inventory;
         let tasks = tasks
             .iter()
             .filter(|(t, state)| in_differing_bucket(task(*t, *state)));
@@ -320,15 +323,19 @@ impl ReportedInventory {
     /// Returns the captured work minus the work that the leader rejected.
     pub fn retained_work(
         self,
-        unwanted: &[TaskRef],
-        gone: &[InstanceId],
+        rejected_tasks: &[TaskRef],
+        rejected_instances: &[InstanceId],
     ) -> (BTreeSet<TaskRef>, BTreeSet<InstanceId>) {
-        let tasks = self.holdings.tasks.into_iter().map(|(task, _)| task);
+        let tasks = self.inventory.tasks.into_iter().map(|(task, _)| task);
         let mut tasks: BTreeSet<TaskRef> = tasks.collect();
-        let instances = self.holdings.instances.into_iter().map(|(id, _)| id);
+        let instances = self.inventory.instances.into_iter().map(|(id, _)| id);
         let mut instances: BTreeSet<InstanceId> = instances.collect();
-        unwanted.iter().for_each(|task| _ = tasks.remove(task));
-        gone.iter().for_each(|id| _ = instances.remove(id));
+        rejected_tasks
+            .iter()
+            .for_each(|task| _ = tasks.remove(task));
+        rejected_instances
+            .iter()
+            .for_each(|id| _ = instances.remove(id));
         (tasks, instances)
     }
 }
@@ -345,7 +352,7 @@ pub enum SummaryMatch {
 /// The leader's side of reconciliation while it waits for the worker's response.
 #[derive(Clone, Debug)]
 pub struct Comparison {
-    view: HashedItems,
+    hashed: HashedItems,
     worker_summary: Summary,
     buckets: usize,
 }
@@ -355,19 +362,19 @@ pub fn compare(
     worker_summary: Summary,
     leader_items: impl IntoIterator<Item = SyncItem>,
 ) -> SummaryMatch {
-    let view = HashedItems::new(worker_summary.nonce, leader_items);
-    if view.summary() == worker_summary {
-        return SummaryMatch::Known(view.hashes.into_keys().collect());
+    let hashed = HashedItems::new(worker_summary.nonce, leader_items);
+    if hashed.summary() == worker_summary {
+        return SummaryMatch::Known(hashed.hashes.into_keys().collect());
     }
     // A worker with no items needs no bucket exchange.
     if worker_summary.count == 0 && worker_summary.sum == [0; 16] {
         return SummaryMatch::Known(BTreeSet::new());
     }
     // Size the buckets by the smaller side, because the larger side's surplus differs in any case.
-    let shared_max = view.hashes.len().min(worker_summary.count as usize);
+    let shared_max = hashed.hashes.len().min(worker_summary.count as usize);
     let buckets = shared_max.div_ceil(ITEMS_PER_BUCKET).clamp(1, BUCKETS_MAX);
     SummaryMatch::Differs(Comparison {
-        view,
+        hashed,
         worker_summary,
         buckets,
     })
@@ -376,12 +383,12 @@ pub fn compare(
 impl Comparison {
     /// Returns the bucket sums to send to the worker.
     pub fn sums(&self) -> Vec<HashSum> {
-        self.view.sums(self.buckets)
+        self.hashed.sums(self.buckets)
     }
 
     /// Whether the leader's view contains this item.
     pub fn contains(&self, item: SyncItem) -> bool {
-        self.view.hashes.contains_key(&item)
+        self.hashed.hashes.contains_key(&item)
     }
 
     /// Reconstructs the worker's complete state from its response.
@@ -399,12 +406,12 @@ impl Comparison {
             previous = Some(*number);
         }
         let nonce = self.worker_summary.nonce;
-        let mut hashes = self.view.hashes;
+        let mut hashes = self.hashed.hashes;
         hashes.retain(|_, hash| !differs[hash.bucket(self.buckets)]);
         for item in diff.holdings.items() {
             let hash = ItemHash::of(&nonce, item);
             if !differs[hash.bucket(self.buckets)] {
-                return Err(Mismatch::Stray);
+                return Err(Mismatch::UnexpectedItem);
             }
             hashes.insert(item, hash);
         }

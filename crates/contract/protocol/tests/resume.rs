@@ -275,7 +275,7 @@ fn hostile_counts_are_bounded() {
             };
             assert_eq!(bad(vec![60_000], running(0..0)), Mismatch::Bucket(60_000));
             assert_eq!(bad(vec![0, 0], running(0..0)), Mismatch::Bucket(0));
-            assert_eq!(bad(Vec::new(), running(0..5)), Mismatch::Stray);
+            assert_eq!(bad(Vec::new(), running(0..5)), Mismatch::UnexpectedItem);
             assert_eq!(bad(vec![0], running(0..0)), Mismatch::Sum);
         }
     }

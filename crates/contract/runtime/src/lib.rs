@@ -163,10 +163,11 @@ pub struct WorkloadOptions {
     pub init: bool,
     /// Mount paths of the volumes to fill from the image if they are empty.
     pub seed: Vec<PathBuf>,
-    /// Orders the stop when the runtime shuts down, and entitles the run to its whole grace period.
+    /// Service dependencies, which determine the stop order when the runtime shuts down. If set,
+    /// the run gets its full grace period during that shutdown.
     #[serde(default)]
     pub relations: Option<Box<prism_types::ServiceRelations>>,
-    /// Changes to the sandbox.
+    /// Container settings that modify the sandbox.
     #[serde(default)]
     pub container: Box<ContainerSettings>,
 }
@@ -220,9 +221,9 @@ pub struct Launch {
     /// and `stderr.<offset>`, with 20-digit offsets. Output that a reader in [`readers_file`] still
     /// needs is retained.
     pub logs: PathBuf,
-    /// Concurrency slots for the task's job; the latest value applies to the whole job, and 0
-    /// starts the task immediately. Extra tasks queue in order so that the next starts without a
-    /// round trip. Tasks that wait too long produce [`RunEvent::Returned`].
+    /// Number of task slots: how many tasks of this job may run at once. The latest value applies
+    /// to the whole job, and 0 starts the task immediately. Extra tasks queue in order so that the
+    /// next starts without a round trip. Tasks that wait too long produce [`RunEvent::Returned`].
     pub lanes: u32,
     /// Optional deadline, extended by [`Runtime::renew`]. When it passes, the runtime kills the run
     /// with cause `lease_expired`, even if the daemon has died.
@@ -333,12 +334,11 @@ pub struct RunObservation {
     pub exited: Option<RunReport>,
 }
 
-/// The capability to create disk-backed sandboxes.
-pub const ON_DISK: &str = "sandbox-on-disk";
+/// Name of the capability to create disk-backed sandboxes.
+pub const DISK_SANDBOX_CAPABILITY: &str = "sandbox-on-disk";
 
-/// The capability to limit a run's total memory, including in-memory files. Reported only when
-/// missing.
-pub const GROUPS: &str = "cgroups";
+/// Name of the capability to limit a run's total memory, including in-memory files. Reported only when missing.
+pub const CGROUPS_CAPABILITY: &str = "cgroups";
 
 /// Result of probing one host feature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -452,7 +452,7 @@ pub trait Runtime: Send + Sync + 'static {
         ))
     }
 
-    /// Lets a run continue, and returns whether it was still frozen.
+    /// Unfreezes a run, and returns whether it was still frozen.
     ///
     /// # Errors
     /// `NotFound` if the run is not active.
@@ -460,8 +460,9 @@ pub trait Runtime: Send + Sync + 'static {
         Ok(false)
     }
 
-    /// Holds or releases a sandboxed run. While it is held, the time limits of its execs stop, and
-    /// a freeze outlasts both [`Self::thaw`] and this process. A stop releases the run.
+    /// Marks a sandboxed run as paused (held), or clears the mark. While the run is held, its
+    /// execs' timeouts are suspended, and a frozen run stays frozen even after [`Self::thaw`] or
+    /// the exit of this process. Stopping the run clears the mark.
     ///
     /// # Errors
     /// `NotFound` if the run is not active.

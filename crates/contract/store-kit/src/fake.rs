@@ -36,16 +36,16 @@ impl FakeStore {
         Self { table, faults }
     }
 
-    /// Returns a handle to the same data without the injected faults, as another server would have.
-    pub fn beside(&self) -> Self {
+    /// Returns another handle to the same data without this handle's injected faults, to simulate a second server.
+    pub fn peer_handle(&self) -> Self {
         let (table, faults) = (self.table.clone(), Arc::default());
         Self { table, faults }
     }
 
-    /// Accepts `after` more commits, then fails with `why`. The leader is not notified of a
-    /// leadership change.
-    pub fn refuse_commits(&self, after: u64, why: StoreError) {
-        self.faults.lock().commits = Some((after, why));
+    /// Accepts `after` more commits, then fails each commit with `error`. The leader is not
+    /// notified of a leadership change.
+    pub fn reject_commits(&self, after: u64, error: StoreError) {
+        self.faults.lock().commits = Some((after, error));
     }
 
     /// Pauses the next commit before it is durable. The receiver then yields a sender, and dropping
@@ -57,23 +57,23 @@ impl FakeStore {
     }
 
     /// Accepts commits again.
-    pub fn take_commits(&self) {
+    pub fn accept_commits(&self) {
         self.faults.lock().commits = None;
     }
 
     /// Sets whether leadership confirmation fails. Commits are unaffected.
-    pub fn doubt(&self, doubts: bool) {
-        self.faults.lock().doubts = doubts;
+    pub fn set_confirm_fails(&self, confirm_fails: bool) {
+        self.faults.lock().confirm_fails = confirm_fails;
     }
 
     /// Returns the injected error for the next commit, if any.
-    fn refusal(&self) -> Option<StoreError> {
+    fn injected_error(&self) -> Option<StoreError> {
         let mut faults = self.faults.lock();
-        let (left, why) = faults.commits.as_mut()?;
-        match left.checked_sub(1) {
-            None => Some(why.clone()),
-            Some(less) => {
-                *left = less;
+        let (remaining, error) = faults.commits.as_mut()?;
+        match remaining.checked_sub(1) {
+            None => Some(error.clone()),
+            Some(decremented) => {
+                *remaining = decremented;
                 None
             }
         }
@@ -109,21 +109,21 @@ impl Store for FakeStore {
                 let _ = resumed.await;
             }
             self.table.check_running()?;
-            if let Some(why) = self.refusal() {
-                return Err(why);
+            if let Some(error) = self.injected_error() {
+                return Err(error);
             }
             batch.check()?;
             self.table
                 .update(|table| table.apply(fence, &batch))
-                .map_err(|refusal| refusal.into_error(fence, Revision(0)))
+                .map_err(|rejection| rejection.into_error(fence, Revision(0)))
         })
     }
 
     fn confirm(&self, fence: Fence) -> BoxFuture<'_, Result<(), StoreError>> {
-        let leads = self.status();
-        let known = leads.leader && leads.fence == fence && !self.faults.lock().doubts;
+        let status = self.status();
+        let confirmed = status.leader && status.fence == fence && !self.faults.lock().confirm_fails;
         Box::pin(async move {
-            match known {
+            match confirmed {
                 true => Ok(()),
                 false => Err(StoreError::NotLeader {
                     leader: "another leadership may have been granted".to_owned(),
@@ -163,7 +163,7 @@ impl Store for FakeStore {
             self.table.check_running()?;
             self.table
                 .update(|table| table.compact(to))
-                .map_err(|refusal: TableRejection| refusal.into_error(Fence(0), to))
+                .map_err(|rejection: TableRejection| rejection.into_error(Fence(0), to))
         })
     }
 

@@ -1,4 +1,6 @@
-//! Commands and their replies.
+//! The commands that change the agent table, which holds the state of all durable agents, and their replies.
+//!
+//! A *parked* agent is stopped until an operator resumes it. A *run* is one execution of an agent's process.
 
 use std::sync::Arc;
 
@@ -11,7 +13,7 @@ use crate::{
     Text, Usage,
 };
 
-/// A request to change the table. The reply is `Done` unless stated.
+/// A request to change the agent table. The reply is `Done` unless the variant names another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentCommand {
     /// Creates a top-level agent. Replies `Created` or `Attached`.
@@ -22,9 +24,10 @@ pub enum AgentCommand {
     Pause(AgentId),
     /// Resumes a paused, parked or failed agent, or changes its budget.
     Resume(AgentId, Box<Resume>),
-    /// Makes the steps of an agent from a backup wait for decisions. Its instance must have ended.
+    /// Marks an agent as restored from a backup, so that its steps with external effects wait for
+    /// an operator's decision. Its instance must have stopped.
     MarkRestored(AgentId),
-    /// Lets a restored agent run its steps without decisions.
+    /// Lets a restored agent run its steps without further operator decisions.
     ReleaseRestored(AgentId),
     /// Cancels an agent and its descendants.
     Cancel(AgentId),
@@ -34,9 +37,9 @@ pub enum AgentCommand {
     Park(AgentId, AgentReason, Text),
     /// A call from an agent's program.
     Program(Caller, ProgramCall),
-    /// Sends a message from outside into a namespace. Replies `Sent`.
+    /// Sends an API client's message within a namespace. Replies `Sent`.
     Send(Name, NewMessage),
-    /// Publishes from outside. Replies `Published`.
+    /// Publishes an API client's message to a topic. Replies `Published`.
     Publish {
         /// The namespace.
         namespace: Name,
@@ -45,7 +48,7 @@ pub enum AgentCommand {
         /// The content.
         body: Payload,
     },
-    /// Calls an agent from outside. Replies `Called`.
+    /// Calls an agent's method for an API client. Replies `Called`.
     Call {
         /// The callee.
         agent: AgentId,
@@ -62,9 +65,9 @@ pub enum AgentCommand {
     },
     /// Answers an approval. Replies `Answered`.
     Answer(AgentId, ApprovalAnswer),
-    /// Writes a namespace's key from outside. Replies `Key`.
+    /// Writes a namespace's shared key for an API client. Replies `Key`.
     SetKey(Name, KeyWrite),
-    /// Records a new instance and raises the fence. Replies `Started`.
+    /// Records a new instance and increments the agent's fencing token. Replies `Started`.
     StartRun(AgentId, InstanceId),
     /// Reports that the process runs on a node.
     RunReady(AgentId, InstanceId, NodeNo),
@@ -76,11 +79,12 @@ pub enum AgentCommand {
     JobUsage(JobId, Usage),
     /// Finishes a job's step, with the job's cumulative usage.
     JobFinished(JobId, Usage, Result<Payload, StepError>),
-    /// Drops records from memory that are durable in the blob.
+    /// Evicts journal records from memory once they are durably stored in this blob.
     Archive(BlobRef, Arc<JournalArchive>),
-    /// Restores the records of a blob.
+    /// Loads archived journal records from this blob back into memory.
     Unarchive(BlobRef, Arc<JournalArchive>),
-    /// Moves the grace periods and meters of runs by this many milliseconds.
+    /// Compensates for a wall-clock jump: shifts the grace deadlines and usage timestamps of runs
+    /// by this many milliseconds.
     ClockStepped(i64),
     /// Does a bounded part of the work that is due.
     Tick,
@@ -95,13 +99,13 @@ pub struct NewAgent {
     pub namespace: Name,
     /// A name with one segment.
     pub name: AgentName,
-    /// The digest of the request. An equal request attaches.
+    /// Digest of the create request. Repeating an identical request returns the existing agent.
     pub request: Digest,
     /// The pinned program.
     pub program: Digest,
     /// Whether the program runs outside Prism.
     pub external: bool,
-    /// Time for open steps before a stop, and for cleanup.
+    /// Grace period for open steps to finish before a stop, and for cleanup.
     pub grace: Millis,
     /// The input.
     pub input: Option<Payload>,
@@ -114,7 +118,7 @@ pub struct NewAgent {
 /// A new program for an agent. Existing children keep theirs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upgrade {
-    /// The digest of the request that attaches from now on.
+    /// Replaces the digest that identifies a repeat of the agent's create request.
     pub request: Digest,
     /// The pinned program.
     pub program: Digest,
@@ -131,7 +135,7 @@ pub struct Resume {
     pub step: Option<Text>,
     /// Required for an unknown outcome or changed input.
     pub resolution: Option<Resolution>,
-    /// Lets a diverged program leave its recorded path.
+    /// Lets the program continue although its replay differs from the recorded steps.
     pub accept_divergence: bool,
     /// The limits to change.
     pub budget: Budget,
@@ -166,17 +170,17 @@ pub enum CommandReply {
     Created(AgentId),
     /// The same request created the agent earlier.
     Attached(AgentId),
-    /// The run's fence.
+    /// The new run's fencing token.
     Started(u64),
     /// The step. If it is retrying, request it again at its `due` time.
     Step(Arc<StepRecord>),
-    /// Repeat the call when the agent changes.
+    /// The call cannot proceed yet. Retry it when the agent's state changes.
     Held,
     /// The call parked the agent. Return this error after the commit.
     Refused(Rejection),
-    /// The stash number.
+    /// The number of the stash (state checkpoint) that was saved.
     Stashed(u64),
-    /// False if the program has work to do.
+    /// Whether the agent was suspended. False if the program has work to do.
     Suspended(bool),
     /// The message id.
     Sent(u64),
@@ -193,8 +197,8 @@ pub enum CommandReply {
 /// The effect of an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// To apply in order and commit together.
+    /// Changes to apply in order and commit atomically.
     pub changes: Vec<AgentChange>,
-    /// To send after the commit.
+    /// Reply to send after the commit.
     pub reply: CommandReply,
 }

@@ -1,4 +1,4 @@
-//! The results and errors of steps, and their JSON form.
+//! The results and errors of an agent's durable steps, and their JSON form.
 
 use std::sync::Arc;
 
@@ -129,7 +129,7 @@ impl StepResult {
         }
     }
 
-    pub(crate) fn small(value: &Value) -> Self {
+    pub(crate) fn inline(value: &Value) -> Self {
         Self::Value(Payload::Inline(value.to_string().into()))
     }
 }

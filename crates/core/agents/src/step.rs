@@ -1,4 +1,5 @@
-//! The record of a step in an agent's journal.
+//! The journal record of one durable step of an agent. A restarted agent replays its journal, and
+//! gets each finished step's recorded outcome instead of running the step again.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -102,13 +103,13 @@ pub enum OnCrash {
     Retry,
 }
 
-/// A named step.
+/// The persisted state of one step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRecord {
     /// The agent.
     #[serde(rename = "id")]
     pub agent: AgentId,
-    /// Unique in the journal.
+    /// Step name, unique within the agent's journal.
     #[serde(rename = "n")]
     pub name: Text,
     /// The kind of step.
@@ -120,13 +121,13 @@ pub struct StepRecord {
     /// The short digest of the input. Absent if an operator accepted a change.
     #[serde(rename = "i", default, skip_serializing_if = "is_default")]
     pub input: Option<u64>,
-    /// The masked start of the latest attempt's input.
+    /// The start of the latest attempt's input, with secrets masked.
     #[serde(rename = "pv", default, skip_serializing_if = "is_default")]
     pub preview: Option<Text>,
-    /// The same for all attempts. Also the id of a call or approval.
+    /// Idempotency key, shared by all attempts. Also the ID of a call or approval.
     #[serde(rename = "e")]
     pub effect_key: Id,
-    /// The fiber's stash number when the step began.
+    /// The stash (checkpoint) number of the step's fiber when the step started.
     #[serde(rename = "f", default, skip_serializing_if = "is_default")]
     pub stash: u64,
     /// Whether a replay must request the step.
@@ -150,7 +151,7 @@ pub struct StepRecord {
     /// Whether a local step declared that it writes to the directory.
     #[serde(rename = "wr", default, skip_serializing_if = "is_default")]
     pub writes: Option<bool>,
-    /// Whether another step's save may include partial writes of this attempt.
+    /// Whether another step saved the agent's directory while it may have held partial writes of this attempt.
     #[serde(rename = "pw", default, skip_serializing_if = "is_default")]
     pub partly_saved: bool,
     /// The short digest of the token of the running attempt.
@@ -162,10 +163,10 @@ pub struct StepRecord {
     /// The end of a sleep, timeout or retry backoff.
     #[serde(rename = "d", default, skip_serializing_if = "is_default")]
     pub due: Option<TimeMs>,
-    /// The fence of the run that was suspended on this step.
+    /// Fencing token of the run that was suspended while waiting for this step.
     #[serde(rename = "aw", default, skip_serializing_if = "is_default")]
     pub awaited: u64,
-    /// Why the step needs the agent to be resumed.
+    /// Why the step is blocked until an operator resumes the agent.
     #[serde(rename = "b", default, skip_serializing_if = "is_default")]
     pub blocked: Option<AgentReason>,
     /// Whether the program has yet to see the outcome of an action.
@@ -198,7 +199,7 @@ pub struct StepRecord {
     /// When the step finished.
     #[serde(rename = "ft", default, skip_serializing_if = "is_default")]
     pub finished: Option<TimeMs>,
-    /// Orders the agent's steps by their finish.
+    /// Position in the order in which the agent's steps finished.
     #[serde(rename = "q", default, skip_serializing_if = "is_default")]
     pub sequence: Option<u64>,
 }
@@ -211,7 +212,7 @@ pub enum StepWait {
         /// Accept only this subject.
         #[serde(rename = "s", default, skip_serializing_if = "is_default")]
         subject: Option<Text>,
-        /// The earliest receiver gets a message.
+        /// Position among the waiting `receive` steps. The earliest gets the next message.
         #[serde(rename = "o")]
         order: u64,
     },
@@ -224,7 +225,7 @@ pub enum StepWait {
         /// The request's id in the callee's mailbox.
         message: u64,
     },
-    /// Someone answers.
+    /// A user answers the approval request.
     Approval {
         /// The question.
         #[serde(rename = "p")]
@@ -279,7 +280,8 @@ impl StepRecord {
         self.error.as_ref().is_some_and(|error| error.code == code)
     }
 
-    /// Whether this is a `receive` that lost a wait and has not been awaited since.
+    /// Whether this is a `receive` that was awaited together with a step that finished first, and
+    /// has not been awaited since.
     pub fn is_set_aside(&self) -> bool {
         self.state == StepState::Waiting
             && self
@@ -293,7 +295,7 @@ impl StepRecord {
         self.policy.as_deref().copied().unwrap_or_default()
     }
 
-    /// The finished step with the lowest rank wins a wait.
+    /// Orders finished steps. A wait for several steps returns the one with the lowest rank.
     pub fn rank(&self) -> Rank {
         let sequence = self.sequence.unwrap_or(u64::MAX);
         self.rank
@@ -309,8 +311,9 @@ impl StepRecord {
         }
     }
 
-    /// A delay above the maximum means that the clock was set back, and is ignored.
-    pub(crate) fn backs_off(&self, now: TimeMs) -> bool {
+    /// Whether the retry delay is still running. A remaining delay above the maximum means that the
+    /// clock was set back, and is ignored.
+    pub(crate) fn is_backing_off(&self, now: TimeMs) -> bool {
         self.state == StepState::Retrying
             && self
                 .due

@@ -67,7 +67,9 @@ impl Checked {
 
     fn call(&mut self, mut call: P) -> CommandReply {
         if !self.tracker.admit(&mut call) {
-            let verdict = self.tracker.judge(&self.w.table, &call, self.w.now);
+            let verdict = self
+                .tracker
+                .check_divergence(&self.w.table, &call, self.w.now);
             if let ReplayVerdict::Report(update) = &verdict {
                 self.w.call(self.a, P::Replay(update.clone()));
             }

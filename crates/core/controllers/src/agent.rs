@@ -1,5 +1,7 @@
-//! Starts, stops and ends the runs of agents, and keeps their jobs in line with them. The agent
-//! table decides what is needed. Ordinary steps and waiting agents cause no visits.
+//! The agent controller: starts and stops the instances that run agents, and keeps the jobs that
+//! agents submit in sync with them.
+//!
+//! The agent table determines the desired state. Ordinary steps and waiting agents trigger no reconciliation.
 
 use prism_agents::{AgentChange, AgentCommand, ProcessWant, Record, StepWait};
 use prism_state::{AgentStateCommand, Command, PENDING_RUNS_MAX, StartQueue, State};
@@ -7,7 +9,7 @@ use prism_types::{AgentId, JobId, TimeMs};
 
 use crate::{ParentId, Reconciled};
 
-/// The parents that a new leader must visit.
+/// The agents, agent jobs and start queues that a new leader must reconcile.
 pub(crate) fn all_parents(state: &State) -> impl Iterator<Item = ParentId> {
     let runs = state.instances().filter_map(|run| run.parent.agent());
     let jobs = state.agents().job_steps().filter_map(|step| step.job());
@@ -16,7 +18,7 @@ pub(crate) fn all_parents(state: &State) -> impl Iterator<Item = ParentId> {
         .chain(state.start_queues().map(ParentId::AgentBacklog))
 }
 
-/// The parents that a change of the agent table affects.
+/// The objects to reconcile after a change to the agent table.
 pub(crate) fn affected(state: &State, change: &AgentChange) -> Vec<ParentId> {
     let table = state.agents();
     match change {
@@ -38,18 +40,18 @@ pub(crate) fn affected(state: &State, change: &AgentChange) -> Vec<ParentId> {
 
 pub(crate) fn reconcile_backlog(state: &State, queue: StartQueue, now: TimeMs) -> Reconciled {
     let free = PENDING_RUNS_MAX.saturating_sub(state.pending_runs(queue));
-    let mut visit = Reconciled::default();
+    let mut result = Reconciled::default();
     for agent in state.agent_backlog(queue).take(free) {
         match agent.process_want(now) {
             ProcessWant::Start(at) if at > now => {
-                visit.wake_at = Some(visit.wake_at.map_or(at, |other| other.min(at)))
+                result.wake_at = Some(result.wake_at.map_or(at, |other| other.min(at)))
             }
-            _ => visit
+            _ => result
                 .commands
                 .push(Command::Agent(AgentStateCommand::StartRun(agent.id))),
         }
     }
-    visit
+    result
 }
 
 pub(crate) fn reconcile_run(state: &State, id: AgentId, now: TimeMs) -> Option<Reconciled> {
@@ -79,16 +81,18 @@ pub(crate) fn reconcile_job(state: &State, id: JobId) -> Option<Reconciled> {
     let StepWait::Job { charged, .. } = state.agents().job_step(id)?.wait.as_deref()? else {
         return None;
     };
-    let (used, mut visit) = (state.agent_job_usage(id), Reconciled::default());
+    let (used, mut result) = (state.agent_job_usage(id), Reconciled::default());
     if used.cpu_time > charged.cpu_time || used.wall_time > charged.wall_time {
-        visit.commands.push(Command::Agent(AgentStateCommand::Table(
-            AgentCommand::JobUsage(id, used),
-        )));
+        result
+            .commands
+            .push(Command::Agent(AgentStateCommand::Table(
+                AgentCommand::JobUsage(id, used),
+            )));
     }
     if state.agent_job_change(id).is_some() {
-        visit
+        result
             .commands
             .push(Command::Agent(AgentStateCommand::SyncJob(id)));
     }
-    Some(visit)
+    Some(result)
 }

@@ -1,10 +1,11 @@
 //! Controllers decide which instances should exist. They are pure and level-triggered: the result
 //! depends only on the state and the time, so a new leader continues where the last one stopped.
 //!
-//! In each round, before placement, the leader calls [`reconcile`] for the parents that
-//! [`ReconcileQueue::take_due`] returns, and applies the commands in order. If one is rejected, it
-//! drops the rest and visits the parent again after [`RETRY_DELAY`]. It passes every change,
-//! including the controllers' own, to [`ReconcileQueue::observe`].
+//! A *parent* is an object that owns instances or jobs, such as a workload. In each round, before
+//! placement, the leader calls [`reconcile`] for the parents that [`ReconcileQueue::take_due`]
+//! returns, and applies the commands in order. If a command is rejected, the leader drops the rest
+//! and reconciles the parent again after [`RETRY_DELAY`]. It passes every change, including the
+//! controllers' own, to [`ReconcileQueue::observe`].
 
 #![forbid(unsafe_code)]
 
@@ -23,14 +24,14 @@ pub use pool::{
     DueCalls, PoolExplanation, PoolReason, ProviderCall, ProviderSchedule, explain_pool,
     explain_pools, explain_pools_for_job,
 };
-pub use prism_state::pool_misfit;
+pub use prism_state::pool_mismatch;
 pub use queue::ReconcileQueue;
 pub use workload::{RolloutPreview, preview};
 
-/// Delay before a parent is visited again after one of its commands was rejected.
+/// Delay before a parent is reconciled again after one of its commands was rejected.
 pub const RETRY_DELAY: Millis = Millis(1_000);
 
-/// Maximum number of instances that one visit changes. Those changes cause the next visit.
+/// Maximum number of instances that one reconcile pass changes. Those changes trigger the next pass.
 pub const MAX_CHANGES: usize = 2_048;
 
 /// An object whose instances or jobs a controller manages.
@@ -50,12 +51,12 @@ pub enum ParentId {
     Pools,
 }
 
-/// The result of one visit to a parent.
+/// The result of reconciling one parent.
 #[derive(Debug, Default)]
 pub struct Reconciled {
     /// Commands to apply, in order.
     pub commands: Vec<Command>,
-    /// When to visit the parent again if nothing changes. Always in the future.
+    /// When to reconcile the parent again if nothing changes. Always in the future.
     pub wake_at: Option<TimeMs>,
 }
 

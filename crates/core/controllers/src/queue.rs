@@ -73,7 +73,7 @@ impl ReconcileQueue {
             return;
         }
         if state.pools().len() > 0 && changes.iter().any(pool::is_affected_by) {
-            self.wake_at(ParentId::Pools, state.time().after(pool::VISIT_DELAY));
+            self.wake_at(ParentId::Pools, state.time().after(pool::RECONCILE_DELAY));
         }
         self.wake_waiting(state, changes);
         let mut nodes_changed = false;

@@ -126,7 +126,7 @@ impl TestCluster {
                 disk: Bytes(1 << 40),
                 ..Resources::default()
             },
-            allow_plain: false,
+            allow_unsandboxed: false,
             facts: NodeFacts {
                 isolation: true,
                 images: ["registry.example/web:2".to_owned()].into(),

@@ -95,7 +95,7 @@ fn a_replaced_image_volume_rules_out_its_node() {
     report_image_volume(&mut cluster, 1, 0);
     report_image_volume(&mut cluster, 0, 0);
     let old = cluster.state.node(node(0)).unwrap().record();
-    assert!(prism_state::instance_misfit(old, &spec.instance).is_some());
+    assert!(prism_state::instance_mismatch(old, &spec.instance).is_some());
 }
 
 #[test]

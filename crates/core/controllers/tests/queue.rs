@@ -1,4 +1,4 @@
-//! Tests which parents are visited, and when.
+//! Tests which objects the reconcile queue returns, and when.
 
 use prism_controllers::{ParentId, ReconcileQueue};
 use prism_types::{Id, TimeMs, WorkloadId};
@@ -9,14 +9,14 @@ const FIRST: ParentId = ParentId::Workload(WORKLOAD);
 const SECOND: ParentId = ParentId::Workload(WorkloadId(Id(8)));
 
 #[test]
-fn a_converged_workload_needs_no_visit() {
+fn a_converged_workload_is_not_queued() {
     let mut cluster = TestCluster::running(&[2], spec("a", 2));
     cluster.register(1, 2);
     assert_eq!(cluster.queue.next_wake(), None);
 }
 
 #[test]
-fn several_changes_cause_one_visit() {
+fn several_changes_trigger_one_reconciliation() {
     let mut cluster = TestCluster::new(&[]);
     cluster.apply(spec("a", 1));
     cluster.apply(spec("b", 1));
@@ -46,7 +46,7 @@ fn a_busy_parent_does_not_starve_others() {
 }
 
 #[test]
-fn visits_to_a_large_workload_are_rate_limited() {
+fn reconciling_a_large_workload_is_rate_limited() {
     let mut cluster = TestCluster::new(&[]);
     cluster.apply(spec("a", 1_000));
     cluster.reconcile();

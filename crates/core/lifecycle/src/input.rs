@@ -1,4 +1,5 @@
-//! Inputs of the instance manager.
+//! The events that drive the instance manager, the state machine for a node's instances. A *run* is
+//! one start of an instance, up to its exit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,14 +50,16 @@ pub struct InventoryEntry {
 /// An event that the instance manager reacts to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// An order from the leader.
+    /// The leader's desired state for one instance.
     Order(InstanceOrder),
-    /// A session begins. Its first order for each instance is accepted whatever its generation.
+    /// A session with the leader has opened. Its first [`Input::Order`] for each instance is
+    /// accepted regardless of generation.
     SessionOpened,
-    /// Completes the handshake: the leader's desired list, or the greeting's holdings minus the
-    /// leader's unwanted list. All other instances are stopped and keep their files.
+    /// Completes the handshake with the instances that should be on this node: either the leader's
+    /// desired list, or the instances that the node reported minus those that the leader rejected.
+    /// All other instances are stopped and keep their files.
     Wanted(BTreeSet<InstanceId>),
-    /// The instances outside the wanted list that the cluster has a record of.
+    /// Instances that are not in [`Input::Wanted`] but that the cluster still has a record of.
     Kept(Vec<InstanceId>),
     /// The session has ended.
     SessionClosed,
@@ -68,7 +71,7 @@ pub enum Input {
     Prepared {
         /// The instance.
         id: InstanceId,
-        /// The exact image under the disk, which later starts must use.
+        /// The exact image that the disk is based on, which later starts must use.
         pinned_image: Option<ImageRef>,
     },
     /// The instance's operation in flight has finished.
@@ -92,7 +95,8 @@ pub enum Input {
         /// Its unreleased runs.
         runs: BTreeMap<InstanceId, ObservedRun>,
     },
-    /// A driver's complete inventory. A difference is repaired once two in a row show it.
+    /// A driver's complete list of runs. Drift from the node's records is repaired once two
+    /// consecutive inventories show it.
     Inventory {
         /// The driver's kinds.
         kinds: Vec<String>,
@@ -122,7 +126,7 @@ pub enum Input {
         /// The error is shown to users as the health detail.
         result: Result<(), String>,
     },
-    /// A health probe says nothing about the instance, because its driver is unreachable.
+    /// A health probe was inconclusive, because the instance's driver is unreachable.
     ProbeSkipped {
         /// The instance.
         id: InstanceId,

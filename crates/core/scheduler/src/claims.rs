@@ -10,7 +10,7 @@ use prism_state::{InstanceRecord, Job, Parent, Plan, StartQueue, State};
 use prism_types::{InstanceId, JobId, Millis, Name, Resources, TimeMs, WorkloadId};
 
 use crate::fair::FairShare;
-use crate::pool::{CandidateNode, PlacementNeeds, Pool};
+use crate::pool::{CandidateNode, CandidatePool, PlacementNeeds};
 use crate::recalls;
 use crate::share::JobAllocation;
 
@@ -96,13 +96,13 @@ pub(crate) struct InstanceClaim<'a> {
 
 /// Claims nodes among `slots` and recalls the tasks queued there. Returns how many instances will fit.
 pub(crate) fn claim_for_instances(
-    pool: &mut Pool<'_>,
+    pool: &mut CandidatePool<'_>,
     claim: &InstanceClaim<'_>,
     slots: Range<usize>,
     plan: &mut Plan,
 ) -> u32 {
     let (state, need) = (pool.state, &claim.need);
-    let yields = |pool: &Pool<'_>, job: &Job| {
+    let yields = |pool: &CandidatePool<'_>, job: &Job| {
         pool.urgency.of(job).min(0) <= claim.priority || !state.is_queued(job)
     };
     let yielded = |job: &Job, task_slots: u32| if yields(pool, job) { task_slots } else { 0 };
@@ -130,7 +130,7 @@ pub(crate) fn claim_for_instances(
 /// then those with the most free CPU.
 pub(crate) fn claim<'a>(
     state: &'a State,
-    pool: &mut Pool<'a>,
+    pool: &mut CandidatePool<'a>,
     share: &JobAllocation<'a>,
     fair_shares: &BTreeMap<JobId, FairShare>,
     missing: u32,
@@ -172,7 +172,7 @@ pub(crate) fn claim<'a>(
 
 /// Rates a node for a claim. `yielded` returns how many of its task slots on the node a job will release.
 fn claim_option(
-    pool: &Pool<'_>,
+    pool: &CandidatePool<'_>,
     n: usize,
     need: &PlacementNeeds<'_>,
     since: TimeMs,
@@ -201,7 +201,7 @@ fn claim_option(
 
 /// Claims nodes until `wanted` tasks or instances will fit, and returns how many will.
 fn reserve(
-    pool: &mut Pool<'_>,
+    pool: &mut CandidatePool<'_>,
     need: &PlacementNeeds<'_>,
     options: &mut impl Iterator<Item = ClaimOption>,
     wanted: u32,
@@ -224,7 +224,7 @@ fn reserve(
 /// one finishing lower-priority task makes enough capacity qualify, so nothing is held idle.
 fn await_task_exits(
     state: &State,
-    pool: &mut Pool<'_>,
+    pool: &mut CandidatePool<'_>,
     share: &JobAllocation<'_>,
     slots: impl Iterator<Item = usize>,
 ) {

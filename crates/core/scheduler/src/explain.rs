@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use prism_state::{Job, Node, NodeMisfit, State, UNVERIFIED_MAX, Usage};
+use prism_state::{Job, Node, NodeMismatch, State, UNVERIFIED_MAX, Usage};
 use prism_types::{
     FailureCause, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, TaskState,
 };
 
 use crate::claims::Claimant;
 use crate::holders::{CapacityRequester, ResourceKind, holders};
-use crate::pool::{PlacementNeeds, Pool, port_misfit, unschedulable_reason};
+use crate::pool::{CandidatePool, PlacementNeeds, port_conflict, unschedulable_reason};
 use crate::{Config, NodeView, Score};
 
 /// Maximum number of nodes listed in an explanation.
@@ -41,7 +41,7 @@ pub enum NodeFit {
     /// The work fits. The node with the lowest score is chosen.
     Fits(Score),
     /// The node was filtered out for this reason.
-    Rejected(NodeMisfit),
+    Rejected(NodeMismatch),
 }
 
 /// The work that the remaining quota of a job's namespace is reserved for.
@@ -95,7 +95,7 @@ pub fn explain_job(
 
 /// Adds to each verdict the work that the planner reserves the node for.
 pub(crate) fn annotate_claims(
-    pool: &Pool<'_>,
+    pool: &CandidatePool<'_>,
     own: Claimant,
     namespace: &Name,
     nodes: &mut [NodeVerdict],
@@ -104,7 +104,7 @@ pub(crate) fn annotate_claims(
     for node in nodes {
         let slot = state
             .node(node.node)
-            .and_then(|n| pool.slot_of(n.record().no));
+            .and_then(|n| pool.index_of(n.record().no));
         let Some(slot) = slot.map(|n| &pool.slots[n]) else {
             continue;
         };
@@ -131,7 +131,7 @@ pub(crate) fn annotate_claims(
                     Claimant::Workload(_) | Claimant::Sandbox(_) | Claimant::Agents(_) => None,
                 };
                 let needs = needs.as_deref().unwrap_or("capacity");
-                *fits = NodeFit::Rejected(NodeMisfit::other(format!(
+                *fits = NodeFit::Rejected(NodeMismatch::other(format!(
                     "is reserved for {claimant_name}, which is waiting for {needs}"
                 )));
             }
@@ -343,11 +343,11 @@ fn rejection_reason(
     view: Option<&NodeView>,
     need: &PlacementNeeds<'_>,
     requester: CapacityRequester<'_>,
-) -> Option<NodeMisfit> {
+) -> Option<NodeMismatch> {
     let record = node.record();
     let too_small = (!need.limit.fits(&record.capacity)).then(|| {
         let total = lacking(&need.limit, &record.capacity);
-        NodeMisfit::new(
+        NodeMismatch::new(
             FailureCause::NodeTooSmall,
             format!("has only {total} in total"),
         )
@@ -355,19 +355,21 @@ fn rejection_reason(
     if let Some(why) = unschedulable_reason(node, view) {
         // Report the size first, so that users do not wait for a node that could never run the work.
         return Some(match too_small {
-            Some(small) => NodeMisfit::new(FailureCause::NodeTooSmall, format!("{small} ({why})")),
+            Some(small) => {
+                NodeMismatch::new(FailureCause::NodeTooSmall, format!("{small} ({why})"))
+            }
             None => why,
         });
     }
     if let Some(why) = need.infeasible_reason(node, view).or(too_small) {
         return Some(why);
     }
-    if let Some(why) = need.pool_misfit(node, &prism_state::PoolDemand::default()) {
+    if let Some(why) = need.storage_pool_mismatch(node, &prism_state::PoolDemand::default()) {
         return Some(why);
     }
     let taken = need.ports.iter().find(|port| node.port_in_use(port));
     if let Some(port) = taken.filter(|_| need.instance.is_some()) {
-        return Some(port_misfit(port));
+        return Some(port_conflict(port));
     }
     let requested = need.resources;
     if requested.fits(&node.free()) {
@@ -377,8 +379,8 @@ fn rejection_reason(
     let held = ResourceKind::lacking(requested, &node.free())
         .map(|part| holders(state, node, requester, part));
     match held.filter(|held| !held.is_empty()) {
-        Some(held) => Some(NodeMisfit::other(format!("{free}: {held}"))),
-        None => Some(NodeMisfit::other(free)),
+        Some(held) => Some(NodeMismatch::other(format!("{free}: {held}"))),
+        None => Some(NodeMismatch::other(free)),
     }
 }
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use prism_spec::InstanceSpec;
-use prism_state::{InstanceRecord, NodeMisfit, State};
+use prism_state::{InstanceRecord, NodeMismatch, State};
 use prism_types::{InstanceState, NodeId, Resources};
 
 use crate::claims::Claimant;
 use crate::explain::{annotate_claims, quota_sentence, verdicts, wait_sentence};
 use crate::holders::CapacityRequester;
 use crate::node_search::required_node;
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::{Config, Explanation, NodeFit, NodeVerdict, NodeView};
 
 /// Explains an instance.
@@ -30,7 +30,7 @@ pub fn explain_instance(
     let mut nodes = verdicts(state, views, config, &need, asks);
     if let Some(required) = required_node(instance.affinity) {
         for other in nodes.iter_mut().filter(|n| n.node != required) {
-            other.verdict = NodeFit::Rejected(NodeMisfit::other(
+            other.verdict = NodeFit::Rejected(NodeMismatch::other(
                 "is not the node that the instance is pinned to",
             ));
         }
@@ -40,7 +40,7 @@ pub fn explain_instance(
         (InstanceState::Pending, _) => pending_sentence(state, views, config, instance, &mut nodes),
         (_, Some(own)) => {
             // The instance's own resources and ports must not count against its node.
-            let mut pool = Pool::new(state, views, config);
+            let mut pool = CandidatePool::new(state, views, config);
             if let Some(slot) = pool.load(own.node).filter(|_| !instance.state.is_final()) {
                 own.verdict = NodeFit::Fits(pool.score(slot, &Resources::default()));
             }
@@ -87,8 +87,11 @@ fn pending_sentence(
         && let Some(group) = state
             .workload_of(instance)
             .and_then(|w| w.colocation_group())
-        && let Some(why) =
-            crate::colocation::explain(&mut Pool::new(state, views, config), namespace, group)
+        && let Some(why) = crate::colocation::explain(
+            &mut CandidatePool::new(state, views, config),
+            namespace,
+            group,
+        )
     {
         return why;
     }

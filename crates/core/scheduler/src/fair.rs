@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use prism_state::{Job, State};
 use prism_types::{JobId, Name, Resources};
 
-use crate::pool::{CandidateNode, Pool};
+use crate::pool::{CandidateNode, CandidatePool};
 use crate::share::JobAllocation;
 
 /// The number of task slots that a job holds, and its fair share of them.
@@ -19,7 +19,7 @@ pub(crate) struct FairShare {
 /// Computes each job's fair share, counting only the nodes that the job can run on.
 pub(crate) fn compute_shares(
     state: &State,
-    pool: &Pool<'_>,
+    pool: &CandidatePool<'_>,
     class: &[JobAllocation<'_>],
 ) -> BTreeMap<JobId, FairShare> {
     let mut jobs: BTreeMap<&Name, u32> = BTreeMap::new();
@@ -61,7 +61,7 @@ pub(crate) fn compute_shares(
 /// Returns each node's capacity that is free or held by jobs of equal or lower priority.
 fn shareable_capacity(
     state: &State,
-    pool: &Pool<'_>,
+    pool: &CandidatePool<'_>,
     class: &[JobAllocation<'_>],
 ) -> Vec<Resources> {
     let priority = class.first().map_or(i32::MIN, |s| pool.urgency.of(s.job));
@@ -108,7 +108,7 @@ pub(crate) struct FairQueue {
 }
 
 impl FairQueue {
-    pub fn new(state: &State, pool: &Pool<'_>, class: &[JobAllocation<'_>]) -> Self {
+    pub fn new(state: &State, pool: &CandidatePool<'_>, class: &[JobAllocation<'_>]) -> Self {
         // Jobs with the fewest task slots go first; among those with none, the longest waiting.
         // Ties go to the oldest job, because the class is ordered by age and the sort is stable.
         let mut order: Vec<usize> = (0..class.len()).collect();

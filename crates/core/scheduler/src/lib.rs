@@ -70,7 +70,7 @@ pub fn plan(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config) 
 /// A plan and the decisions behind it, which `explain` reports.
 struct RoundOutcome<'r, 'a> {
     plan: Plan,
-    pool: &'r pool::Pool<'a>,
+    pool: &'r pool::CandidatePool<'a>,
     quotas: &'r quota::Quotas<'a>,
     /// Workloads and agents whose namespace has reached its fair share.
     over_share: BTreeSet<claims::Claimant>,

@@ -9,7 +9,7 @@ use prism_state::{Node, NodeAffinity, node_value};
 use prism_types::{Id, NodeId, NodeNo, WorkloadId};
 
 use crate::Config;
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 
 /// How instances are distributed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub(crate) struct NodeSearch<'a> {
 
 impl<'a> NodeSearch<'a> {
     pub fn new(
-        pool: &Pool<'a>,
+        pool: &CandidatePool<'a>,
         config: &Config,
         need: PlacementNeeds<'a>,
         spread: Spread<'a>,
@@ -108,7 +108,11 @@ impl<'a> NodeSearch<'a> {
     }
 
     /// The slot for the next instance. Without a required node, `None` means that every node was loaded and refused.
-    pub fn find(&mut self, pool: &mut Pool<'a>, affinity: Option<NodeAffinity>) -> Option<usize> {
+    pub fn find(
+        &mut self,
+        pool: &mut CandidatePool<'a>,
+        affinity: Option<NodeAffinity>,
+    ) -> Option<usize> {
         if let Some(NodeAffinity::Required(node) | NodeAffinity::Preferred(node)) = affinity {
             let slot = pool
                 .load(node)
@@ -127,7 +131,7 @@ impl<'a> NodeSearch<'a> {
     }
 
     /// Allocates one instance on a slot.
-    pub fn place(&mut self, pool: &mut Pool<'a>, slot: usize) -> NodeId {
+    pub fn place(&mut self, pool: &mut CandidatePool<'a>, slot: usize) -> NodeId {
         let node = pool.slots[slot].node;
         pool.slots[slot].allocate(&self.need, 1);
         *self.placed.entry(slot).or_default() += 1;
@@ -139,7 +143,12 @@ impl<'a> NodeSearch<'a> {
     }
 
     /// Why `find` chose a slot. Call it before `place`.
-    pub fn note(&self, pool: &Pool<'a>, slot: usize, affinity: Option<NodeAffinity>) -> String {
+    pub fn note(
+        &self,
+        pool: &CandidatePool<'a>,
+        slot: usize,
+        affinity: Option<NodeAffinity>,
+    ) -> String {
         let rank = self.rank(pool, slot);
         let value = self.spread.value_of(pool.slots[slot].node);
         let mut note = match (affinity, self.spread, value) {
@@ -163,7 +172,7 @@ impl<'a> NodeSearch<'a> {
         note
     }
 
-    pub fn replicas_on(&self, pool: &Pool<'_>, slot: usize) -> u32 {
+    pub fn replicas_on(&self, pool: &CandidatePool<'_>, slot: usize) -> u32 {
         if self.spread == Spread::Off {
             return 0;
         }
@@ -175,7 +184,7 @@ impl<'a> NodeSearch<'a> {
     }
 
     /// Returns false once every node has been sampled.
-    fn add_sample(&mut self, pool: &mut Pool<'a>) -> bool {
+    fn add_sample(&mut self, pool: &mut CandidatePool<'a>) -> bool {
         for _ in 0..self.sample {
             let Some(node) = self.unseen.next() else {
                 return false;
@@ -197,7 +206,7 @@ impl<'a> NodeSearch<'a> {
     }
 
     /// Placements make stored ranks stale, so the first candidate is ranked again before it is used.
-    fn best(&mut self, pool: &Pool<'a>) -> Option<usize> {
+    fn best(&mut self, pool: &CandidatePool<'a>) -> Option<usize> {
         loop {
             let firsts = self.domains.iter().filter_map(|(value, domain)| {
                 Some((
@@ -223,7 +232,7 @@ impl<'a> NodeSearch<'a> {
     }
 
     /// Whether a slot satisfies `spread` as well as an unsampled node is known to.
-    fn is_even(&self, pool: &Pool<'a>, slot: usize) -> bool {
+    fn is_even(&self, pool: &CandidatePool<'a>, slot: usize) -> bool {
         match self.spread {
             Spread::Off | Spread::Default => true,
             Spread::Nodes => self.replicas_on(pool, slot) == 0,
@@ -236,7 +245,7 @@ impl<'a> NodeSearch<'a> {
         }
     }
 
-    fn rank(&self, pool: &Pool<'_>, slot: usize) -> NodeRank {
+    fn rank(&self, pool: &CandidatePool<'_>, slot: usize) -> NodeRank {
         let (candidate, replicas) = (&pool.slots[slot], self.replicas_on(pool, slot));
         NodeRank {
             crowding: match self.spread {

@@ -1,12 +1,15 @@
-//! Tracks the free capacity of nodes during one scheduling round. Nodes are indexed by free CPU, so full ones are
-//! skipped, and only a sample of a large cluster is scored. Without queued jobs, nodes are loaded on demand.
+//! Tracks the free capacity of nodes during one scheduling round. Nodes are indexed by free CPU, so
+//! full ones are skipped, and only a sample of a large cluster is scored. Without queued jobs,
+//! nodes are loaded on demand.
+//!
+//! Waiting work can *claim* a node, which reserves the node's capacity for that work as it becomes free.
 
 use std::collections::BTreeMap;
 
 use prism_spec::InstanceSpec;
 use prism_state::{
-    DrainStage, FirstRun, Job, Node, NodeMisfit, NodeRecord, PoolDemand, Preemption, State,
-    WorkloadSlot, infeasible_reason, instance_misfit,
+    DrainStage, FirstRun, Job, Node, NodeMismatch, NodeRecord, PoolDemand, Preemption, State,
+    WorkloadSlot, infeasible_reason, instance_mismatch,
 };
 use prism_types::{FailureCause, JobId, Name, NodeId, NodeNo, PublishedPort, Resources, TimeMs};
 
@@ -47,7 +50,7 @@ impl CandidateNode<'_> {
         }
     }
 
-    /// Whether the node was borrowed by a pool.
+    /// Whether the node is a temporary machine that a machine pool provisioned.
     pub fn is_borrowed(&self) -> bool {
         self.node.record().pool.is_some()
     }
@@ -57,7 +60,8 @@ impl CandidateNode<'_> {
         self.claimed.is_none() || self.claimed == claimant
     }
 
-    /// The first needed port that is taken. A job yields only to the ports of workloads.
+    /// The first port that an instance needs and that is already in use here. Always `None` for a
+    /// job, whose ports are checked only against those of workloads.
     pub fn taken_port<'p>(&self, need: &PlacementNeeds<'p>) -> Option<&'p PublishedPort> {
         need.instance?;
         need.ports.iter().find(|port| {
@@ -69,7 +73,7 @@ impl CandidateNode<'_> {
     pub fn suits(&self, need: &PlacementNeeds<'_>) -> bool {
         need.fits_empty(self.node, Some(&self.view))
             && self.taken_port(need).is_none()
-            && need.pool_misfit(self.node, &self.disks).is_none()
+            && need.storage_pool_mismatch(self.node, &self.disks).is_none()
     }
 
     /// Allocates resources and ports for `count` tasks or instances.
@@ -95,16 +99,16 @@ pub(crate) struct PlacementNeeds<'a> {
     pub single_instance: bool,
     pub is_staged: bool,
     /// Whether the spec sets image settings, `constraints`, `preempt` or `services`.
-    pub has_rules: bool,
+    pub needs_current_protocol: bool,
     pub is_workload: bool,
     pub ports: &'a [PublishedPort],
-    /// The owner of the claims that it may use.
+    /// Identifies this work, so that it can use the capacity reserved for it.
     pub claimant: Option<Claimant>,
     /// Set for a job or sandbox that publishes ports, to look up the ports of workloads.
     pub port_owners: Option<&'a State>,
     /// Set for an instance with disks in pools, to look up the disks of other instances.
     pub disk_owners: Option<&'a State>,
-    /// The slot that is being placed. Its existing disks need no more space.
+    /// The replica slot that is being placed. Its existing disks need no more space.
     pub workload_slot: Option<WorkloadSlot>,
     /// The job, if a task is being scheduled.
     pub job: Option<&'a Job>,
@@ -113,9 +117,10 @@ pub(crate) struct PlacementNeeds<'a> {
     /// The current time, if nodes that fail this job's tasks are to be avoided. Set only while
     /// another schedulable node can run the job.
     pub avoids_failing_nodes: Option<TimeMs>,
-    /// Set if all of a verified job's startable tasks had their first run on this run's node.
+    /// With `verify: 2`, a first run whose node is excluded, because all startable tasks need their
+    /// second run elsewhere.
     pub excluded: Option<&'a FirstRun>,
-    /// The time now, for a job, to compare its `timeout` with a node's remaining life.
+    /// For a job, the current time, used to compare its `timeout` with a node's remaining lifetime.
     pub starts: Option<TimeMs>,
 }
 
@@ -137,7 +142,7 @@ impl<'a> PlacementNeeds<'a> {
         need
     }
 
-    /// [`Self::of_shape`] without the node that a verified job cannot use now.
+    /// Like [`Self::of_shape`], but excludes the node that did the first runs of a `verify: 2` job.
     pub(crate) fn of_second_runs(state: &State, job: &'a Job) -> Self {
         Self {
             excluded: job.excluded_node(),
@@ -145,8 +150,8 @@ impl<'a> PlacementNeeds<'a> {
         }
     }
 
-    /// The requirements that the job shares with its shape queue. Omits job-specific exclusions,
-    /// because those nodes may suit the other jobs.
+    /// The requirements that the job shares with all queued jobs of the same shape (equal placement
+    /// needs). Omits job-specific node exclusions, because those nodes may suit the other jobs.
     pub(crate) fn of_shape(state: &State, job: &'a Job) -> Self {
         let spec = job.spec();
         Self {
@@ -154,7 +159,7 @@ impl<'a> PlacementNeeds<'a> {
             resources: job.task_resources(),
             limit: *job.task_resources(),
             instance: None,
-            has_rules: spec.attached.needs_current_node(),
+            needs_current_protocol: spec.attached.needs_current_node(),
             is_workload: false,
             ports: &[],
             claimant: Some(Claimant::Job(job.id())),
@@ -181,7 +186,7 @@ impl<'a> PlacementNeeds<'a> {
             resources: &spec.requests,
             limit: spec.charged(),
             single_instance: false,
-            has_rules: spec.attached.needs_current_node(),
+            needs_current_protocol: spec.attached.needs_current_node(),
             is_workload: !matches!(claimant, Some(Claimant::Sandbox(_) | Claimant::Agents(_))),
             ports: &spec.attached.publish,
             claimant,
@@ -196,9 +201,13 @@ impl<'a> PlacementNeeds<'a> {
     }
 
     /// Why the node's storage pools have no space for the instance's disks.
-    pub(crate) fn pool_misfit(&self, node: &Node, planned: &PoolDemand) -> Option<NodeMisfit> {
+    pub(crate) fn storage_pool_mismatch(
+        &self,
+        node: &Node,
+        planned: &PoolDemand,
+    ) -> Option<NodeMismatch> {
         self.disk_owners?
-            .pool_misfit(node, self.instance?, self.workload_slot, planned)
+            .storage_shortage(node, self.instance?, self.workload_slot, planned)
     }
 
     /// Whether the work would fit the node if the node were idle.
@@ -211,26 +220,26 @@ impl<'a> PlacementNeeds<'a> {
         &self,
         node: &Node,
         view: Option<&NodeView>,
-    ) -> Option<NodeMisfit> {
+    ) -> Option<NodeMismatch> {
         if self.single_instance && view.is_some_and(|view| !view.supports_leases) {
-            return Some(NodeMisfit::other(
+            return Some(NodeMismatch::other(
                 "runs an older version that does not support single-instance leases",
             ));
         }
         if self.is_staged && view.is_some_and(|view| !view.supports_staging) {
-            return Some(NodeMisfit::other(
+            return Some(NodeMismatch::other(
                 "runs an older version that does not support every field of this spec",
             ));
         }
         if view.is_some_and(|view| !view.current_protocol)
             && self.job.is_some_and(|job| job.spec().attached.verify)
         {
-            return Some(NodeMisfit::other(
+            return Some(NodeMismatch::other(
                 "runs an older version that does not support `verify`",
             ));
         }
-        if self.has_rules && view.is_some_and(|view| !view.current_protocol) {
-            return Some(NodeMisfit::other(
+        if self.needs_current_protocol && view.is_some_and(|view| !view.current_protocol) {
+            return Some(NodeMismatch::other(
                 "runs an older version that does not support image settings, `constraints`, `preempt` or `services`",
             ));
         }
@@ -238,7 +247,7 @@ impl<'a> PlacementNeeds<'a> {
             .job
             .is_some_and(|job| !job.spec().attached.inputs.is_empty());
         if has_inputs && view.is_some_and(|view| !view.current_protocol) {
-            return Some(NodeMisfit::other(
+            return Some(NodeMismatch::other(
                 "runs an older version that does not support `inputs`",
             ));
         }
@@ -247,12 +256,12 @@ impl<'a> PlacementNeeds<'a> {
                 .job
                 .is_some_and(|job| job.spec().uses_args_no_hyphens())
         {
-            return Some(NodeMisfit::other(
+            return Some(NodeMismatch::other(
                 "runs an older version that does not support {args_no_hyphens}",
             ));
         }
         if self.is_workload
-            && let Some(why) = view.and_then(|view| view.utilization.misfit())
+            && let Some(why) = view.and_then(|view| view.utilization.rejection_reason())
         {
             return Some(why);
         }
@@ -260,27 +269,27 @@ impl<'a> PlacementNeeds<'a> {
             .port_owners
             .and_then(|state| state.workload_port(node.record().id, self.ports))
         {
-            return Some(port_misfit(&port));
+            return Some(port_conflict(&port));
         }
         let record = node.record();
         let avoiding = self.job.zip(self.avoids_failing_nodes);
         if let Some(why) = avoiding.and_then(|(job, now)| exclusion_reason(node, job, now)) {
-            return Some(NodeMisfit::other(format!("is excluded: {why}")));
+            return Some(NodeMismatch::other(format!("is excluded: {why}")));
         }
         match self.job {
-            Some(job) => self.job_misfit(record, job),
-            None => instance_misfit(record, self.instance?),
+            Some(job) => self.job_mismatch(record, job),
+            None => instance_mismatch(record, self.instance?),
         }
     }
 
-    fn job_misfit(&self, node: &NodeRecord, job: &Job) -> Option<NodeMisfit> {
+    fn job_mismatch(&self, node: &NodeRecord, job: &Job) -> Option<NodeMismatch> {
         if self.excluded.is_some_and(|first| first.ran_on(node)) {
-            return Some(NodeMisfit::other(
+            return Some(NodeMismatch::other(
                 "did the first run, and `verify: 2` needs a different node for the second",
             ));
         }
         infeasible_reason(node, job.spec())
-            .or_else(|| borrowed::lifetime_misfit(node, job.spec(), self.starts?))
+            .or_else(|| borrowed::lifetime_mismatch(node, job.spec(), self.starts?))
     }
 
     /// Maximum number of the job's waiting tasks that could run on `node`.
@@ -292,11 +301,11 @@ impl<'a> PlacementNeeds<'a> {
     }
 }
 
-pub(crate) fn port_misfit(port: &PublishedPort) -> NodeMisfit {
-    NodeMisfit::other(format!("already publishes port {}", port.outside.port()))
+pub(crate) fn port_conflict(port: &PublishedPort) -> NodeMismatch {
+    NodeMismatch::other(format!("already publishes port {}", port.outside.port()))
 }
 
-pub(crate) struct Pool<'a> {
+pub(crate) struct CandidatePool<'a> {
     pub state: &'a State,
     pub preemptions: Vec<Preemption>,
     /// The node of each `colocate` group in this round, by namespace and group.
@@ -304,13 +313,13 @@ pub(crate) struct Pool<'a> {
     pub slots: Vec<CandidateNode<'a>>,
     pub urgency: crate::urgency::PriorityOffsets<'a>,
     pub views: &'a BTreeMap<NodeId, NodeView>,
-    /// Indices into `slots` of the nodes that were loaded on demand.
+    /// Indices into `nodes` of the nodes that were loaded on demand.
     on_demand: BTreeMap<NodeId, usize>,
-    /// The IDs of the first `slots`, which [`Self::load_all`] added in ID order.
+    /// The IDs of the leading entries of `nodes`, which [`Self::load_all`] added in ID order.
     preloaded: Vec<NodeId>,
-    /// Indices into `slots`, in ascending order of free CPU at the start of the round.
+    /// Indices into `nodes`, in ascending order of free CPU at the start of the round.
     by_cpu: Vec<(u32, usize)>,
-    /// Indices of the nodes that were borrowed by pools.
+    /// Indices of the temporary nodes that machine pools provisioned.
     borrowed: Vec<usize>,
     sample: usize,
     weights: Weights,
@@ -319,28 +328,28 @@ pub(crate) struct Pool<'a> {
 }
 
 /// Why a node accepts no new work of any kind.
-pub(crate) fn unschedulable_reason(node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit> {
+pub(crate) fn unschedulable_reason(node: &Node, view: Option<&NodeView>) -> Option<NodeMismatch> {
     let record = node.record();
     if let Some(drain) = record.drain {
         return Some(match drain.phase {
-            DrainStage::Waiting | DrainStage::Stopping => NodeMisfit::other("draining"),
-            DrainStage::Done => NodeMisfit::other("drained"),
+            DrainStage::Waiting | DrainStage::Stopping => NodeMismatch::other("draining"),
+            DrainStage::Done => NodeMismatch::other("drained"),
         });
     }
     if record.cordoned {
-        return Some(NodeMisfit::other("cordoned"));
+        return Some(NodeMismatch::other("cordoned"));
     }
     if !node.is_schedulable() {
-        return Some(NodeMisfit::other(record.state.as_str().to_lowercase()));
+        return Some(NodeMismatch::other(record.state.as_str().to_lowercase()));
     }
     match view {
-        None => Some(NodeMisfit::other("not connected")),
-        Some(view) if view.pressure => Some(NodeMisfit::new(
+        None => Some(NodeMismatch::other("not connected")),
+        Some(view) if view.pressure => Some(NodeMismatch::new(
             FailureCause::NodePressure,
             "under memory or disk pressure",
         )),
         Some(view) if view.backlogged => {
-            Some(NodeMisfit::other("still processing earlier assignments"))
+            Some(NodeMismatch::other("still processing earlier assignments"))
         }
         Some(_) => None,
     }
@@ -362,7 +371,7 @@ fn exclusion_reason(node: &Node, job: &Job, now: TimeMs) -> Option<String> {
     }
 }
 
-impl<'a> Pool<'a> {
+impl<'a> CandidatePool<'a> {
     /// A pool with no nodes loaded.
     pub fn new(state: &'a State, views: &'a BTreeMap<NodeId, NodeView>, config: &Config) -> Self {
         Self {
@@ -382,7 +391,7 @@ impl<'a> Pool<'a> {
         }
     }
 
-    /// Fills an empty pool with every open node, in one pass. The fair shares of jobs depend on all of them.
+    /// Loads every schedulable node into an empty pool, in one pass. The fair shares of jobs depend on all of them.
     pub fn load_all(&mut self) {
         debug_assert!(self.slots.is_empty());
         let (state, views) = (self.state, self.views);
@@ -394,18 +403,18 @@ impl<'a> Pool<'a> {
             let id = node.record().id;
             while views.next_if(|(other, _)| **other < id).is_some() {}
             if let Some((_, view)) = views.next_if(|(other, _)| **other == id)
-                && let Some(slot) = self.push(node, view)
+                && let Some(index) = self.push(node, view)
             {
                 self.preloaded.push(id);
                 by_cpu
-                    .entry(self.slots[slot].free.cpu.0)
+                    .entry(self.slots[index].free.cpu.0)
                     .or_default()
-                    .push(slot);
+                    .push(index);
             }
         }
-        for (cpu, slots) in by_cpu {
+        for (cpu, indices) in by_cpu {
             self.by_cpu
-                .extend(slots.into_iter().map(|slot| (cpu, slot)));
+                .extend(indices.into_iter().map(|index| (cpu, index)));
         }
     }
 
@@ -427,13 +436,13 @@ impl<'a> Pool<'a> {
 
     /// Loads a node and returns its index in `slots`, or `None` if it accepts no work.
     pub fn load(&mut self, id: NodeId) -> Option<usize> {
-        if let Some(slot) = self.loaded(id) {
-            return Some(slot);
+        if let Some(index) = self.loaded(id) {
+            return Some(index);
         }
         let (state, views) = (self.state, self.views);
-        let slot = self.push(state.node(id)?, views.get(&id)?)?;
-        self.on_demand.insert(id, slot);
-        Some(slot)
+        let index = self.push(state.node(id)?, views.get(&id)?)?;
+        self.on_demand.insert(id, index);
+        Some(index)
     }
 
     fn loaded(&self, id: NodeId) -> Option<usize> {
@@ -445,9 +454,9 @@ impl<'a> Pool<'a> {
         if unschedulable_reason(node, Some(view)).is_some() {
             return None;
         }
-        let slot = self.slots.len();
+        let index = self.slots.len();
         if node.record().pool.is_some() {
-            self.borrowed.push(slot);
+            self.borrowed.push(index);
         }
         self.slots.push(CandidateNode {
             node,
@@ -462,7 +471,7 @@ impl<'a> Pool<'a> {
             awaited_by: None,
             spare: Resources::default(),
         });
-        Some(slot)
+        Some(index)
     }
 
     /// Whether the node has a session, even if it accepts no new work.
@@ -470,7 +479,7 @@ impl<'a> Pool<'a> {
         self.views.contains_key(&node)
     }
 
-    pub fn slot_of(&self, no: NodeNo) -> Option<usize> {
+    pub fn index_of(&self, no: NodeNo) -> Option<usize> {
         self.loaded(self.state.node_by_no(no)?.record().id)
     }
 
@@ -491,13 +500,13 @@ impl<'a> Pool<'a> {
         let rotated = (start..all).chain(0..start);
         let mut found: Vec<(f64, usize)> = rotated
             .map(|i| self.by_cpu[from + i].1)
-            .filter(|slot| !self.slots[*slot].is_borrowed() && self.fits_now(*slot, need))
+            .filter(|index| !self.slots[*index].is_borrowed() && self.fits_now(*index, need))
             .take(self.sample)
-            .map(|slot| (self.score(slot, need.resources).total(), slot))
+            .map(|index| (self.score(index, need.resources).total(), index))
             .collect();
         found.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
-        let mut found: Vec<usize> = found.into_iter().map(|(_, slot)| slot).collect();
-        // A full sample may have left out own nodes, which the next round finds.
+        let mut found: Vec<usize> = found.into_iter().map(|(_, index)| index).collect();
+        // Use borrowed nodes only if the sample was not full. Otherwise the next round may find more permanent nodes.
         if found.len() < self.sample {
             found.extend(self.borrowed_candidates(need));
         }
@@ -510,15 +519,15 @@ impl<'a> Pool<'a> {
             return Vec::new();
         }
         let mut found = self.borrowed.clone();
-        found.retain(|slot| self.fits_now(*slot, need));
+        found.retain(|index| self.fits_now(*index, need));
         found.sort_unstable_by(|a, b| borrowed::fullest_first(&self.slots[*a], &self.slots[*b]));
         found
     }
 
     /// Whether the node at this index can run the work now.
-    pub fn fits_now(&self, slot: usize, need: &PlacementNeeds<'_>) -> bool {
-        let slot = &self.slots[slot];
-        need.resources.fits(slot.free_for(need.claimant)) && slot.suits(need)
+    pub fn fits_now(&self, candidate: usize, need: &PlacementNeeds<'_>) -> bool {
+        let candidate = &self.slots[candidate];
+        need.resources.fits(candidate.free_for(need.claimant)) && candidate.suits(need)
     }
 
     /// Whether any node can run one task or instance now.
@@ -526,17 +535,17 @@ impl<'a> Pool<'a> {
         let cpu = need.resources.cpu.0;
         let from = self.by_cpu.partition_point(|(free, _)| *free < cpu);
         let mut rest = self.by_cpu[from..].iter();
-        rest.any(|(_, slot)| self.fits_now(*slot, need))
+        rest.any(|(_, index)| self.fits_now(*index, need))
     }
 
     /// Whether the work would fit any loaded node if that node were idle.
     pub fn could_run(&self, need: &PlacementNeeds<'_>) -> bool {
-        let mut slots = self.slots.iter();
-        slots.any(|slot| need.fits_empty(slot.node, Some(&slot.view)))
+        let mut nodes = self.slots.iter();
+        nodes.any(|candidate| need.fits_empty(candidate.node, Some(&candidate.view)))
     }
 
-    pub fn score(&self, slot: usize, need: &Resources) -> Score {
-        let s = &self.slots[slot];
+    pub fn score(&self, index: usize, need: &Resources) -> Score {
+        let s = &self.slots[index];
         Score::new(
             &self.weights,
             &s.view,

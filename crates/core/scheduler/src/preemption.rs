@@ -7,7 +7,7 @@ use std::ops::Range;
 use prism_state::{Job, Preemption};
 use prism_types::{Name, Resources};
 
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::workload_share::amounts;
 
 /// The most tasks or instances that one preemptor frees capacity for at a time.
@@ -22,7 +22,7 @@ pub(crate) struct Preemptor<'a> {
 }
 
 impl Preemptor<'_> {
-    fn outranks(&self, pool: &Pool<'_>, job: &Job) -> bool {
+    fn outranks(&self, pool: &CandidatePool<'_>, job: &Job) -> bool {
         let spec = job.spec();
         if spec.namespace == *self.namespace {
             return spec.priority < self.priority;
@@ -52,7 +52,7 @@ struct NodeVictims<'a> {
 
 /// Preempts tasks on `slots` and claims their nodes. Returns how many of `wanted` tasks or instances will fit.
 pub(crate) fn preempt(
-    pool: &mut Pool<'_>,
+    pool: &mut CandidatePool<'_>,
     preemptor: &Preemptor<'_>,
     slots: Range<usize>,
     wanted: u32,
@@ -106,7 +106,7 @@ pub(crate) fn preempt(
 }
 
 impl<'a> NodeVictims<'a> {
-    fn new(pool: &Pool<'a>, preemptor: &Preemptor<'_>, slot: usize) -> Option<Self> {
+    fn new(pool: &CandidatePool<'a>, preemptor: &Preemptor<'_>, slot: usize) -> Option<Self> {
         let (state, candidate) = (pool.state, &pool.slots[slot]);
         if candidate.claimed.is_some() || !candidate.suits(&preemptor.need) {
             return None;

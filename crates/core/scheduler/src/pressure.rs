@@ -1,6 +1,8 @@
-//! The 80% pressure guard for workloads. Blocking on memory is left to the node, whose operator sets that threshold.
+//! Steers workloads away from nodes above 80% utilisation. High CPU, memory or disk use lowers a
+//! node's preference, but only a nearly full disk excludes it. The node itself rejects work under
+//! memory pressure, at a threshold that its operator sets.
 
-use prism_state::NodeMisfit;
+use prism_state::NodeMismatch;
 use prism_types::FailureCause;
 
 use crate::explain::format_bytes;
@@ -44,7 +46,7 @@ impl Utilization {
         self.cpu.max(self.memory).max(self.disk) > THRESHOLD
     }
 
-    pub(crate) fn misfit(&self) -> Option<NodeMisfit> {
+    pub(crate) fn rejection_reason(&self) -> Option<NodeMismatch> {
         self.is_disk_low().then(|| {
             let message = format!(
                 "is under disk pressure ({:.0}% used, {} free; workloads need at most {:.0}% used or {} free)",
@@ -53,7 +55,7 @@ impl Utilization {
                 THRESHOLD * 100.0,
                 format_bytes(DISK_FREE_MIN)
             );
-            NodeMisfit::new(FailureCause::NodePressure, message)
+            NodeMismatch::new(FailureCause::NodePressure, message)
         })
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{InstanceSpec, WorkloadSpec};
-use prism_state::{NodeAffinity, NodeMisfit, State, Usage, instance_misfit};
+use prism_state::{NodeAffinity, NodeMismatch, State, Usage, instance_mismatch};
 use prism_types::{Id, InstanceId, Name, NodeId};
 
 use crate::explain::{lacking, quota_sentence, verdicts};
 use crate::explain_instance::no_node_sentence;
 use crate::holders::CapacityRequester;
 use crate::node_search::{NodeSearch, Spread};
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::{Config, NodeFit, NodeView};
 
 /// Where new instances would run.
@@ -35,7 +35,7 @@ pub fn preview_instances(
     released: &[InstanceId],
 ) -> InstancePreview {
     let (instance, namespace) = (&*spec.instance, &spec.instance.namespace);
-    let mut pool = Pool::new(state, views, config);
+    let mut pool = CandidatePool::new(state, views, config);
     pool.load_all();
     let mut used = release(&mut pool, namespace, released);
     let existing = state.workload_named(namespace, &spec.name);
@@ -51,7 +51,7 @@ pub fn preview_instances(
     let can_run = |id: &NodeId| {
         state
             .node(*id)
-            .is_some_and(|node| instance_misfit(node.record(), instance).is_none())
+            .is_some_and(|node| instance_mismatch(node.record(), instance).is_none())
     };
     let need = PlacementNeeds::of_instance(state, instance, None);
     let mut search = NodeSearch::new(&pool, config, need, Spread::of(&spec.policy), scaled, Id(0));
@@ -64,7 +64,7 @@ pub fn preview_instances(
         .colocate
         .as_ref()
         .filter(|_| !spec.policy.per_node);
-    let shared = group.and_then(|group| state.colocation_node(namespace, group));
+    let group_node = group.and_then(|group| state.colocation_node(namespace, group));
     for replica in kept..kept.saturating_add(count) {
         if let Some(quota) = quota_sentence(state, namespace, &used, &instance.charged(), 0) {
             preview.reason.get_or_insert(quota);
@@ -72,15 +72,15 @@ pub fn preview_instances(
         }
         let required = pins
             .and_then(|w| w.data_nodes.get(&replica).copied())
-            .or(shared)
+            .or(group_node)
             .filter(can_run)
             .or(group.and(preview.nodes.first().copied()));
         search.need.workload_slot = existing.map(|workload| (workload.id, replica));
         let found = search.find(&mut pool, required.map(NodeAffinity::Required));
-        if let Some(slot) =
-            found.filter(|slot| !spec.policy.per_node || search.replicas_on(&pool, *slot) == 0)
-        {
-            preview.nodes.push(search.place(&mut pool, slot));
+        if let Some(node_index) = found.filter(|node_index| {
+            !spec.policy.per_node || search.replicas_on(&pool, *node_index) == 0
+        }) {
+            preview.nodes.push(search.place(&mut pool, node_index));
             preview.unplaced -= 1;
             used.resources = used.resources.plus(&instance.charged(), 1);
             continue;
@@ -96,7 +96,7 @@ pub fn preview_instances(
 }
 
 /// Frees the resources of instances, and returns the namespace's usage without them.
-fn release(pool: &mut Pool<'_>, namespace: &Name, released: &[InstanceId]) -> Usage {
+fn release(pool: &mut CandidatePool<'_>, namespace: &Name, released: &[InstanceId]) -> Usage {
     let state = pool.state;
     let mut used = state.usage(namespace);
     let released: BTreeSet<_> = released.iter().collect();
@@ -108,9 +108,9 @@ fn release(pool: &mut Pool<'_>, namespace: &Name, released: &[InstanceId]) -> Us
         if spec.namespace == *namespace && !instance.disconnected {
             used.resources = used.resources.minus(&spec.charged(), 1);
         }
-        if let Some(slot) = pool.load(node) {
-            let slot = &mut pool.slots[slot];
-            slot.free = slot.free.plus(&spec.requests, 1);
+        if let Some(candidate) = pool.load(node) {
+            let candidate = &mut pool.slots[candidate];
+            candidate.free = candidate.free.plus(&spec.requests, 1);
         }
     }
     used
@@ -118,29 +118,31 @@ fn release(pool: &mut Pool<'_>, namespace: &Name, released: &[InstanceId]) -> Us
 
 /// Why no node takes another instance after those that the preview has placed.
 fn wait_reason(
-    pool: &Pool<'_>,
+    pool: &CandidatePool<'_>,
     config: &Config,
     spec: &InstanceSpec,
     need: PlacementNeeds<'_>,
     required: Option<NodeId>,
 ) -> String {
-    let asks = CapacityRequester {
+    let requester = CapacityRequester {
         namespace: &spec.namespace,
         job: None,
     };
-    let mut nodes = verdicts(pool.state, pool.views, config, &need, asks);
+    let mut nodes = verdicts(pool.state, pool.views, config, &need, requester);
     for (verdict, node) in nodes.iter_mut().zip(pool.state.nodes()) {
-        let slot = pool.slot_of(node.record().no).map(|n| &pool.slots[n]);
-        let Some(slot) = slot.filter(|slot| need.fits_empty(node, Some(&slot.view))) else {
+        let candidate = pool.index_of(node.record().no).map(|n| &pool.slots[n]);
+        let Some(candidate) =
+            candidate.filter(|candidate| need.fits_empty(node, Some(&candidate.view)))
+        else {
             continue;
         };
-        verdict.verdict = NodeFit::Rejected(match need.resources.fits(&slot.free) {
+        verdict.verdict = NodeFit::Rejected(match need.resources.fits(&candidate.free) {
             true => need
-                .pool_misfit(node, &slot.disks)
-                .unwrap_or_else(|| NodeMisfit::other("already has a replica")),
-            false => NodeMisfit::other(format!(
+                .storage_pool_mismatch(node, &candidate.disks)
+                .unwrap_or_else(|| NodeMismatch::other("already has a replica")),
+            false => NodeMismatch::other(format!(
                 "would have {} free",
-                lacking(need.resources, &slot.free)
+                lacking(need.resources, &candidate.free)
             )),
         });
     }

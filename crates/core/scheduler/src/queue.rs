@@ -8,7 +8,7 @@ use std::ops::Bound;
 use prism_state::{Job, QueueKey, State};
 use prism_types::JobId;
 
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::quota::Quotas;
 use crate::urgency::is_throttled;
 
@@ -38,7 +38,7 @@ pub(crate) struct ShapeQueues<'a> {
 
 impl<'a> ShapeQueues<'a> {
     /// Collects the queues whose jobs would fit on some node if that node were idle.
-    pub fn new(state: &'a State, pool: &mut Pool<'a>) -> Self {
+    pub fn new(state: &'a State, pool: &mut CandidatePool<'a>) -> Self {
         let resolve =
             |jobs: &'a BTreeSet<QueueKey>| jobs.iter().filter_map(|(_, id)| state.job(*id));
         let mut queued_namespaces = state
@@ -106,7 +106,7 @@ impl<'a> ShapeQueues<'a> {
     /// starting, chosen round-robin across namespaces.
     pub fn next_class(
         &mut self,
-        pool: &Pool<'a>,
+        pool: &CandidatePool<'a>,
         quotas: &Quotas<'a>,
         job_budget: &mut usize,
     ) -> Option<Vec<&'a Job>> {
@@ -160,16 +160,16 @@ impl<'a> ShapeQueues<'a> {
 }
 
 /// Whether a verified job has only second runs left, and no node could run them. It must not hold up other jobs.
-fn lacks_second_node(pool: &Pool<'_>, job: &Job) -> bool {
+fn lacks_second_node(pool: &CandidatePool<'_>, job: &Job) -> bool {
     second_run_needs(pool, job).is_some_and(|need| !pool.could_run(&need))
 }
 
 /// Whether a verified job has only second runs left, and no node has capacity for them.
-fn waits_for_second_node(pool: &Pool<'_>, job: &Job) -> bool {
+fn waits_for_second_node(pool: &CandidatePool<'_>, job: &Job) -> bool {
     second_run_needs(pool, job).is_some_and(|need| !pool.has_capacity(&need))
 }
 
-fn second_run_needs<'a>(pool: &Pool<'_>, job: &'a Job) -> Option<PlacementNeeds<'a>> {
+fn second_run_needs<'a>(pool: &CandidatePool<'_>, job: &'a Job) -> Option<PlacementNeeds<'a>> {
     job.has_first_runs()
         .then(|| PlacementNeeds::of_second_runs(pool.state, job))
         .filter(|need| need.excluded.is_some())

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use prism_state::{Job, QuotaHeadroom, State};
 use prism_types::{JobId, Name, Resources};
 
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 
 /// Order of service within a quota. The greater rank goes first: higher priority, then longer wait
 /// without a concurrency slot.
@@ -89,7 +89,12 @@ impl<'a> Quotas<'a> {
     }
 
     /// Whether the quota allows another instance. If not, reserves the quota that tasks release.
-    pub fn admits(&self, pool: &Pool<'_>, namespace: &Name, need: &PlacementNeeds<'_>) -> bool {
+    pub fn admits(
+        &self,
+        pool: &CandidatePool<'_>,
+        namespace: &Name,
+        need: &PlacementNeeds<'_>,
+    ) -> bool {
         let admits = self.instances(namespace, &need.limit, 1) > 0;
         let has_jobs = pool.state.queue().next().is_some();
         if !admits && has_jobs && !self.is_reserved_for_instance(namespace) && pool.could_run(need)

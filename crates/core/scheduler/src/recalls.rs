@@ -7,11 +7,15 @@ use prism_state::{Job, State};
 use prism_types::{JobId, NodeId, TaskState};
 
 use crate::claims::Claimant;
-use crate::pool::{CandidateNode, PlacementNeeds, Pool};
+use crate::pool::{CandidateNode, CandidatePool, PlacementNeeds};
 use crate::share::JobAllocation;
 
 /// Recalls other jobs' queued tasks from the nodes that `claimant` has claimed or is waiting on.
-pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec<(JobId, NodeId)> {
+pub(crate) fn for_claims(
+    state: &State,
+    pool: &CandidatePool<'_>,
+    claimant: JobId,
+) -> Vec<(JobId, NodeId)> {
     let claimed = pool
         .slots
         .iter()
@@ -37,7 +41,7 @@ pub(crate) fn on_node(
 /// Recalls a job's queued tasks from nodes that are no longer eligible for it.
 pub(crate) fn for_excluded_nodes(
     state: &State,
-    pool: &Pool<'_>,
+    pool: &CandidatePool<'_>,
     job: &Job,
 ) -> Vec<(JobId, NodeId)> {
     let need = PlacementNeeds::of(state, job);
@@ -58,7 +62,7 @@ pub(crate) fn for_excluded_nodes(
 /// longest node queues.
 pub(crate) fn for_reserved_slots(
     state: &State,
-    pool: &Pool<'_>,
+    pool: &CandidatePool<'_>,
     share: &JobAllocation<'_>,
 ) -> Vec<(JobId, NodeId)> {
     let mut unfilled = share.reserved;
@@ -83,13 +87,13 @@ pub(crate) fn for_reserved_slots(
 }
 
 /// Recalls a job's queued tasks from every node.
-pub(crate) fn all(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId, NodeId)> {
+pub(crate) fn all(state: &State, pool: &CandidatePool<'_>, job: &Job) -> Vec<(JobId, NodeId)> {
     let nodes = waiting(state, pool, job);
     nodes.map(|(node, _)| (job.id(), node)).collect()
 }
 
 /// Counts a job's tasks that are queued on nodes and can be recalled.
-pub(crate) fn stranded(state: &State, pool: &Pool<'_>, job: &Job) -> u32 {
+pub(crate) fn stranded(state: &State, pool: &CandidatePool<'_>, job: &Job) -> u32 {
     let not_started = job.counts().of(TaskState::Assigned);
     if not_started == 0 {
         return 0;
@@ -99,7 +103,11 @@ pub(crate) fn stranded(state: &State, pool: &Pool<'_>, job: &Job) -> u32 {
 }
 
 /// Returns the number of a job's queued tasks on each connected node.
-fn waiting(state: &State, pool: &Pool<'_>, job: &Job) -> impl Iterator<Item = (NodeId, u32)> {
+fn waiting(
+    state: &State,
+    pool: &CandidatePool<'_>,
+    job: &Job,
+) -> impl Iterator<Item = (NodeId, u32)> {
     job.slots().iter().filter_map(|(node_no, task_slots)| {
         let waiting = job
             .placed_on(*node_no)
@@ -112,6 +120,6 @@ fn waiting(state: &State, pool: &Pool<'_>, job: &Job) -> impl Iterator<Item = (N
     })
 }
 
-fn slot_of(state: &State, pool: &Pool<'_>, node: NodeId) -> Option<usize> {
-    pool.slot_of(state.node(node)?.record().no)
+fn slot_of(state: &State, pool: &CandidatePool<'_>, node: NodeId) -> Option<usize> {
+    pool.index_of(state.node(node)?.record().no)
 }

@@ -6,22 +6,29 @@ use prism_state::{InstanceRecord, Plan, State};
 use crate::Config;
 use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
 use crate::node_search::{NodeSearch, Spread};
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::quota::Quotas;
 
 /// A round stops after this many different specs that fit nowhere.
-const NO_ROOM_MAX: usize = 16;
+const UNSCHEDULABLE_MAX: usize = 16;
 
-pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config, plan: &mut Plan) {
+pub(crate) fn plan<'a>(
+    pool: &mut CandidatePool<'a>,
+    quotas: &Quotas<'_>,
+    config: &Config,
+    plan: &mut Plan,
+) {
     let state = pool.state;
-    let mut no_room: Vec<&InstanceRecord> = Vec::new();
+    let mut unschedulable: Vec<&InstanceRecord> = Vec::new();
     let mut last: Option<(&InstanceSpec, NodeSearch<'a>)> = None;
     for sandbox in state.sandboxes_pending() {
-        if plan.instances.len() >= config.instances_max as usize || no_room.len() == NO_ROOM_MAX {
+        if plan.instances.len() >= config.instances_max as usize
+            || unschedulable.len() == UNSCHEDULABLE_MAX
+        {
             break;
         }
         let (spec, need) = (&*sandbox.spec, needs_of(pool.state, sandbox));
-        if no_room
+        if unschedulable
             .iter()
             .any(|failed| needs_at_least(spec, &failed.spec))
             || !quotas.admits(pool, &spec.namespace, &need)
@@ -37,14 +44,15 @@ pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config
             )
         });
         match search.find(pool, None) {
-            Some(slot) => {
-                plan.instances.push((sandbox.id, search.place(pool, slot)));
+            Some(node_index) => {
+                plan.instances
+                    .push((sandbox.id, search.place(pool, node_index)));
                 quotas.take_instance(&spec.namespace, &spec.charged());
             }
-            None => no_room.push(sandbox),
+            None => unschedulable.push(sandbox),
         }
     }
-    for sandbox in no_room {
+    for sandbox in unschedulable {
         let claim = InstanceClaim {
             need: needs_of(pool.state, sandbox),
             since: sandbox.created,
@@ -52,8 +60,8 @@ pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config
             count: 1,
             one_per_node: true,
         };
-        let slots = 0..pool.slots.len();
-        claim_for_instances(pool, &claim, slots, plan);
+        let node_indices = 0..pool.slots.len();
+        claim_for_instances(pool, &claim, node_indices, plan);
     }
 }
 

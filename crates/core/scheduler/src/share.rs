@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_state::{Job, Placement, State};
 use prism_types::Resources;
 
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::quota::Quotas;
 
 pub(crate) struct JobAllocation<'a> {
@@ -76,7 +76,7 @@ impl<'a> JobAllocation<'a> {
             .min(self.unassigned.saturating_add(self.stranded))
     }
 
-    fn task_slots_on(&self, pool: &Pool<'_>, node_index: usize) -> u32 {
+    fn task_slots_on(&self, pool: &CandidatePool<'_>, node_index: usize) -> u32 {
         match self.assigned.get(&node_index) {
             Some((task_slots, _)) => *task_slots,
             None => self.job.slots_on(pool.slots[node_index].node.record().no),
@@ -84,7 +84,7 @@ impl<'a> JobAllocation<'a> {
     }
 
     /// Number of the job's tasks on a node, including those of this round.
-    fn placed_on(&self, pool: &Pool<'_>, node_index: usize) -> u32 {
+    fn placed_on(&self, pool: &CandidatePool<'_>, node_index: usize) -> u32 {
         let assigned = self
             .assigned
             .get(&node_index)
@@ -96,7 +96,12 @@ impl<'a> JobAllocation<'a> {
     /// Grants up to `offered` more concurrency slots on a node and assigns a task to each empty
     /// one. If the queue runs out, reserves the capacity for stranded tasks. Returns the number of
     /// tasks assigned.
-    pub fn grant_slots(&mut self, pool: &mut Pool<'_>, node_index: usize, offered: u32) -> u32 {
+    pub fn grant_slots(
+        &mut self,
+        pool: &mut CandidatePool<'_>,
+        node_index: usize,
+        offered: u32,
+    ) -> u32 {
         let current = self.task_slots_on(pool, node_index);
         let placed = self.placed_on(pool, node_index);
         let wanted = (current + offered).saturating_sub(placed);
@@ -142,7 +147,12 @@ impl<'a> JobAllocation<'a> {
     }
 
     /// Assigns up to `limit` tasks to a node, and returns the number assigned.
-    pub fn assign_tasks(&mut self, pool: &mut Pool<'_>, node_index: usize, limit: u32) -> u32 {
+    pub fn assign_tasks(
+        &mut self,
+        pool: &mut CandidatePool<'_>,
+        node_index: usize,
+        limit: u32,
+    ) -> u32 {
         if limit == 0 {
             return 0;
         }
@@ -177,9 +187,9 @@ impl<'a> JobAllocation<'a> {
     }
 
     /// The index and slot count of each node on which the job has concurrency slots.
-    pub fn node_indices(&self, pool: &Pool<'_>) -> Vec<(usize, u32)> {
+    pub fn node_indices(&self, pool: &CandidatePool<'_>) -> Vec<(usize, u32)> {
         let before = self.job.slots().keys();
-        let before = before.filter_map(|no| pool.slot_of(*no));
+        let before = before.filter_map(|no| pool.index_of(*no));
         let mut node_indices: Vec<usize> = before.chain(self.assigned.keys().copied()).collect();
         node_indices.sort_unstable();
         node_indices.dedup();
@@ -192,12 +202,12 @@ impl<'a> JobAllocation<'a> {
     }
 
     /// Number of the job's tasks on a node in excess of its concurrency slots there.
-    pub fn waiting_on(&self, pool: &Pool<'_>, node_index: usize) -> u32 {
+    pub fn waiting_on(&self, pool: &CandidatePool<'_>, node_index: usize) -> u32 {
         self.placed_on(pool, node_index)
             .saturating_sub(self.task_slots_on(pool, node_index))
     }
 
-    pub fn into_placements(self, pool: &Pool<'_>) -> impl Iterator<Item = Placement> {
+    pub fn into_placements(self, pool: &CandidatePool<'_>) -> impl Iterator<Item = Placement> {
         let job = self.job;
         let assigned = self
             .assigned

@@ -6,7 +6,7 @@ use prism_state::{Plan, State};
 
 use crate::claims::claim;
 use crate::fair::{self, FairQueue};
-use crate::pool::Pool;
+use crate::pool::CandidatePool;
 use crate::preemption::{Preemptor, preempt};
 use crate::queue::ShapeQueues;
 use crate::quota::Quotas;
@@ -18,7 +18,7 @@ use crate::{Config, recalls};
 pub(crate) fn plan<'a>(
     mut queues: ShapeQueues<'a>,
     workloads: &mut WorkloadQueue<'a>,
-    pool: &mut Pool<'a>,
+    pool: &mut CandidatePool<'a>,
     quotas: &'a Quotas<'a>,
     config: &Config,
     plan: &mut Plan,
@@ -54,7 +54,7 @@ pub(crate) fn plan<'a>(
 /// Plans the jobs of one priority.
 fn plan_class<'a>(
     state: &'a State,
-    pool: &mut Pool<'a>,
+    pool: &mut CandidatePool<'a>,
     quotas: &Quotas<'_>,
     class: &mut [JobAllocation<'a>],
     task_budget: &mut u32,
@@ -127,7 +127,7 @@ fn plan_class<'a>(
 }
 
 /// Preempts tasks for a job, and returns how many of its missing concurrency slots that frees.
-fn preempt_for(pool: &mut Pool<'_>, share: &JobAllocation<'_>, missing: u32) -> u32 {
+fn preempt_for(pool: &mut CandidatePool<'_>, share: &JobAllocation<'_>, missing: u32) -> u32 {
     let spec = share.job.spec();
     if missing == 0 || !spec.attached.placement.preempt {
         return 0;
@@ -144,7 +144,7 @@ fn preempt_for(pool: &mut Pool<'_>, share: &JobAllocation<'_>, missing: u32) -> 
 
 /// Grants a job up to `limit` more concurrency slots. A failed task goes to a different node if one has capacity.
 fn grant_slots(
-    pool: &mut Pool<'_>,
+    pool: &mut CandidatePool<'_>,
     share: &mut JobAllocation<'_>,
     limit: u32,
     task_budget: &mut u32,
@@ -159,7 +159,7 @@ fn grant_slots(
 }
 
 fn grant_slots_once(
-    pool: &mut Pool<'_>,
+    pool: &mut CandidatePool<'_>,
     share: &mut JobAllocation<'_>,
     limit: u32,
     task_budget: &mut u32,
@@ -191,7 +191,7 @@ fn grant_slots_once(
 
 /// Queues extra tasks on nodes, which saves a round trip when a task finishes. Each concurrency
 /// slot gets at most half its share of the remaining tasks, so that the last ones spread evenly.
-fn prefetch(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, task_budget: &mut u32) {
+fn prefetch(pool: &mut CandidatePool<'_>, share: &mut JobAllocation<'_>, task_budget: &mut u32) {
     let total_slots = share.task_slots.max(1);
     let ready = share.unassigned;
     for (node_index, task_slots) in share.node_indices(pool) {
@@ -219,7 +219,7 @@ fn prefetch(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, task_budget: &mu
 }
 
 /// The state refuses new tasks of a job on a node until its preempted tasks there have stopped.
-fn is_preempted_on(pool: &Pool<'_>, share: &JobAllocation<'_>, node_index: usize) -> bool {
+fn is_preempted_on(pool: &CandidatePool<'_>, share: &JobAllocation<'_>, node_index: usize) -> bool {
     let node = pool.slots[node_index].node.record().id;
     pool.state.preempting(node, share.job.id()) > 0
 }

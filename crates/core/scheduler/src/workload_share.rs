@@ -7,7 +7,7 @@ use prism_state::Job;
 use prism_types::{Name, Resources};
 
 use crate::fair::capacity_without;
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::quota::Quotas;
 
 /// The jobs of one shape that are checked for one below its concurrency limit.
@@ -33,7 +33,7 @@ pub(crate) struct WorkloadShare {
 }
 
 impl<'a> Competition<'a> {
-    pub fn new(pool: &Pool<'a>, quotas: &Quotas<'_>, namespace: &Name) -> Self {
+    pub fn new(pool: &CandidatePool<'a>, quotas: &Quotas<'_>, namespace: &Name) -> Self {
         let state = pool.state;
         let firsts = state.queue_by_shape().filter_map(|line| {
             let mut jobs = line
@@ -55,7 +55,7 @@ impl<'a> Competition<'a> {
                 continue;
             };
             for (node, replicas) in state.replicas_by_node(workload.id) {
-                if let Some(slot) = state.node(node).and_then(|n| pool.slot_of(n.record().no)) {
+                if let Some(slot) = state.node(node).and_then(|n| pool.index_of(n.record().no)) {
                     let sum = held.entry(slot).or_default();
                     *sum = sum.plus(&spec.requests, replicas);
                 }
@@ -64,7 +64,7 @@ impl<'a> Competition<'a> {
         for run in state.placed_runs_in(namespace) {
             if let Some(slot) = run
                 .node
-                .and_then(|id| pool.slot_of(state.node(id)?.record().no))
+                .and_then(|id| pool.index_of(state.node(id)?.record().no))
             {
                 let sum = held.entry(slot).or_default();
                 *sum = sum.plus(&run.spec.requests, 1);
@@ -76,7 +76,7 @@ impl<'a> Competition<'a> {
     /// The share of a workload with this normalised priority, or `None` if no job competes with it.
     pub fn share(
         &self,
-        pool: &Pool<'_>,
+        pool: &CandidatePool<'_>,
         need: &PlacementNeeds<'_>,
         urgency: i32,
     ) -> Option<WorkloadShare> {

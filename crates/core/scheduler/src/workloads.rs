@@ -1,5 +1,8 @@
-//! Orders pending workload instances. The namespace that holds least places the next one, from its workload with the
-//! highest priority. Workloads of equal priority take turns. Each start queue of agents counts as one workload.
+//! Decides the order in which pending workload instances are scheduled.
+//!
+//! The namespace with the lowest resource share places the next instance, from its highest-priority
+//! workload. Workloads of equal priority are served round-robin. Each start queue of agents counts
+//! as one workload.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +13,7 @@ use prism_types::{Name, Resources};
 use crate::Config;
 use crate::claims::Claimant;
 use crate::fair::dominant_share;
-use crate::pool::Pool;
+use crate::pool::CandidatePool;
 use crate::quota::Quotas;
 use crate::workload_share::Competition;
 
@@ -20,16 +23,16 @@ use group::PendingGroup;
 
 pub(crate) struct WorkloadQueue<'a> {
     config: Config,
-    /// By normalised priority.
+    /// Groups of pending instances, keyed by normalised priority.
     waiting: BTreeMap<i32, Vec<PendingGroup<'a>>>,
-    /// Groups that may only use the capacity that jobs leave free.
+    /// Groups above their fair share, which may only use the capacity that jobs leave free.
     over_share: Vec<PendingGroup<'a>>,
 }
 
-/// One namespace while its groups take turns.
+/// One namespace's state during a round-robin pass.
 #[derive(Default)]
 struct NamespaceTurns {
-    /// Reserved for its instances in these turns.
+    /// Resources reserved for the namespace's instances in this pass.
     taken: Resources,
     /// The limits of those instances, which is what namespace usage counts.
     limits: Resources,
@@ -38,7 +41,7 @@ struct NamespaceTurns {
 }
 
 impl<'a> WorkloadQueue<'a> {
-    pub fn new(pool: &Pool<'a>, config: &Config) -> Self {
+    pub fn new(pool: &CandidatePool<'a>, config: &Config) -> Self {
         let mut waiting: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for group in PendingGroup::all(pool, config) {
             waiting.entry(group.urgency).or_default().push(group);
@@ -54,7 +57,7 @@ impl<'a> WorkloadQueue<'a> {
     pub fn plan_down_to(
         &mut self,
         urgency: i32,
-        pool: &mut Pool<'a>,
+        pool: &mut CandidatePool<'a>,
         quotas: &Quotas<'_>,
         plan: &mut Plan,
     ) {
@@ -78,7 +81,12 @@ impl<'a> WorkloadQueue<'a> {
     }
 
     /// Gives the capacity that jobs neither took nor claimed to the workloads above their share.
-    pub fn plan_over_share(&mut self, pool: &mut Pool<'a>, quotas: &Quotas<'_>, plan: &mut Plan) {
+    pub fn plan_over_share(
+        &mut self,
+        pool: &mut CandidatePool<'a>,
+        quotas: &Quotas<'_>,
+        plan: &mut Plan,
+    ) {
         take_turns(&mut self.over_share, &self.config, pool, quotas, plan);
     }
 
@@ -93,7 +101,7 @@ impl<'a> WorkloadQueue<'a> {
 fn take_turns<'a>(
     groups: &mut [PendingGroup<'a>],
     config: &Config,
-    pool: &mut Pool<'a>,
+    pool: &mut CandidatePool<'a>,
     quotas: &Quotas<'_>,
     plan: &mut Plan,
 ) {
@@ -125,7 +133,7 @@ fn take_turns<'a>(
     while plan.instances.len() < config.instances_max as usize
         && let Some(((_, name), mut turns)) = order.pop_first()
     {
-        let Some((priority, waits, turn, n)) = turns.groups.pop_first() else {
+        let Some((priority, non_preempting, turn, n)) = turns.groups.pop_first() else {
             continue;
         };
         let group = &mut groups[n];
@@ -138,7 +146,7 @@ fn take_turns<'a>(
             turns.taken = turns.taken.plus(need.resources, count);
             turns.limits = turns.limits.plus(&need.limit, count);
             if !group.is_done() {
-                turns.groups.insert((priority, waits, turn + 1, n));
+                turns.groups.insert((priority, non_preempting, turn + 1, n));
             }
         }
         order.insert(key(name, &turns), turns);

@@ -111,7 +111,7 @@ impl<'p> Cursor<'p> {
     pub(crate) fn location(&self) -> FieldLocation {
         FieldLocation {
             file: self.file.into(),
-            place: self.node.at,
+            position: self.node.at,
             field: self.to_string(),
         }
     }
@@ -171,9 +171,9 @@ impl<'p> Cursor<'p> {
             if known.contains(&entry.key.as_ref()) {
                 continue;
             }
-            let near = equivalent_field(&entry.key, known);
-            let hint = match near.or_else(|| nearest(&entry.key, known.iter().copied())) {
-                Some(near) => format!("did you mean {near:?}?"),
+            let suggestion = equivalent_field(&entry.key, known);
+            let hint = match suggestion.or_else(|| nearest(&entry.key, known.iter().copied())) {
+                Some(suggestion) => format!("did you mean {suggestion:?}?"),
                 None => format!("expected one of {}", known.join(", ")),
             };
             let message = format!("unknown field {}; {hint}", quoted(&entry.key));

@@ -48,52 +48,52 @@ pub(crate) enum DecodedSpec {
     Sandbox(SandboxSpec),
 }
 
-const NOUNS: [&str; 3] = ["job", "sweep", "sandbox"];
+const SPEC_KINDS: [&str; 3] = ["job", "sweep", "sandbox"];
 
 /// Decodes a document. Its top-level key determines the kind.
-pub(crate) fn document(top: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
-    let entries = top.entries("a table with a top-level job:, sweep: or sandbox: key")?;
+pub(crate) fn document(root: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
+    let entries = root.entries("a table with a top-level job:, sweep: or sandbox: key")?;
     let has = |key: &str| entries.iter().any(|e| e.key == key);
     if has("workload") {
-        return Err(top.error("this is a workload file; apply it with `prismctl workload apply`"));
+        return Err(root.error("this is a workload file; apply it with `prismctl workload apply`"));
     }
     if has("agent") {
-        return Err(top.error("this is an agent file; start it with `prismctl agent run`"));
+        return Err(root.error("this is an agent file; start it with `prismctl agent run`"));
     }
-    if has("pool") && !NOUNS.into_iter().any(has) {
-        return Err(top.error("this is a pool file; apply it with `prismctl pool apply`"));
+    if has("pool") && !SPEC_KINDS.into_iter().any(has) {
+        return Err(root.error("this is a pool file; apply it with `prismctl pool apply`"));
     }
-    match NOUNS.map(has) {
-        [true, false, false] => job::job(top).map(DecodedSpec::Job),
-        [false, true, false] => sweep::sweep(top).map(DecodedSpec::Sweep),
-        [false, false, true] => sandbox::sandbox(top, None).map(DecodedSpec::Sandbox),
+    match SPEC_KINDS.map(has) {
+        [true, false, false] => job::job(root).map(DecodedSpec::Job),
+        [false, true, false] => sweep::sweep(root).map(DecodedSpec::Sweep),
+        [false, false, true] => sandbox::sandbox(root, None).map(DecodedSpec::Sandbox),
         [false, false, false] => {
-            let near = entries
+            let suggestion = entries
                 .iter()
-                .find_map(|e| nearest(&e.key, NOUNS).map(|near| (&e.key, near)));
-            let hint = match near {
-                Some((key, near)) => format!("; should {} be {near:?}?", quoted(key)),
+                .find_map(|e| nearest(&e.key, SPEC_KINDS).map(|suggestion| (&e.key, suggestion)));
+            let hint = match suggestion {
+                Some((key, suggestion)) => format!("; should {} be {suggestion:?}?", quoted(key)),
                 None => String::new(),
             };
-            Err(top.error(format!(
+            Err(root.error(format!(
                 "expected job:, sweep: or sandbox: at the top level, followed by a name{hint}"
             )))
         }
-        _ => Err(top.error("expected only one of job:, sweep: and sandbox: at the top level")),
+        _ => Err(root.error("expected only one of job:, sweep: and sandbox: at the top level")),
     }
 }
 
 /// Decodes a job from an API request.
-pub(crate) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
-    job::job(top)
+pub(crate) fn job(root: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
+    job::job(root)
 }
 
 /// Decodes a sweep from an API request.
-pub(crate) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
-    sweep::sweep(top)
+pub(crate) fn sweep(root: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
+    sweep::sweep(root)
 }
 
 /// Decodes a sandbox from an API request.
-pub(crate) fn sandbox(top: &Cursor<'_>) -> Result<SandboxSpec, SpecError> {
-    sandbox::sandbox(top, sandbox::DEFAULT_API_LIFETIME)
+pub(crate) fn sandbox(root: &Cursor<'_>) -> Result<SandboxSpec, SpecError> {
+    sandbox::sandbox(root, sandbox::DEFAULT_API_LIFETIME)
 }

@@ -80,7 +80,7 @@ pub fn locate_field(name: &str, bytes: &[u8], field: &str) -> TextPosition {
 fn locate(parent: &Cursor<'_>, path: &str) -> Option<TextPosition> {
     // A key can contain dots.
     if let Some(child) = parent.get(path) {
-        return Some(child.location().place);
+        return Some(child.location().position);
     }
     let (step, rest) = path.split_once(['.', '[']).unwrap_or((path, ""));
     let child = match step.strip_suffix(']') {
@@ -90,7 +90,7 @@ fn locate(parent: &Cursor<'_>, path: &str) -> Option<TextPosition> {
         }
         None => parent.get(step)?,
     };
-    locate(&child, rest).or(Some(child.location().place))
+    locate(&child, rest).or(Some(child.location().position))
 }
 
 impl Document {

@@ -48,7 +48,7 @@ pub struct SpecError {
     /// The file as the caller named it, or `request` for a request body.
     pub file: String,
     /// Position in the file.
-    pub place: TextPosition,
+    pub position: TextPosition,
     /// Path of the field, such as `tasks[3].env`; empty for the whole document.
     pub field: String,
     /// What is wrong, and what was expected.
@@ -60,13 +60,13 @@ pub struct SpecError {
 impl SpecError {
     pub(crate) fn new(
         file: &str,
-        place: TextPosition,
+        position: TextPosition,
         field: String,
         message: impl Into<String>,
     ) -> Self {
         Self {
             file: file.to_owned(),
-            place,
+            position,
             field,
             message: message.into(),
             cause: None,
@@ -83,21 +83,21 @@ impl SpecError {
 #[derive(Clone, Debug)]
 pub(crate) struct FieldLocation {
     pub(crate) file: Arc<str>,
-    pub(crate) place: TextPosition,
+    pub(crate) position: TextPosition,
     pub(crate) field: String,
 }
 
 impl FieldLocation {
     pub(crate) fn error(&self, message: impl Into<String>) -> SpecError {
-        SpecError::new(&self.file, self.place, self.field.clone(), message)
+        SpecError::new(&self.file, self.position, self.field.clone(), message)
     }
 }
 
 impl fmt::Display for SpecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.file)?;
-        if self.place.line > 0 {
-            write!(f, ":{}:{}", self.place.line, self.place.column)?;
+        if self.position.line > 0 {
+            write!(f, ":{}:{}", self.position.line, self.position.column)?;
         }
         if !self.field.is_empty() {
             write!(f, ": {}", self.field)?;

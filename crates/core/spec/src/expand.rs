@@ -58,7 +58,7 @@ impl JobSpec {
         self.command_with(index, job, attempt, None)
     }
 
-    /// Like [`Self::command_of`], with the point that an adaptive search chose for the beam.
+    /// Like [`Self::command_of`], with the parameter values that an adaptive search chose for this beam (sweep trial).
     pub fn command_with(
         &self,
         index: u32,
@@ -141,8 +141,8 @@ pub(crate) fn fill_command(
     strict: bool,
     value: impl Fn(&str) -> Option<String> + Copy,
 ) -> Vec<String> {
-    let lines: Vec<usize> = shell_line::script_indices(command).collect();
-    let fill = |(n, arg): (usize, &String)| match lines.contains(&n) {
+    let script_indices: Vec<usize> = shell_line::script_indices(command).collect();
+    let fill = |(n, arg): (usize, &String)| match script_indices.contains(&n) {
         true => shell_line::fill(arg, strict, value),
         false => fill(arg, strict, value),
     };

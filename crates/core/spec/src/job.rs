@@ -64,10 +64,11 @@ pub struct JobSpec {
     /// tasks, which can access them anyway.
     #[serde(default)]
     pub volumes: Vec<VolumeSpec>,
-    /// Whether a beam that reaches its `timeout` is stopped early and keeps its result, instead of failing.
+    /// Whether a beam (sweep trial) that reaches its `timeout` is stopped early and keeps its
+    /// result, instead of failing.
     #[serde(default)]
     pub time_counts: bool,
-    /// Resources of a sweep's aggregate, if they differ from those of the beams.
+    /// Resources of a sweep's aggregate (the final task over all results), if they differ from those of the beams.
     #[serde(default)]
     pub aggregate_resources: Option<Resources>,
     /// Time limit for a sweep, from when its first beam was scheduled. The sweep then finishes with
@@ -194,7 +195,7 @@ impl IsolationSpec {
     }
 }
 
-/// One task of a listed job.
+/// One entry of a job's explicit task list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TaskSpec {

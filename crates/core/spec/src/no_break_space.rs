@@ -6,8 +6,10 @@ use crate::tree::Language;
 
 pub(crate) fn add_hint(mut error: SpecError, text: &str, language: Language) -> SpecError {
     let (line, place) = match language {
-        Language::Yaml => (after_yaml_key(text, error.place), "after a key"),
-        Language::Toml | Language::Json => (outside_strings(text, error.place), "outside quotes"),
+        Language::Yaml => (after_yaml_key(text, error.position), "after a key"),
+        Language::Toml | Language::Json => {
+            (outside_strings(text, error.position), "outside quotes")
+        }
     };
     if let Some(line) = line {
         error.message +=

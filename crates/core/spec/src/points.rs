@@ -1,4 +1,5 @@
-//! Enumerates the points of a search space. Point `i` must never change, because results are stored by index.
+//! Enumerates the points (parameter combinations) of a sweep's search space. Point `i` must never
+//! change, because results are stored by index.
 
 use serde_json::Value;
 
@@ -49,9 +50,9 @@ impl SweepWork {
             }
             Search::Grid | Search::Planned(_) => return None,
         };
-        let all = combination_count(&self.space).filter(|all| *all < u64::from(points))?;
+        let total = combination_count(&self.space).filter(|total| *total < u64::from(points))?;
         Some(format!(
-            "the search asks for {points} points and the space has only {all}, so points are repeated; `search: grid` runs each once"
+            "the search asks for {points} points and the space has only {total}, so points are repeated; `search: grid` runs each once"
         ))
     }
 }
@@ -60,7 +61,7 @@ impl SweepWork {
 pub(crate) fn random_point(space: &Space, seed: u64, index: u64) -> Values {
     match combination_count(space) {
         // Sample without replacement until the space is exhausted.
-        Some(all) => grid_point(space, shuffled(index % all, all, seed)),
+        Some(total) => grid_point(space, shuffled(index % total, total, seed)),
         None => {
             let mut random = Random::new(seed, index);
             let draw = |(name, d): &(String, Dimension)| (name.clone(), d.draw(&mut random));
@@ -124,8 +125,8 @@ impl Dimension {
     pub(crate) fn at_unit(&self, unit: f64) -> String {
         match self {
             Self::Choice(_) | Self::Range { .. } => {
-                let all = self.grid_len().max(1);
-                self.at(((unit * all as f64) as u64).min(all - 1))
+                let total = self.grid_len().max(1);
+                self.at(((unit * total as f64) as u64).min(total - 1))
             }
             Self::Uniform { low, high, .. } => uniform(*low, *high, unit).to_string(),
             Self::LogUniform { low, high, .. } => log_uniform(*low, *high, unit).to_string(),

@@ -28,7 +28,7 @@ pub struct PoolSpec {
     pub max: u32,
     /// A machine without work for this long is removed.
     pub idle_timeout: Millis,
-    /// A machine leaves this long after its worker started.
+    /// A machine leaves the cluster this long after its worker started.
     pub max_lifetime: Millis,
     /// A machine that has not joined this long after its request is removed.
     pub join_timeout: Millis,
@@ -163,7 +163,7 @@ impl ProviderSpec {
         }
     }
 
-    /// Whether `other` looks for machines in the same place, as far as the settings show.
+    /// Whether both provider configs list the same set of machines, as far as their settings show.
     pub fn lists_same_machines(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Ec2(a), Self::Ec2(b)) => a.region == b.region && a.endpoint == b.endpoint,

@@ -1,12 +1,13 @@
-//! What a stack remembers about its project and the storage of its relative binds.
+//! Records which Compose project a stack (a deployed Compose file) came from, and where its
+//! relative bind mounts, such as `./data:/data`, are stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Followed by a mount point, this annotation marks a host path as a relative bind. Its value is a
-/// digest of a read-only source, so that an edit creates a revision.
+/// Prefix of the annotation `bind:<mount point>`, which marks a host path as a relative bind mount.
+/// For a read-only source the value is its digest, so that an edit creates a new revision.
 pub const BIND_ANNOTATION: &str = "bind:";
 
 const LOCATIONS_MAX: usize = 8;
@@ -29,12 +30,12 @@ pub struct StackFiles {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BindStorage {
-    /// In uploads and managed volumes.
+    /// Copied to the cluster, as uploads and managed volumes.
     #[default]
     Copy,
     /// The stack has had no relative bind yet.
     Undecided,
-    /// In the project's directory.
+    /// Mounted directly from the project's directory on a node.
     Host(HostDirectory),
 }
 
@@ -45,7 +46,7 @@ pub struct HostDirectory {
     pub node: NodeId,
     /// The absolute path, without symbolic links.
     pub path: String,
-    /// The bind sources, including those that hold data and have left the file.
+    /// The bind sources, including those that still hold data but were removed from the Compose file.
     pub sources: BTreeMap<String, HostSource>,
 }
 
@@ -173,7 +174,9 @@ impl StackOrigin {
         }
     }
 
-    /// The last location of `stored`, if [`Self::owns`] has only services and images to compare.
+    /// Returns where `stored` was last deployed from, if neither a location nor a Git repository
+    /// can confirm that it is this project. [`Self::owns`] then relies on service names and images
+    /// alone.
     pub fn unconfirmed_location<'a>(&self, stored: &'a Self) -> Option<&'a String> {
         let is_known = self
             .locations
@@ -183,7 +186,7 @@ impl StackOrigin {
         stored.locations.first().filter(|_| lacks_git && !is_known)
     }
 
-    /// Adds what is known from the project's earlier deploys.
+    /// Merges in the locations and repository identifiers of the project's earlier deploys.
     pub fn inherit(&mut self, earlier: &Self) {
         for location in &earlier.locations {
             if !self.locations.contains(location) {
@@ -197,7 +200,7 @@ impl StackOrigin {
             .any(|id| earlier.repositories.contains(id))
             || self.repositories.is_empty()
         {
-            // A shallow clone knows less than the first checkout, so the older identifiers stay.
+            // A shallow clone may yield fewer identifiers than the first checkout, so keep the older ones.
             let added = std::mem::replace(&mut self.repositories, earlier.repositories.clone());
             self.repositories.extend(
                 added
@@ -208,6 +211,6 @@ impl StackOrigin {
         }
     }
 
-    /// The limit of [`Self::repositories`].
+    /// Maximum number of entries in [`Self::repositories`].
     pub const REPOSITORIES_MAX: usize = 32;
 }

@@ -130,7 +130,7 @@ pub enum EarlyStop {
 }
 
 impl EarlyStop {
-    /// The metric and the rungs.
+    /// The successive halving settings of either rule.
     pub fn halving(&self) -> &Halving {
         let (Self::Halving(halving) | Self::Hyperband(halving)) = self;
         halving

@@ -1,5 +1,5 @@
-//! Keeps points and results as raw JSON so that numbers are unchanged: `3.10` may be a version, and a seed may have 128
-//! bits.
+//! Helpers for a sweep's points (sets of parameter values) and results. Values stay raw JSON text
+//! so that numbers are unchanged: `3.10` may be a version, and a seed may have 128 bits.
 
 use serde::de::IgnoredAny;
 use serde_json::{Deserializer, Value};

@@ -61,7 +61,7 @@ fn a_wrong_schedule_is_refused_with_its_line_and_field() {
     ] {
         let error = parse(fields).unwrap_err();
         assert_eq!(error.field, format!("schedule.{field}"));
-        assert_eq!(error.place.line, 3);
+        assert_eq!(error.position.line, 3);
     }
 }
 

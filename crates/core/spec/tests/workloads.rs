@@ -142,7 +142,7 @@ fn invalid_program_settings_are_refused() {
 #[test]
 fn a_vm_refuses_a_command() {
     let error = file("kind: vm").unwrap_err();
-    assert_eq!((error.place.line, &*error.field), (2, "command"));
+    assert_eq!((error.position.line, &*error.field), (2, "command"));
     assert!(error.message.contains("cloud_init"), "{error}");
 }
 
@@ -179,7 +179,7 @@ fn contradictory_policies_are_refused() {
 pub(crate) fn assert_errors(cases: &[(&str, &str, &str)]) {
     for &(extra, field, text) in cases {
         let error = file(extra).unwrap_err();
-        let found = (&*error.file, error.place.line, &*error.field);
+        let found = (&*error.file, error.position.line, &*error.field);
         assert_eq!(found, ("web.yaml", 3, field), "{error}");
         assert!(error.message.contains(text), "{error}");
     }

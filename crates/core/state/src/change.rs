@@ -1,5 +1,6 @@
-//! The result of a decision: changes to commit, follow-up actions and a reply. Each change replaces a whole record.
-//! Actions are not stored, because `State::desired_for` can derive them again after a crash.
+//! The result of evaluating a command against the cluster state: changes to commit, follow-up
+//! actions and a reply. Each change replaces a whole record. Actions are not stored, because
+//! `State::desired_for` can derive them again after a crash.
 
 use prism_agents::CommandReply;
 use prism_types::{
@@ -15,7 +16,7 @@ use crate::{
 };
 
 area_enum! {
-    /// The creation, replacement or removal of one record. Most variants are documented by their store key.
+    /// The creation, replacement or removal of one record, grouped by area of the state.
     #[derive(Clone, Debug, PartialEq)]
     pub enum Change: AreaChange {
         /// Jobs.
@@ -40,7 +41,7 @@ area_enum! {
         Volume(VolumeChange),
         /// Namespaces, tokens, secrets and webhooks.
         Access(AccessChange),
-        /// Nodes, members and the whole cluster.
+        /// Nodes, cluster membership and cluster-wide records.
         Cluster(ClusterChange),
     }
 }

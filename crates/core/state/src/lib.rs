@@ -55,7 +55,7 @@ pub use cluster::change::ClusterChange;
 pub use cluster::codec::{decode_event, decode_history, decode_meta};
 pub use cluster::command::ClusterCommand;
 pub use cluster::fit::{
-    NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks_attached,
+    NodeMismatch, has_image, infeasible_reason, instance_mismatch, lacks_attached,
     lacks_isolation_or_image, node_value, unmet_constraint,
 };
 pub use cluster::guest_fit::lacks_shared_volumes;
@@ -111,7 +111,7 @@ pub use jobs::view::{TaskView, files_of};
 pub use pools::change::PoolChange;
 pub use pools::{
     CREATE_DEADLINE, CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolCommand,
-    PoolPause, PoolRecord, outlasts, pool_misfit, with_any_disk,
+    PoolPause, PoolRecord, may_outlive_node, pool_mismatch, with_unlimited_disk,
 };
 pub use prefix::{BACKUP_PREFIXES, RESTORED_FIRST, record_prefixes};
 pub use proposal::{IdempotencyKey, Proposal};

@@ -1,7 +1,7 @@
-//! Placement of guests on nodes whose monitors lack features.
+//! Tests that VMs are not scheduled on nodes whose virtual machine monitor lacks a feature that they need.
 
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, VolumeSpec, parse_workload_file};
-use prism_state::{NodeRecord, infeasible_reason, instance_misfit};
+use prism_state::{NodeRecord, infeasible_reason, instance_mismatch};
 use prism_types::driver_feature::*;
 
 use crate::common::{World, array, node_id};
@@ -17,10 +17,10 @@ fn node(kind: &str, missing: &[&str]) -> NodeRecord {
     node
 }
 
-fn vm_misfit(missing: &[&str], fields: &str) -> Option<String> {
+fn vm_rejection_reason(missing: &[&str], fields: &str) -> Option<String> {
     let text = format!("workload: a\nkind: vm\ndisks: [{{path: /a.raw}}]\n{fields}");
     let spec = parse_workload_file("a.yaml", text.as_bytes()).unwrap();
-    instance_misfit(&node("vm", missing), &spec.instance).map(|misfit| misfit.message)
+    instance_mismatch(&node("vm", missing), &spec.instance).map(|mismatch| mismatch.message)
 }
 
 #[test]
@@ -33,10 +33,10 @@ fn a_missing_feature_rules_out_only_the_vms_that_need_it() {
         (SHARED_DIRECTORIES, "volumes", "['/srv/a:/data']"),
     ] {
         let setting = format!("{field}: {value}");
-        let why = vm_misfit(&[feature], &setting).unwrap();
+        let why = vm_rejection_reason(&[feature], &setting).unwrap();
         assert!(why.contains(field) && why.contains("small-vmm"), "{why}");
-        assert_eq!(vm_misfit(&[], &setting), None);
-        assert_eq!(vm_misfit(&[feature], ""), None);
+        assert_eq!(vm_rejection_reason(&[], &setting), None);
+        assert_eq!(vm_rejection_reason(&[feature], ""), None);
     }
 }
 

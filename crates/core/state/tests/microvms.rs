@@ -6,7 +6,7 @@ use prism_spec::{
     InstanceSpec, IsolationSpec, JobSpec, SandboxSpec, monitor_overhead, parse_workload_file,
 };
 use prism_state::{
-    AccessCommand, ClusterCommand, Command, InstanceCommand, JobCommand, Quota, instance_misfit,
+    AccessCommand, ClusterCommand, Command, InstanceCommand, JobCommand, Quota, instance_mismatch,
 };
 use prism_types::{FailureCause, Reason};
 
@@ -118,7 +118,10 @@ fn a_disk_path_needs_the_permission_of_the_node() {
     let spec = instance("disks: [{path: /a.raw}]");
     for (allowed, cause) in [(false, Some(FailureCause::NodePolicy)), (true, None)] {
         node.allow_plain = allowed;
-        assert_eq!(instance_misfit(&node, &spec).and_then(|it| it.cause), cause);
+        assert_eq!(
+            instance_mismatch(&node, &spec).and_then(|it| it.cause),
+            cause
+        );
     }
 }
 

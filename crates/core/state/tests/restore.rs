@@ -171,7 +171,7 @@ fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
     });
     let mut node = registration(0, 2);
     node.offers.kinds.insert("process".into());
-    node.allow_plain = true;
+    node.allow_unsandboxed = true;
     old.ok(ClusterCommand::RegisterNode(Box::new(node)));
     old.ok(apply_workload(1, 1, spec));
     let id = old.add_instance(1, 0);

@@ -1,4 +1,5 @@
-//! The protocol of [`Endpoint::Files`](crate::Endpoint::Files) channels.
+//! The protocol for file operations inside a running sandbox, carried by
+//! [`Endpoint::Files`](crate::Endpoint::Files) channels.
 //!
 //! A frame is a 32-bit big-endian length and that many bytes. Calls and replies are JSON frames.
 //! File contents are raw frames, followed by an empty one.
@@ -155,9 +156,9 @@ pub enum FileChange {
 /// A failed action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileFailure {
-    /// The cause, for programs.
+    /// The machine-readable cause.
     pub kind: FileFailureKind,
-    /// The cause, for people.
+    /// The human-readable message.
     pub message: String,
 }
 

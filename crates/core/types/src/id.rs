@@ -1,4 +1,4 @@
-//! Identifiers that sort by creation time. The proposer of a command generates them, never the core.
+//! Identifiers that sort by creation time. The proposer of a command generates them, never the state machine.
 
 use std::fmt::{self, Write};
 use std::str::FromStr;

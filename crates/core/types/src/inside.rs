@@ -1,4 +1,5 @@
-//! Requests to a running sandbox, shared by every layer from the gateway to the supervisor.
+//! Types and constants for accessing a running sandbox (file transfer, port forwarding and exec),
+//! shared by every layer from the gateway to the supervisor.
 
 use serde::{Deserialize, Serialize};
 

@@ -72,7 +72,7 @@ pub enum Reason {
     CircularCall,
     /// The recipient's mailbox is full.
     MailboxFull,
-    /// The agent's journal needs a stash.
+    /// The agent's journal is full. The agent must save a state checkpoint (a stash).
     JournalFull,
     /// Another limit on agents or shared keys is reached.
     LimitReached,

@@ -1,5 +1,5 @@
-//! Token scopes: sets of namespaces, resources and verbs that narrow a role. The route table defines what each request
-//! needs.
+//! API token scopes, which restrict a role to certain namespaces, resource types ("nouns") and
+//! operations ("verbs"). The route table defines what each request needs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -56,13 +56,13 @@ words! {
         Nodes = "nodes",
         /// Jobs, including sweeps when they are accessed as jobs.
         Jobs = "jobs",
-        /// Sweeps, with their beams.
+        /// Sweeps, with their beams (trials).
         Sweeps = "sweeps",
         /// Sandboxes, with their execs, files and snapshots.
         Sandboxes = "sandboxes",
         /// API tokens.
         Tokens = "tokens",
-        /// Cluster members and the deny list.
+        /// The nodes admitted to the cluster, and the deny list.
         Members = "members",
         /// Tokens that let nodes join.
         JoinTokens = "join-tokens",
@@ -157,7 +157,7 @@ mod tests {
         all.iter().map(|n| n.parse().unwrap()).collect()
     }
 
-    fn limit<T: Ord + Clone + fmt::Debug + 'static>(
+    fn restriction<T: Ord + Clone + fmt::Debug + 'static>(
         all: Vec<T>,
     ) -> impl Strategy<Value = Option<BTreeSet<T>>> {
         // Never empty, because token creation rejects empty scopes.
@@ -168,10 +168,10 @@ mod tests {
     fn scope() -> impl Strategy<Value = Scope> {
         // Use proper subsets: listing every current value is narrower than `None`, which also covers future values.
         let (nouns, verbs) = (
-            limit(Noun::ALL[..4].to_vec()),
-            limit(Verb::ALL[..3].to_vec()),
+            restriction(Noun::ALL[..4].to_vec()),
+            restriction(Verb::ALL[..3].to_vec()),
         );
-        (limit(names()), nouns, verbs).prop_map(|(namespaces, nouns, verbs)| Scope {
+        (restriction(names()), nouns, verbs).prop_map(|(namespaces, nouns, verbs)| Scope {
             namespaces,
             nouns,
             verbs,

@@ -66,7 +66,7 @@ fn an_orphan_is_found_and_someone_elses_copy_of_it_is_left_alone() {
     };
     rig.stop(FIRST, since);
     rig.fixture.engine.docker(&["rm", "copy"]);
-    assert!(!rig.fixture.has_traces(FIRST));
+    assert!(!rig.fixture.has_leftovers(FIRST));
 }
 
 #[test]

@@ -85,7 +85,7 @@ impl DriverFixture for DockerFixture {
         docker_spec(&self.image, &script)
     }
 
-    fn has_traces(&self, id: InstanceId) -> bool {
+    fn has_leftovers(&self, id: InstanceId) -> bool {
         !self.containers(id).is_empty() || self.state_dir().join(format!("instances/{id}")).exists()
     }
 }

@@ -48,7 +48,8 @@ pub struct MicroVmConfig {
     pub kernel: Option<PathBuf>,
     /// That kernel's modules.
     pub modules: Option<PathBuf>,
-    /// Lets copies of a guest share their random numbers. Only tests set this.
+    /// Skips reseeding the random number generator, so that clones of a guest produce the same
+    /// numbers. Only tests set this.
     pub skip_reseed: bool,
 }
 

@@ -123,7 +123,7 @@ impl DriverFixture for MicroVmFixture {
         }))
     }
 
-    fn has_traces(&self, id: InstanceId) -> bool {
+    fn has_leftovers(&self, id: InstanceId) -> bool {
         let found = Command::new("find")
             .arg(self.dir.path())
             .args(["-name", &format!("*{id}*")])

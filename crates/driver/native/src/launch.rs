@@ -21,8 +21,8 @@ use crate::options::{container_settings, enforced_limits};
 /// Rows and columns of a main program's terminal.
 const TERMINAL_SIZE: (u16, u16) = (24, 80);
 
-/// A git installed in `/usr/local` ignores `/etc/gitconfig`, where a sandbox lets its users share
-/// repositories.
+/// Whether the host's git is installed in `/usr/local`. Such a git ignores `/etc/gitconfig`, which
+/// a sandbox configures so that its users can share repositories.
 static HAS_LOCAL_GIT: LazyLock<bool> = LazyLock::new(|| {
     Path::new("/usr/local/bin/git").exists() && !Path::new("/usr/local/etc/gitconfig").exists()
 });
@@ -42,9 +42,9 @@ fn apply_start_settings(
         return None;
     }
     let config = image.map(|image| image.config.clone()).unwrap_or_default();
-    let (own_user, argv) = split_user(&command.argv);
+    let (command_user, argv) = split_user(&command.argv);
     let start = settings.apply(&config, argv, false);
-    command.argv = with_user(own_user.map(str::to_owned), start.argv);
+    command.argv = with_user(command_user.map(str::to_owned), start.argv);
     command.cwd.get_or_insert(start.workdir);
     start.user
 }
@@ -76,8 +76,9 @@ fn apply_login(spec: &InstanceSpec, image: Option<&ImageInfo>, command: &mut Exe
     command.cwd.get_or_insert_with(|| directory.to_owned());
 }
 
-/// Adds Prism's tools to `PATH`, and saves it if an image's login shell may reset it.
-fn complete_path(env: &mut Env, is_image_login: bool) {
+/// Adds Prism's tools to `PATH`. For a login shell in an image, which may reset `PATH`, also saves
+/// a copy in another variable.
+fn add_tools_to_path(env: &mut Env, is_image_login: bool) {
     let Some(mut path) = env.get("PATH").map(str::to_owned) else {
         return;
     };
@@ -243,7 +244,8 @@ impl LaunchBuilder<'_> {
         Ok((Some(self.build_program(spec, command)?), pids))
     }
 
-    /// Variables take effect in this order: defaults, image, spec, staged, command.
+    /// Builds a program's arguments and environment. Later sources of variables override earlier
+    /// ones: defaults, image, spec, those prepared by the worker (staged), command.
     fn build_program(
         &self,
         spec: &InstanceSpec,
@@ -270,11 +272,11 @@ impl LaunchBuilder<'_> {
         }
         let disk = spec.resources.disk.0;
         env.extend((disk > 0 && !spec.options.unlimited.disk).then_some((DISK_VARIABLE, disk)));
-        let has_own_user = split_user(&command.argv).0.is_some();
+        let has_command_user = split_user(&command.argv).0.is_some();
         let user = spec
             .user()
             .or(sandbox_user.as_deref())
-            .filter(|_| !has_own_user);
+            .filter(|_| !has_command_user);
         if user.is_some() {
             // The runtime looks these up, unless the image sets them for its user.
             env.remove("HOME");
@@ -286,7 +288,7 @@ impl LaunchBuilder<'_> {
             None if *HAS_LOCAL_GIT => env.set("GIT_CONFIG_SYSTEM", "/etc/gitconfig"),
             None => {}
         }
-        if has_own_user {
+        if has_command_user {
             // The runtime looks these up inside the sandbox.
             env.remove("HOME");
             env.remove("USER");
@@ -295,7 +297,7 @@ impl LaunchBuilder<'_> {
         command.staged_env.apply_to(&mut env);
         env.extend(command.env);
         if !is_image_workload {
-            complete_path(&mut env, is_image_login);
+            add_tools_to_path(&mut env, is_image_login);
         }
         if command.tty.is_some() {
             env.set_default("TERM", "xterm");

@@ -1,8 +1,8 @@
-//! The driver for the `process` and `container` kinds, on Prism's own sandbox runtime.
+//! The driver that runs `process` and `container` instances on Prism's own sandbox runtime.
 //!
-//! An instance is the run `s.<id>`, with its disk in `scratch/s.<id>`. The runtime also runs the
-//! worker's tasks, so it must be opened with the sink of [`EventRouter::new`]. Drivers
-//! for guests share that runtime through [`EventRouter::branch`].
+//! An instance has the run ID `s.<id>` in the runtime, and its disk is in `scratch/s.<id>`. The
+//! runtime also runs the worker's tasks, so it must be opened with the event sink of
+//! [`EventRouter::new`]. The VM drivers share that runtime through [`EventRouter::branch`].
 
 #![forbid(unsafe_code)]
 
@@ -43,7 +43,7 @@ pub struct NativeConfig {
 }
 
 impl NativeConfig {
-    /// Files on disk, and nothing created in advance.
+    /// The default settings: files are stored on disk, and no scratch directories are created in advance.
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
             data_dir,
@@ -66,7 +66,8 @@ struct NativeHost {
     router: Arc<EventRouter>,
     spares: SparePool,
     layers: Arc<LayerStore>,
-    /// A channel's helper may outlive the instance, so these disks are never reused.
+    /// Instances that had a file transfer or port forwarding channel. Its helper process may
+    /// outlive the instance, so their disks are never reused.
     had_channel: Mutex<BTreeSet<InstanceId>>,
 }
 

@@ -61,7 +61,7 @@ impl DriverFixture for NativeFixture {
         test_spec(KindSpec::Process(process), Bytes::mib(256))
     }
 
-    fn has_traces(&self, id: InstanceId) -> bool {
+    fn has_leftovers(&self, id: InstanceId) -> bool {
         has_entry_named(self.dir.path(), &id.to_string())
     }
 }

@@ -93,13 +93,13 @@ struct VmHost {
 impl VmDriver {
     /// Creates the driver without probing the backend.
     pub fn open(mut config: VmConfig, backend: Arc<dyn VmBackend>) -> DriverResult<Self> {
-        // Records and disk headers store these paths.
-        let own = [
+        // Make the paths absolute, because records and disk headers store them.
+        let dirs = [
             &mut config.dir,
             &mut config.image_dir,
             &mut config.roots.data_dir,
         ];
-        for dir in own.into_iter().chain(config.roots.pools.values_mut()) {
+        for dir in dirs.into_iter().chain(config.roots.pools.values_mut()) {
             *dir = std::path::absolute(&dir).context("resolve", dir)?;
         }
         let host = Arc::new(VmHost {

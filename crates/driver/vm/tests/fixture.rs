@@ -78,7 +78,7 @@ impl DriverFixture for QemuFixture {
         guest_output(&log)
     }
 
-    fn has_traces(&self, id: InstanceId) -> bool {
+    fn has_leftovers(&self, id: InstanceId) -> bool {
         let found = Command::new("find")
             .arg(self.directory())
             .args(["-name", &format!("*{id}*")])

@@ -1,4 +1,4 @@
-//! Waits for conditions that a monitor does not announce.
+//! Polling helpers for conditions that a virtual machine monitor sends no event for.
 
 use std::io;
 use std::os::unix::net::UnixStream;

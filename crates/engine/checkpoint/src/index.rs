@@ -1,9 +1,11 @@
-//! Detects changes without reading every file.
+//! Detects whether a directory has changed since its last checkpoint, without reading every file.
 //!
-//! Equal stamps alone prove nothing. A write in the same clock tick leaves the timestamps as they
-//! are, and so does a write through `mmap` to a page that is already dirty. A file is therefore
-//! compared by content until it is *settled*: its change time lies in an earlier tick, and it was
-//! read after its pages were written back, which makes the next mapped write update that time.
+//! Unchanged metadata (a file's *stamp*) does not prove unchanged content. Timestamps stay the same
+//! after a write in the same clock tick, or an `mmap` write to a page that is already dirty.
+//!
+//! A file is therefore compared by content until it is *settled*, which means that its stamp can be
+//! trusted. That requires a ctime in an earlier tick, and a read after its pages were written back,
+//! so that the next `mmap` write updates the ctime.
 
 use std::fs::File;
 
@@ -16,8 +18,8 @@ use crate::error::Result;
 use crate::scan::{DirectoryTree, FileStamp, read_chunks};
 use crate::selection::SelectedFiles;
 
-/// ext4, XFS, Btrfs and F2FS write-protect pages at writeback. On others, such as tmpfs, files
-/// never settle.
+/// `statfs` magic numbers of ext4, XFS, Btrfs and F2FS, which write-protect pages at writeback. On
+/// other file systems, such as tmpfs, files never settle.
 const TRACKING_FILE_SYSTEMS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -26,7 +28,7 @@ pub(crate) struct IndexedFile {
     pub(crate) is_settled: bool,
 }
 
-/// A version, and the local state of each of its entries.
+/// A checkpoint's manifest, and the local metadata of each of its entries.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DirectoryIndex {
     pub(crate) manifest: Manifest,
@@ -34,7 +36,7 @@ pub(crate) struct DirectoryIndex {
 }
 
 impl DirectoryIndex {
-    /// Compares the directory of a running program with the index, and settles files on the way.
+    /// Whether the directory of a running program differs from the index. Also marks the files that have settled.
     pub(crate) fn differs(&mut self, files: &SelectedFiles) -> Result<bool> {
         let (clock, listing) = (&files.clock, &files.listing);
         let entries = &self.manifest.entries;
@@ -67,7 +69,7 @@ impl DirectoryIndex {
     }
 }
 
-/// The tick at which a scan began, on a file system where files can settle.
+/// The coarse clock time at the start of a scan, or `None` on a file system where files cannot settle.
 pub(crate) struct SettleClock(Option<(i64, u32)>);
 
 impl SettleClock {
@@ -87,7 +89,7 @@ impl SettleClock {
         })
     }
 
-    /// Returns whether content that is read after this call stays valid for as long as the stamp.
+    /// Writes back the file's dirty pages. Returns true if any later change to its content will also change its stamp.
     pub(crate) fn settle(&self, file: &File, stamp: &FileStamp) -> bool {
         // A write sets the times before it copies data. This seek waits for its inode lock.
         let _ = rustix::fs::seek(file, SeekFrom::Data(0));

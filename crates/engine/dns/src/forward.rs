@@ -14,8 +14,9 @@ use crate::{read_message, write_message};
 pub const PORT: u16 = 53;
 /// The number of servers that libc's resolver uses.
 pub const SERVERS_MAX: usize = 3;
-/// Shorter than a client's timeout, so that the next server can still answer.
-pub const FAILOVER: Duration = Duration::from_secs(2);
+/// Time to wait for a server before trying the next. Shorter than a client's timeout, so that the
+/// next server can still respond.
+pub const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const LAST_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 const DATAGRAM_MAX: usize = 4_096;
 
@@ -59,15 +60,16 @@ pub async fn forward(
         let limit = if index + 1 == servers.len() {
             LAST_SERVER_TIMEOUT
         } else {
-            FAILOVER
+            FAILOVER_TIMEOUT
         };
-        let Ok(Ok(mut reply)) = tokio::time::timeout(limit, ask(server, query, transport)).await
+        let Ok(Ok(mut reply)) =
+            tokio::time::timeout(limit, query_server(server, query, transport)).await
         else {
             continue;
         };
         if transport == Transport::UdpThenTcp {
             let connect = async { TcpStream::connect(server).await.ok() };
-            reply = complete(query, reply, connect).await;
+            reply = retry_if_truncated(query, reply, connect).await;
         }
         if matches!(addresses(&reply), Ok(_) | Err(RCODE::NameError)) {
             return Some(reply);
@@ -77,18 +79,22 @@ pub async fn forward(
     last
 }
 
-async fn ask(server: SocketAddr, query: &[u8], transport: Transport) -> io::Result<Vec<u8>> {
+async fn query_server(
+    server: SocketAddr,
+    query: &[u8],
+    transport: Transport,
+) -> io::Result<Vec<u8>> {
     if transport == Transport::Tcp {
         let mut stream = TcpStream::connect(server).await?;
         write_message(&mut stream, query).await?;
         return read_message(&mut stream).await;
     }
-    let any = if server.is_ipv4() {
+    let bind_address = if server.is_ipv4() {
         "0.0.0.0:0"
     } else {
         "[::]:0"
     };
-    let socket = UdpSocket::bind(any).await?;
+    let socket = UdpSocket::bind(bind_address).await?;
     socket.connect(server).await?;
     exchange(&socket, query).await
 }
@@ -107,7 +113,7 @@ pub async fn exchange(socket: &UdpSocket, query: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Repeats a query over TCP if its reply is truncated. If that fails, the truncated reply stays.
-pub async fn complete(
+pub async fn retry_if_truncated(
     query: &[u8],
     reply: Vec<u8>,
     connect: impl Future<Output = Option<TcpStream>>,
@@ -116,12 +122,12 @@ pub async fn complete(
     if reply.get(2).is_none_or(|flags| flags & 0b10 == 0) {
         return reply;
     }
-    let whole = tokio::time::timeout(FAILOVER, async {
+    let full_reply = tokio::time::timeout(FAILOVER_TIMEOUT, async {
         let mut stream = connect.await?;
         write_message(&mut stream, query).await.ok()?;
         read_message(&mut stream).await.ok()
     });
-    whole.await.ok().flatten().unwrap_or(reply)
+    full_reply.await.ok().flatten().unwrap_or(reply)
 }
 
 /// The addresses in a reply, or its error code.
@@ -174,7 +180,7 @@ mod tests {
         write_message(&mut server, b"whole").await.unwrap();
         let truncated = reply(RCODE::NoError, PacketFlag::TRUNCATION);
         assert_eq!(
-            complete(b"query", truncated, async { client.ok() }).await,
+            retry_if_truncated(b"query", truncated, async { client.ok() }).await,
             b"whole"
         );
         assert_eq!(read_message(&mut server).await.unwrap(), b"query");

@@ -6,6 +6,7 @@ mod forward;
 mod message;
 
 pub use forward::{
-    FAILOVER, PORT, SERVERS_MAX, Transport, addresses, complete, exchange, forward, host_servers,
+    FAILOVER_TIMEOUT, PORT, SERVERS_MAX, Transport, addresses, exchange, forward, host_servers,
+    retry_if_truncated,
 };
 pub use message::{datagram_size, edns_record, fit_datagram, read_message, write_message};

@@ -1,5 +1,6 @@
-//! Merges commits into one transaction, without I/O. Each commit keeps its own revision. A key
-//! changed several times is written once, with its intermediate values stored in `head`.
+//! Group commit: merges several store commits into one etcd transaction, without I/O. Each commit
+//! keeps its own revision. A key that changes several times is written once, and its intermediate
+//! values are stored in the `head` key, which describes the latest transaction.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,13 @@ use crate::layout::{
     ChunkSet, HiddenChange, KeyContent, Layout, encode_chunked_value, prefix_range, value_header,
 };
 
-/// Maximum number of batches per entry. An entry's cost is that of its operations, so larger groups
-/// would only add latency.
+/// Maximum number of batches per transaction. A transaction's cost depends on its operations, so
+/// larger groups would only add latency.
 const BATCHES_MAX: usize = 512;
 /// Estimated request bytes per operation, in addition to its key and value.
 const OPERATION_OVERHEAD_BYTES: usize = 64;
 
-/// One entry's worth of commits.
+/// The commits that are written in one etcd transaction.
 #[derive(Debug)]
 pub struct CommitGroup {
     first_revision: u64,
@@ -30,7 +31,7 @@ pub struct CommitGroup {
 }
 
 /// Estimated size of a batch in a request, in bytes.
-pub(crate) fn cost(batch: &Batch) -> usize {
+pub(crate) fn estimated_bytes(batch: &Batch) -> usize {
     let keys = batch.puts.iter().map(|(key, _)| key).chain(&batch.deletes);
     let keys: usize = keys.map(|key| key.len()).sum();
     batch.bytes() + keys + OPERATION_OVERHEAD_BYTES * (batch.puts.len() + batch.deletes.len())
@@ -40,11 +41,14 @@ pub(crate) fn cost(batch: &Batch) -> usize {
 pub(crate) fn fits(batch: &Batch, limit: usize) -> bool {
     let operations = batch.puts.len() + batch.deletes.len();
     // Each operation may need a second one to delete the old value's chunks.
-    cost(batch) <= limit && 2 * operations <= OPERATIONS_MAX
+    estimated_bytes(batch) <= limit && 2 * operations <= OPERATIONS_MAX
 }
 
 /// The final content of each key that a batch changes.
-pub(crate) fn merged(batch: &Batch, chunked: &[(Key, ChunkSet)]) -> BTreeMap<Key, KeyContent> {
+pub(crate) fn final_contents(
+    batch: &Batch,
+    chunked: &[(Key, ChunkSet)],
+) -> BTreeMap<Key, KeyContent> {
     let deleted = batch
         .deletes
         .iter()
@@ -76,7 +80,7 @@ impl CommitGroup {
     /// Whether one more batch fits; the first always does.
     pub(crate) fn can_add(&self, batch: &Batch, limit: usize) -> bool {
         let operations = self.latest.len() + batch.puts.len() + batch.deletes.len();
-        let fits = self.bytes + cost(batch) <= limit && 2 * operations <= OPERATIONS_MAX;
+        let fits = self.bytes + estimated_bytes(batch) <= limit && 2 * operations <= OPERATIONS_MAX;
         self.batches.is_empty() || (self.batches.len() < BATCHES_MAX && fits)
     }
 
@@ -87,8 +91,8 @@ impl CommitGroup {
 
     /// Adds a commit. `chunked` lists the keys whose values are stored as chunks.
     pub fn add(&mut self, batch: Batch, chunked: Vec<(Key, ChunkSet)>) {
-        self.bytes += cost(&batch);
-        let changes = merged(&batch, &chunked);
+        self.bytes += estimated_bytes(&batch);
+        let changes = final_contents(&batch, &chunked);
         self.batches.push(batch);
         self.chunked.extend(chunked);
         let revision = self.revision();

@@ -1,5 +1,6 @@
-//! JSON messages of the etcd gateway. Requests are built as text because they are mostly base64.
-//! The gateway encodes 64-bit integers as strings and omits zero and empty fields.
+//! Request and response messages of etcd's gRPC-to-JSON gateway. Requests are built as text because
+//! they are mostly base64. The gateway encodes 64-bit integers as strings and omits zero and empty
+//! fields.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

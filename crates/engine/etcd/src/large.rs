@@ -12,7 +12,7 @@ use prism_types::Fence;
 use crate::client::RetryBackoff;
 use crate::engine::{Engine, HeldLeadership, unavailable};
 use crate::error::CallError;
-use crate::group::{fits, merged, write};
+use crate::group::{final_contents, fits, write};
 use crate::json::{self, OPERATIONS_MAX, Operations, TxnCondition, TxnResponse};
 use crate::layout::{Change, ChunkSet, KeyContent, StagedCommit, prefix_range};
 use crate::load::{LoadError, read_staged_changes};
@@ -41,7 +41,7 @@ impl Engine {
         };
         let held = self.check_fence(fence)?;
         // Merging repeated puts of a key may shrink the batch enough to fit.
-        let mut changes = merged(batch, &[]);
+        let mut changes = final_contents(batch, &[]);
         let mut chunked = Vec::new();
         for (key, content) in &mut changes {
             let KeyContent::Value(value) = content else {

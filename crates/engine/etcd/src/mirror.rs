@@ -1,5 +1,7 @@
-//! In-memory copy of the state in etcd. Applies local and watched entries in order, exactly once,
-//! without I/O.
+//! In-memory copy of the state in etcd. Applies local and watched entries in order, exactly once, without I/O.
+//!
+//! An entry is one etcd transaction, which also rewrites the `head` key. A fence is a fencing token
+//! that increases with each new leader.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,11 +23,11 @@ const RECENT_ENTRIES_MAX: usize = 256;
 /// The mirror's progress, and the state that is not stored in the table.
 #[derive(Clone, Debug, Default)]
 pub struct Position {
-    /// Entries applied: the version of `head`.
+    /// The number of applied entries, which equals the etcd version of the `head` key.
     pub version: i64,
     /// The etcd revision up to which all changes have been applied.
     pub etcd_revision: i64,
-    /// The last entry.
+    /// The `head` record of the last applied entry.
     pub head: HeadRecord,
     /// Keys whose values are stored as chunks.
     pub chunked: BTreeMap<Key, ChunkSet>,
@@ -114,9 +116,9 @@ impl Mirror {
 
     /// Invalidates all fences lower than `below`.
     pub(crate) fn invalidate_fences(&self, below: u64) {
-        self.fences.send_if_modified(|now| {
-            let grows = *now < below;
-            *now = below.max(*now);
+        self.fences.send_if_modified(|current| {
+            let grows = *current < below;
+            *current = below.max(*current);
             grows
         });
     }
@@ -160,14 +162,14 @@ impl Mirror {
                 debug_assert!(compacted.is_ok(), "a floor is never ahead");
             }
         });
-        self.remember(entry);
+        self.record_write_id(entry);
         drop(position);
         self.invalidate_fences(entry.head.fence);
         self.applied.send_replace(entry.version);
         ApplyOutcome::Applied
     }
 
-    fn remember(&self, entry: &Entry) {
+    fn record_write_id(&self, entry: &Entry) {
         let mut recent = self.recent.lock();
         if recent.len() == RECENT_ENTRIES_MAX {
             recent.pop_front();
@@ -185,13 +187,13 @@ impl Mirror {
     /// Replaces the mirror with a reloaded state. Fails if that state is older, which means that etcd was rolled back.
     pub fn replace(&self, fresh: Table, position: Position) -> Result<(), String> {
         let mut mirrored = self.lock();
-        let (now, new) = (mirrored.head.revision, position.head.revision);
+        let (current, new) = (mirrored.head.revision, position.head.revision);
         if position.version < mirrored.version
-            || new < now
+            || new < current
             || position.head.fence < mirrored.head.fence
         {
             return Err(format!(
-                "etcd went back from revision {now} to {new}: {ROLLBACK_ADVICE}"
+                "etcd went back from revision {current} to {new}: {ROLLBACK_ADVICE}"
             ));
         }
         if position.version == mirrored.version {
@@ -219,7 +221,7 @@ impl Mirror {
     pub(crate) async fn wait_for_version(&self, version: i64) {
         let mut applied = self.applied.subscribe();
         // The channel cannot close, because `self` owns the sender.
-        let _applied = applied.wait_for(|now| *now >= version).await;
+        let _applied = applied.wait_for(|current| *current >= version).await;
     }
 
     /// The latest fence known to have been granted.

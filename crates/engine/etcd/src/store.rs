@@ -90,7 +90,7 @@ fn validate_config(config: &Config) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Runs the queue, and stops the store for everyone when it ends.
+/// Runs the commit queue, and marks the store as stopped when the queue exits.
 async fn serve(engine: Arc<Engine>, jobs: mpsc::Receiver<Job>) {
     queue::run(Arc::clone(&engine), jobs).await;
     engine.mirror.table.stop("the store was closed");
@@ -150,7 +150,7 @@ impl EtcdStore {
     }
 
     /// Whether a leader record refers to this process.
-    pub fn is_mine(&self, leader: &LeaderRecord) -> bool {
+    pub fn is_local_leader(&self, leader: &LeaderRecord) -> bool {
         leader.writer == self.engine.writer
     }
 
@@ -159,9 +159,11 @@ impl EtcdStore {
     pub fn vacant(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let mut leaders = self.engine.leader.subscribe();
-            let ours = self.engine.writer;
+            let local_writer = self.engine.writer;
             let vacant = |leader: &Option<LeaderRecord>| {
-                leader.as_ref().is_none_or(|leader| leader.writer == ours)
+                leader
+                    .as_ref()
+                    .is_none_or(|leader| leader.writer == local_writer)
             };
             // The channel cannot close, because the engine owns the sender.
             let _vacant = leaders.wait_for(vacant).await;

@@ -1,11 +1,12 @@
-//! Lists every failpoint with its process and the step it surrounds.
+//! Lists every failpoint (a place where tests can inject a crash or I/O error), with its process
+//! and the step that it precedes or follows.
 
 /// The process that hits a failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Process {
     /// `prismd`, or the node within `prismctl run`.
     Daemon,
-    /// The supervisor of the daemon's runs.
+    /// The supervisor process, which runs the daemon's tasks and sandboxes.
     Supervisor,
     /// `prismctl run` itself.
     Command,

@@ -77,7 +77,7 @@ pub enum ArchiveViolation {
     TooMuchMetadata,
     /// The compression ratio suggests a decompression bomb.
     #[error("expands more than {max} times")]
-    ExpandsTooMuch {
+    RatioExceeded {
         /// The largest factor allowed.
         max: u64,
     },

@@ -1,5 +1,5 @@
-//! Unpacks a layer and verifies its digest and size in the same pass, before publishing it.
-//! Requires the store lock.
+//! Unpacks a container image layer into the store. Verifies its digest and size in the same pass,
+//! then publishes it by renaming. Requires the store lock.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -19,8 +19,8 @@ use super::stream::{MeteredReader, Slice, decompress};
 use super::unpack::{UnpackRules, Unpacker};
 
 /// The root directory of the layer with this uncompressed digest.
-pub(super) fn directory(store: &Path, diff: &str) -> PathBuf {
-    store.join("layers").join(diff).join("fs")
+pub(super) fn directory(store: &Path, diff_id: &str) -> PathBuf {
+    store.join("layers").join(diff_id).join("fs")
 }
 
 /// Stores an image's layers. If one is refused, deletes those that this call added.
@@ -30,24 +30,24 @@ pub(super) fn ensure_all(
     layers: &[Layer],
     limits: Limits,
 ) -> Result<(), ImageError> {
-    let diffs = layers.iter().map(|layer| layer.diff.as_str());
-    let new: Vec<&str> = diffs
-        .filter(|diff| !directory(store, diff).is_dir())
+    let diff_ids = layers.iter().map(|layer| layer.diff.as_str());
+    let new: Vec<&str> = diff_ids
+        .filter(|diff_id| !directory(store, diff_id).is_dir())
         .collect();
     let mut budget = Budget::on_disk(limits, store);
     let result = layers
         .iter()
         .try_for_each(|layer| ensure(store, source, layer, &mut budget));
     if result.is_err() {
-        for diff in new {
+        for diff_id in new {
             // Renamed first, so that a crash cannot leave a partial layer published.
             if fs::rename(
-                store.join("layers").join(diff),
-                store.join("tmp").join(diff),
+                store.join("layers").join(diff_id),
+                store.join("tmp").join(diff_id),
             )
             .is_ok()
             {
-                discard(store, diff);
+                discard(store, diff_id);
             }
         }
     }
@@ -80,10 +80,10 @@ fn ensure(
                 error: why.in_archive(),
             });
     }
-    let work = store.join("tmp").join(&layer.diff);
-    let result = unpack_into(source, layer, &work, budget).and_then(|()| match exists {
-        true => implied::backfill(&work, &published),
-        false => publish(&work, &published),
+    let staging_dir = store.join("tmp").join(&layer.diff);
+    let result = unpack_into(source, layer, &staging_dir, budget).and_then(|()| match exists {
+        true => implied::backfill(&staging_dir, &published),
+        false => publish(&staging_dir, &published),
     });
     if result.is_err() || exists {
         discard(store, &layer.diff);
@@ -101,11 +101,11 @@ pub(super) fn put(
     if published.join("fs").is_dir() {
         return Ok(());
     }
-    let work = store.join("tmp").join(name);
-    let result = fs::create_dir_all(work.join("fs"))
-        .and_then(|()| fill(&work))
-        .map_err(|error| ImageError::store("cannot create", &work, error))
-        .and_then(|()| publish(&work, &published));
+    let staging_dir = store.join("tmp").join(name);
+    let result = fs::create_dir_all(staging_dir.join("fs"))
+        .and_then(|()| fill(&staging_dir))
+        .map_err(|error| ImageError::store("cannot create", &staging_dir, error))
+        .and_then(|()| publish(&staging_dir, &published));
     if result.is_err() {
         discard(store, name);
     }
@@ -115,7 +115,7 @@ pub(super) fn put(
 fn unpack_into(
     source: &Source,
     layer: &Layer,
-    work: &Path,
+    staging_dir: &Path,
     budget: &mut Budget,
 ) -> Result<(), ImageError> {
     let Some(blob) = source.blob(&layer.blob)? else {
@@ -133,17 +133,17 @@ fn unpack_into(
             &size.to_string(),
         ));
     }
-    let root = work.join("fs");
+    let root = staging_dir.join("fs");
     let to_error = |error: io::Error| ImageError::store("cannot create", &root, error);
     point!("image.layer.before_unpack")
         .and_then(|()| fs::create_dir_all(&root))
         .map_err(to_error)?;
     let opened = OwnedFd::from(File::open(&root).map_err(to_error)?);
     let (entries, bytes) = (budget.entries(), budget.bytes());
-    let implied = unpack(source, layer, blob, opened, budget)?;
+    let implied_dirs = unpack(source, layer, blob, opened, budget)?;
     let usage = format!("{} {}", budget.entries() - entries, budget.bytes() - bytes);
-    fs::write(work.join("usage"), usage).map_err(to_error)?;
-    implied::write(work, &implied).map_err(to_error)
+    fs::write(staging_dir.join("usage"), usage).map_err(to_error)?;
+    implied::write(staging_dir, &implied_dirs).map_err(to_error)
 }
 
 fn unpack(
@@ -168,8 +168,8 @@ fn unpack(
     };
     let result =
         Unpacker::new(root, rules, budget).run(BufReader::with_capacity(64 << 10, metered));
-    let implied = match result {
-        Ok(implied) => implied,
+    let implied_dirs = match result {
+        Ok(implied_dirs) => implied_dirs,
         Err(error) => {
             // A corrupt blob first surfaces as a parse error. A digest mismatch is the more accurate report.
             verify_blob_digest(source, layer, blob_copy)?;
@@ -196,7 +196,7 @@ fn unpack(
             &layer.diff,
         ));
     }
-    Ok(implied)
+    Ok(implied_dirs)
 }
 
 /// Reads the whole blob to verify its digest.
@@ -223,19 +223,19 @@ fn owners() -> OwnerMapping {
     }
 }
 
-fn publish(work: &Path, published: &Path) -> Result<(), ImageError> {
+fn publish(staging_dir: &Path, published: &Path) -> Result<(), ImageError> {
     AtomicWrite::new(published)
         .failpoint(WriteStep::Sync, id!("image.layer.before_sync"))
         .failpoint(WriteStep::Rename, id!("image.layer.before_rename"))
         .failpoint(WriteStep::Return, id!("image.layer.after"))
-        .publish(work)
+        .publish(staging_dir)
         .map_err(|error| ImageError::store("cannot publish", published, error))
 }
 
-fn discard(store: &Path, diff: &str) {
+fn discard(store: &Path, diff_id: &str) {
     let tmp = store.join("tmp");
     if let Ok(opened) = File::open(&tmp) {
-        // What cannot be deleted now is deleted by the next holder of the lock.
-        let _ = prism_sys::beneath::remove_tree(&opened, diff.as_ref());
+        // The next holder of the store lock deletes anything that remains.
+        let _ = prism_sys::beneath::remove_tree(&opened, diff_id.as_ref());
     }
 }

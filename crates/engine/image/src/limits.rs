@@ -79,7 +79,7 @@ impl Budget {
         }
     }
 
-    /// Also refuses entries that do not fit on the disk of `dir`.
+    /// Creates a budget that also rejects entries that do not fit on the file system of `dir`.
     pub(crate) fn on_disk(limits: Limits, dir: &Path) -> Self {
         Self {
             disk: Some(DiskGuard::new(dir)),

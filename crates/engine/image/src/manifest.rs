@@ -103,7 +103,7 @@ pub struct StartConfig {
     volumes: BTreeMap<String, serde_json::Value>,
 }
 
-/// Durations are in nanoseconds, and 0 selects the default.
+/// An image's `HEALTHCHECK` settings. Durations are in nanoseconds, and 0 selects the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct DockerHealthCheck {

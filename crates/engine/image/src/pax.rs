@@ -2,7 +2,8 @@
 
 use super::error::ArchiveViolation;
 
-/// How to read an entry of a snapshot that has a `.wh.` name on its path.
+/// How to interpret a snapshot entry whose path has a component that starts with `.wh.`, the OCI
+/// prefix for whiteouts (deletion markers).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WhiteoutMode {
     /// The path names an ordinary file.

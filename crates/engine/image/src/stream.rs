@@ -175,7 +175,7 @@ impl<R: Read> Read for LimitedReader<R> {
         }
         let allowed = self.source.bytes().saturating_mul(self.limits.ratio_max);
         if self.produced > self.limits.ratio_floor_bytes && self.produced > allowed {
-            return Err(io::Error::other(ArchiveViolation::ExpandsTooMuch {
+            return Err(io::Error::other(ArchiveViolation::RatioExceeded {
                 max: self.limits.ratio_max,
             }));
         }

@@ -37,7 +37,7 @@ fn corruptions(bytes: &[u8], count: usize) -> impl Iterator<Item = (String, Vec<
 #[test]
 fn a_corrupt_image_record_is_reported_with_its_path() {
     let dir = tempfile::tempdir().unwrap();
-    let layer = TestLayer::plain(Tar::new().dir("bin").file("bin/sh", b"#!").end());
+    let layer = TestLayer::uncompressed(Tar::new().dir("bin").file("bin/sh", b"#!").end());
     let layout = dir.path().join("layout");
     Layout::of(&[layer], Some("one:1")).write(&layout);
     let store = ImageStore::open(dir.path().join("store")).unwrap();

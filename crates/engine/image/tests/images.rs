@@ -164,8 +164,8 @@ fn every_format_gives_the_same_layers() {
 fn a_mounted_overlay_honours_the_whiteouts() {
     let dir = kit::scratch();
     let layers = [
-        TestLayer::plain(base_layer()),
-        TestLayer::plain(top_layer()),
+        TestLayer::uncompressed(base_layer()),
+        TestLayer::uncompressed(top_layer()),
     ];
     Layout::of(&layers, Some("demo:1")).write(&dir.path().join("layout"));
     let store = ImageStore::open(dir.path().join("store")).unwrap();
@@ -221,12 +221,12 @@ fn images_are_selected_listed_and_removed_by_name() {
     let dir = kit::scratch();
     let mut layout = Layout::empty();
     let one = layout.image(
-        &[TestLayer::plain(Tar::new().file("one", b"").end())],
+        &[TestLayer::uncompressed(Tar::new().file("one", b"").end())],
         |_| {},
         |_| {},
     );
     let two = layout.image(
-        &[TestLayer::plain(Tar::new().file("two", b"").end())],
+        &[TestLayer::uncompressed(Tar::new().file("two", b"").end())],
         |_| {},
         |_| {},
     );
@@ -294,7 +294,7 @@ fn layers_are_reused_and_deduplicated() {
 fn opening_the_store_clears_files_left_by_a_crash() {
     let dir = kit::scratch();
     let layout_dir = dir.path().join("layout");
-    Layout::of(&[TestLayer::plain(base_layer())], Some("demo:1")).write(&layout_dir);
+    Layout::of(&[TestLayer::uncompressed(base_layer())], Some("demo:1")).write(&layout_dir);
     let partial = dir.path().join("store/tmp/half/fs/closed");
     fs::create_dir_all(&partial).unwrap();
     fs::write(partial.join("x"), "x").unwrap();
@@ -310,8 +310,8 @@ fn parallel_loads_agree() {
     let layout_dir = dir.path().join("layout");
     Layout::of(
         &[
-            TestLayer::plain(base_layer()),
-            TestLayer::plain(top_layer()),
+            TestLayer::uncompressed(base_layer()),
+            TestLayer::uncompressed(top_layer()),
         ],
         Some("demo:1"),
     )

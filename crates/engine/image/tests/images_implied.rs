@@ -11,7 +11,11 @@ use prism_image::{ImageStore, LoadedImage};
 
 fn load(store: &ImageStore, layers: &[Vec<u8>], name: &str) -> LoadedImage {
     let dir = kit::scratch();
-    let layers: Vec<_> = layers.iter().cloned().map(TestLayer::plain).collect();
+    let layers: Vec<_> = layers
+        .iter()
+        .cloned()
+        .map(TestLayer::uncompressed)
+        .collect();
     Layout::of(&layers, Some(name)).write(&dir.path().join("layout"));
     store.load(&dir.path().join("layout"), None).unwrap()
 }

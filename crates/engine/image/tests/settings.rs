@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::kit::{Layout, Tar, TestLayer, scratch};
 
 fn load(dir: &Path, settings: Value) -> (ImageStore, LoadedImage) {
-    let layer = TestLayer::plain(
+    let layer = TestLayer::uncompressed(
         Tar::new()
             .file("file", settings.to_string().as_bytes())
             .end(),

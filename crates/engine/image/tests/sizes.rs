@@ -14,7 +14,7 @@ fn load(dir: &Path, bytes_max: u64, layers: &[TestLayer]) -> Result<LoadedImage,
 }
 
 fn layer(file: &str) -> TestLayer {
-    TestLayer::plain(Tar::new().file(file, &[7; 600]).end())
+    TestLayer::uncompressed(Tar::new().file(file, &[7; 600]).end())
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_file_larger_than_the_disk_is_refused_at_its_header() {
         .pax(&[("size", size.as_bytes())])
         .file("a", b"")
         .end();
-    let error = load(dir.path(), u64::MAX, &[TestLayer::plain(tar)])
+    let error = load(dir.path(), u64::MAX, &[TestLayer::uncompressed(tar)])
         .unwrap_err()
         .to_string();
     assert!(error.contains("not enough disk space"), "{error}");

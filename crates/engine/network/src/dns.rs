@@ -1,5 +1,6 @@
-//! DNS server for a sandbox. A member's queries go to the service network first. Other names go to
-//! the configured servers, or to the host's resolver with its `/etc/hosts` and search domains.
+//! DNS server for a sandbox. If the sandbox is attached to the service network (is a "member"),
+//! queries go to that network's gateway first. Other names go to the configured servers, or to the
+//! host's resolver with its `/etc/hosts` and search domains.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(crate) async fn answer_udp(relay: &Relay, query: &[u8]) -> Option<Vec<u8>> {
     fit_datagram(query, answer(relay, query).await?)
 }
 
-/// Answers queries until the client closes the connection or falls silent.
+/// Answers queries until the client closes the connection or is idle for too long.
 pub(crate) async fn serve_tcp(relay: &Relay, mut client: TcpStream) {
     while let Ok(Ok(query)) = timeout(TCP_IDLE_TIMEOUT, read_message(&mut client)).await
         && let Some(reply) = answer(relay, &query).await
@@ -116,7 +117,8 @@ fn map_loopback(address: IpAddr) -> IpAddr {
 }
 
 async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>, RCODE> {
-    // A server that the spec chose must not decide where a credential goes.
+    // Resolve hosts that receive credentials on the node, so that a name server from the user's
+    // spec cannot redirect them.
     let credentials = &relay.policy.settings.credentials;
     if !relay.name_servers.is_empty() && !credentials.iter().any(|it| it.host.has_name(name)) {
         let reply = forward(&relay.name_servers, query, Transport::UdpThenTcp).await;
@@ -130,13 +132,13 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
         return look_up_on_host(name).await;
     }
     let found = timeout(PROXIED_LOOKUP_TIMEOUT, look_up_on_host(name)).await;
-    // The late answer could be a private address, which the proxy would then connect to.
+    // After a timeout the name could still resolve to a private address, which the proxy would then connect to.
     if found.is_err()
         && !relay
             .policy
             .rules()
             .iter()
-            .any(|rule| names_exactly(rule, name))
+            .any(|rule| is_exact_name_rule(rule, name))
     {
         relay.policy.record_denial(format!(
             "{name} (the node's DNS lookup timed out; list the exact name)"
@@ -148,7 +150,7 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
     Ok(placeholder.map_or(found, |address| vec![address]))
 }
 
-fn names_exactly(rule: &EgressRule, name: &str) -> bool {
+fn is_exact_name_rule(rule: &EgressRule, name: &str) -> bool {
     matches!(&rule.to, Destination::Name(listed) if listed == name)
 }
 
@@ -175,7 +177,7 @@ mod tests {
 
     #[test]
     fn broad_rules_do_not_name_a_host_exactly() {
-        let names = |rule: &str| names_exactly(&rule.parse().unwrap(), "a.good.test");
+        let names = |rule: &str| is_exact_name_rule(&rule.parse().unwrap(), "a.good.test");
         assert!(names("a.good.test"));
         assert!(!names("*.good.test"));
         assert!(!names("internet"));

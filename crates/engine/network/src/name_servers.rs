@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use prism_dns::{FAILOVER, PORT, complete, exchange};
+use prism_dns::{FAILOVER_TIMEOUT, PORT, exchange, retry_if_truncated};
 use prism_types::service_net;
 use simple_dns::{Packet, PacketFlag};
 use tokio::net::{TcpSocket, UdpSocket};
@@ -35,7 +35,7 @@ pub(crate) async fn ask_gateway(inside: &SocketFactory, query: &[u8]) -> Option<
         .create(|| crate::udp::connected((service_net::GATEWAY, PORT).into()))
         .await?;
     let socket = UdpSocket::from_std(socket).ok()?;
-    let reply = tokio::time::timeout(FAILOVER, exchange(&socket, query))
+    let reply = tokio::time::timeout(FAILOVER_TIMEOUT, exchange(&socket, query))
         .await
         .ok()?
         .ok()?;
@@ -46,7 +46,7 @@ pub(crate) async fn ask_gateway(inside: &SocketFactory, query: &[u8]) -> Option<
             .await
             .ok()
     };
-    Some(complete(query, reply, connect).await)
+    Some(retry_if_truncated(query, reply, connect).await)
 }
 
 /// The gateway's reply for the client, if it is authoritative.

@@ -503,12 +503,12 @@ impl Runtime for ProcessRuntime {
 
     fn launch(&self, mut batch: Vec<Launch>) -> Result<(), RuntimeError> {
         if batch.iter().any(|launch| launch.service.is_some()) && !self.supports_workloads() {
-            let members = batch.extract_if(.., |launch| launch.service.is_some());
-            let refused = members.map(|launch| RunEvent::Exited {
+            let networked = batch.extract_if(.., |launch| launch.service.is_some());
+            let rejected = networked.map(|launch| RunEvent::Exited {
                 id: launch.id,
                 report: RunReport::not_started(crate::supervisor::now(), ServiceLink::UNSUPPORTED),
             });
-            (self.shared.sink)(refused.collect());
+            (self.shared.sink)(rejected.collect());
         }
         self.send(&Request::Launch(batch))
     }

@@ -176,7 +176,7 @@ fn serve_requests() -> Option<()> {
     let proof = SingleThread::prove().ok()?;
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned().ok()?);
     for signal in [libc::SIGPIPE, libc::SIGINT, libc::SIGHUP] {
-        process::ignore(signal);
+        process::ignore_signal(signal);
     }
     // Only the supervisor should react to SIGTERM.
     let _blocked = process::child_signals();

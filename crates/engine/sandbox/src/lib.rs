@@ -63,5 +63,5 @@ pub use supervisor::{
     LogSegments, has_running_work, is_full_root, maybe_supervise, shared_service,
     supervised_directories, supervisor_main, take_survivors,
 };
-pub use template::{host_dirs, skeleton as write_host_skeleton};
+pub use template::{host_dirs, populate_skeleton as write_host_skeleton};
 pub use work_paths::{exists_in_host_work, work_paths};

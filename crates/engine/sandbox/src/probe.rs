@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use prism_runtime::{Capability, GROUPS, Runtime};
+use prism_runtime::{CGROUPS_CAPABILITY, Capability, Runtime};
 use prism_sys::beneath::remove_tree;
 use prism_sys::process::{self, Fork, SingleThread};
 use prism_sys::{creds, filter, landlock, mounts, stdio};
@@ -134,7 +134,7 @@ pub(crate) fn print_and_exit() -> ! {
 /// The capability entry for a host without writable cgroups.
 pub(crate) fn no_cgroups(why: &str) -> Capability {
     Capability {
-        name: GROUPS.into(),
+        name: CGROUPS_CAPABILITY.into(),
         works: false,
         found: why.to_owned(),
         lost: format!(
@@ -235,7 +235,7 @@ const PROBES: &[Probe] = &[
         check: |proof| {
             enter_namespaces(proof, libc::CLONE_NEWUTS)?;
             let own_pidfd = process::pidfd(std::process::id()).map_err(|e| e.to_string())?;
-            process::join(proof, own_pidfd.as_fd(), libc::CLONE_NEWUTS)
+            process::join_namespaces(proof, own_pidfd.as_fd(), libc::CLONE_NEWUTS)
                 .map_err(|e| e.to_string())?;
             Ok("opened and entered".into())
         },

@@ -1,4 +1,5 @@
-//! Starts a network relay (`prism-network`) and passes it the sandbox's network namespace.
+//! Starts a network relay (`prism-network`), the process that forwards a sandbox's traffic to the
+//! host's network, and passes it the sandbox's network namespace.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
@@ -13,7 +14,7 @@ use std::time::{Duration, Instant};
 use prism_sys::{process, stdio};
 use prism_types::RunId;
 
-/// Keeps the start of a spare relay from competing with a new sandbox's first command.
+/// Delay before starting the next spare relay, so that it does not compete with a new sandbox's first command.
 const REFILL_DELAY: Duration = Duration::from_millis(50);
 
 /// Starts relays. After the first, it keeps one spare process, because loading the executable takes
@@ -26,11 +27,12 @@ pub struct Relays {
 }
 
 impl Relays {
-    /// Gives a run its relay, which exits by itself and is reaped like any child.
+    /// Assigns a relay to a run (a task or sandbox). The relay exits by itself and is reaped like any other child.
     pub fn start(&mut self, dir: &Path, run: &RunId) -> io::Result<()> {
-        let opened = File::open(dir)?;
-        let _of_an_earlier_start = fs::remove_file(socket(&opened, run));
-        let listener = UnixListener::bind(socket(&opened, run))?;
+        let dir_handle = File::open(dir)?;
+        // An earlier start may have left its socket behind.
+        let _ = fs::remove_file(socket_path(&dir_handle, run));
+        let listener = UnixListener::bind(socket_path(&dir_handle, run))?;
         let assign = |mut relay: UnixStream| -> io::Result<()> {
             stdio::send_fd(relay.as_fd(), listener.as_fd())?;
             relay.write_all(dir.join(run.as_str()).as_os_str().as_bytes())?;
@@ -58,15 +60,15 @@ impl Relays {
 }
 
 fn spawn() -> io::Result<UnixStream> {
-    let (ours, theirs) = UnixStream::pair()?;
+    let (parent_end, child_end) = UnixStream::pair()?;
     Command::new("/proc/self/exe")
         .arg(prism_runtime::RELAY)
         .env_clear()
-        .stdin(OwnedFd::from(theirs))
+        .stdin(OwnedFd::from(child_end))
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .map(|_| ours)
+        .map(|_| parent_end)
 }
 
 /// Whether the contents of a `/proc/PID/cmdline` belong to a relay.
@@ -75,7 +77,7 @@ pub fn is_command_line(line: &[u8]) -> bool {
 }
 
 /// The relay's address, as a path that is short enough for a socket.
-fn socket(dir: &File, run: &RunId) -> String {
+fn socket_path(dir: &File, run: &RunId) -> String {
     format!("/proc/self/fd/{}/{run}", dir.as_raw_fd())
 }
 
@@ -85,7 +87,7 @@ pub struct PendingRelay(UnixStream);
 
 /// Asks the run's relay to set up this process's network namespace.
 pub fn join(dir: &Path, run: &RunId) -> io::Result<PendingRelay> {
-    let relay = UnixStream::connect(socket(&File::open(dir)?, run))?;
+    let relay = UnixStream::connect(socket_path(&File::open(dir)?, run))?;
     stdio::send_fd(relay.as_fd(), File::open("/proc/self/ns/net")?.as_fd())?;
     stdio::send_fd(relay.as_fd(), process::pidfd(std::process::id())?.as_fd())?;
     Ok(PendingRelay(relay))

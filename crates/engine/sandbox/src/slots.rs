@@ -1,4 +1,5 @@
-//! Pools cgroups, network namespaces and user namespaces. A slot serves one run and returns to the
+//! A pool of slots, which are prepared in advance to speed up launches. A slot is a cgroup, a
+//! network namespace and a user namespace. It serves one run (a task or sandbox) and returns to the
 //! pool after all its processes exit.
 
 use std::collections::BTreeSet;
@@ -119,7 +120,7 @@ pub fn group_name(index: u32) -> String {
 
 /// The slot pool.
 pub struct Slots {
-    proof: SingleThread,
+    single_thread: SingleThread,
     offset: u32,
     mapped: bool,
     /// The UID and GID maps that all slots inherit in rootless mode.
@@ -141,9 +142,9 @@ pub struct Slots {
 impl Slots {
     /// Creates an empty pool. With `mapped` (as root), each slot gets its own ID range; otherwise
     /// all share the user's IDs. `seed` offsets the ranges to separate supervisors on one host.
-    pub fn new(proof: SingleThread, mapped: bool, seed: u32) -> Self {
+    pub fn new(single_thread: SingleThread, mapped: bool, seed: u32) -> Self {
         Self {
-            proof,
+            single_thread,
             offset: seed % ID_RANGES,
             mapped,
             inherited_maps: (!mapped).then(subids::child_maps),
@@ -178,8 +179,8 @@ impl Slots {
             return Ok(OwnershipMode::SingleUser);
         }
         let base = self.base(0);
-        let ids = namespaces::users(self.proof, |pid| map_child(pid, &id_maps(base)))?;
-        let owners = owners::choose(self.proof, home, ids.as_fd(), base);
+        let ids = namespaces::users(self.single_thread, |pid| map_child(pid, &id_maps(base)))?;
+        let owners = owners::choose(self.single_thread, home, ids.as_fd(), base);
         self.share_ids = matches!(owners, OwnershipMode::Chowned(_));
         Ok(owners)
     }
@@ -300,9 +301,9 @@ impl Slots {
     /// Creates a network namespace and a user namespace. The latter does not own the former, so the
     /// sandbox's root user has no capabilities over the network.
     pub(crate) fn create_namespaces(&self, base: u32) -> io::Result<(OwnedFd, OwnedFd)> {
-        let net = namespaces::network(self.proof)?;
+        let net = namespaces::network(self.single_thread)?;
         let maps = self.inherited_maps.clone().unwrap_or_else(|| id_maps(base));
-        let user = namespaces::users(self.proof, |pid| map_child(pid, &maps))?;
+        let user = namespaces::users(self.single_thread, |pid| map_child(pid, &maps))?;
         Ok((net, user))
     }
 
@@ -312,13 +313,13 @@ impl Slots {
     }
 
     /// Whether the pool is below its prewarming target.
-    pub fn is_cold(&self) -> bool {
+    pub fn needs_prewarming(&self) -> bool {
         self.free.len() < self.prewarm
     }
 
     /// Prewarms one slot, if the pool is below its target.
     pub fn prewarm(&mut self, driver: Option<&dyn Driver>) {
-        if self.is_cold()
+        if self.needs_prewarming()
             && let Ok(mut slot) = self.reuse_or_create(driver, true)
         {
             if let Ok((net, user)) = self.create_namespaces(slot.base) {
@@ -459,9 +460,10 @@ mod tests {
     #[test]
     fn sandboxes_prewarm_the_full_pool_and_tasks_scale_with_concurrency() {
         let needs = |namespaces, group| SlotNeeds { namespaces, group };
-        let (sandbox, task, plain) = (needs(true, false), needs(true, true), needs(false, true));
+        let (sandbox, task, unsandboxed) =
+            (needs(true, false), needs(true, true), needs(false, true));
         assert_eq!(sandbox.prewarm_target(1), MAX_POOLED);
-        for kind in [task, plain] {
+        for kind in [task, unsandboxed] {
             assert_eq!(kind.prewarm_target(3), 3 * PREWARM_PER_RUN);
             assert_eq!(kind.prewarm_target(10_000), MAX_POOLED);
         }

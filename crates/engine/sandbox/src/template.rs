@@ -1,6 +1,6 @@
-//! Builds the mount namespace that every sandbox copies: a small read-only root, the host's `/usr`
-//! and `/dev`. It excludes the rest of the host's tree, is invisible to the host and disappears
-//! with the supervisor.
+//! Builds the mount namespace that every sandbox copies: a small read-only root (the skeleton), the
+//! host's `/usr` and `/dev`. It excludes the rest of the host's tree, is invisible to the host and
+//! disappears with the supervisor.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -179,8 +179,8 @@ impl Template {
                 let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
                 let ended = process::reap(Some(pid), true).ok().flatten();
                 if message.is_empty() {
-                    let how = crate::hints::signal_suffix(ended.map(|ended| ended.status));
-                    message = format!("the setup process died{how}");
+                    let signal_hint = crate::hints::signal_suffix(ended.map(|ended| ended.status));
+                    message = format!("the setup process died{signal_hint}");
                 }
                 if message != "ok" {
                     let why = crate::hints::seccomp_suffix(&message);
@@ -208,8 +208,8 @@ impl Template {
 
 /// Whether a new PID namespace can mount its own `/proc`. It cannot if parts of the visible one are masked.
 fn can_mount_proc(proof: SingleThread, path: &Path) -> bool {
-    let kinds = u64::from((libc::CLONE_NEWPID | libc::CLONE_NEWNS).cast_unsigned());
-    match process::fork(proof, kinds, None) {
+    let clone_flags = u64::from((libc::CLONE_NEWPID | libc::CLONE_NEWNS).cast_unsigned());
+    match process::fork(proof, clone_flags, None) {
         Ok(Fork::Child) => {
             let mounted = mounts::mount("proc", path, "proc", 0, "");
             process::exit(i32::from(mounted.is_err()))
@@ -351,7 +351,7 @@ fn create_device(dev: &Path, name: &str, major: u32, minor: u32) -> io::Result<(
 /// Builds the skeleton on a file system that supports the ownership mode, and makes it available at `path`.
 fn install_skeleton(plan: &TemplatePlan<'_>, path: &Path) -> io::Result<()> {
     let Some(dir) = plan.skeleton_dir() else {
-        skeleton(path)?;
+        populate_skeleton(path)?;
         return match plan.owners {
             OwnershipMode::Chowned(base) => owners::shift_owners(path, base),
             OwnershipMode::SingleUser | OwnershipMode::IdMapped { .. } => Ok(()),
@@ -362,12 +362,12 @@ fn install_skeleton(plan: &TemplatePlan<'_>, path: &Path) -> io::Result<()> {
         remove_tree(fs::File::open(plan.home)?, name)?;
     }
     fs::create_dir(&dir)?;
-    skeleton(&dir)?;
+    populate_skeleton(&dir)?;
     mounts::clone_tree(&dir, false)?.attach(path)
 }
 
 /// Fills an empty directory with the root of `image: host`, except the contents of [`host_dirs`].
-pub fn skeleton(root: &Path) -> io::Result<()> {
+pub fn populate_skeleton(root: &Path) -> io::Result<()> {
     for dir in [
         "dev",
         "etc",

@@ -1,5 +1,6 @@
-//! Protocol between daemon and supervisor over a Unix socket: a fixed handshake, then
-//! length-prefixed frames of batched messages.
+//! Protocol between the node daemon and the supervisor, the process that owns the node's runs
+//! (tasks, sandboxes and commands). It uses a Unix socket: a fixed handshake, then length-prefixed
+//! frames of batched messages.
 //!
 //! Version 4 supervisors exchange these types in postcard, except for [`Launch`]. Add variants at
 //! the end, and add fields with [`prism_types::named::only`].
@@ -25,7 +26,7 @@ pub const MAX_FRAME: usize = 256 << 20;
 /// A message from the daemon to the supervisor.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {
-    /// Start a batch.
+    /// Start a batch of runs.
     Launch(Vec<Launch>),
     /// Start a program in a sandbox.
     Exec(Exec),
@@ -35,7 +36,7 @@ pub enum Request {
     Forget(Vec<RunId>),
     /// Stop all runs, then exit.
     Shutdown,
-    /// Extend leases.
+    /// Extend the leases of these runs.
     Renew { ids: Vec<RunId>, until: BootMs },
     /// A query. The supervisor sends a [`Reply::Answer`] with the same `number`.
     Ask {
@@ -70,7 +71,8 @@ pub enum SupervisorQuery {
     Freeze(RunId),
     /// Thaw a run. Since version 5.
     Thaw(RunId),
-    /// Pause (`true`) or resume a run. Since version 5.
+    /// Pause (`true`) or resume a run. Unlike a freeze, a pause survives a thaw and the daemon's
+    /// exit. Since version 5.
     Hold(RunId, bool),
 }
 
@@ -123,7 +125,7 @@ pub fn frame<T: Serialize>(value: &T, out: Vec<u8>) -> io::Result<Vec<u8>> {
     })
 }
 
-/// Appends a frame of the current supervisor protocol.
+/// Appends a frame in the named-field encoding of the current supervisor protocol.
 ///
 /// # Errors
 /// The frame is too large.

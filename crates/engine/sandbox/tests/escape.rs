@@ -23,7 +23,7 @@ fn mode() -> &'static str {
 
 fn env(host: &Host, work_dir: &str) -> Vec<(String, String)> {
     [
-        ("FACTS", host.facts.as_str()),
+        ("FACTS", host.resources.as_str()),
         ("HERE", work_dir),
         ("MODE", mode()),
     ]
@@ -245,7 +245,7 @@ fn every_probe_succeeds_outside_a_sandbox() {
     let expected = |p: &Probe| match p.control {
         Control::Both => true,
         Control::Root => support::is_root(),
-        Control::Route => host.fact("route") == true,
+        Control::Route => host.resource("route") == true,
         Control::None => false,
     };
     let mut missing = Vec::new();

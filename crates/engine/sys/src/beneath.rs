@@ -106,7 +106,7 @@ pub fn chmod_path_fd(fd: impl AsFd, mode: u32) -> io::Result<()> {
 /// A file system mounted in a user namespace rejects file creation by unmapped users, such as the
 /// host's root. Files must be created as one of the sandbox's users instead.
 #[derive(Debug)]
-pub struct FilesAs {
+pub struct FsIdGuard {
     uid: u32,
     gid: u32,
     saved_caps: CapabilitySets,
@@ -114,7 +114,7 @@ pub struct FilesAs {
     not_send: PhantomData<*const ()>,
 }
 
-impl FilesAs {
+impl FsIdGuard {
     /// Sets this thread's file system UID and GID to the given host IDs.
     ///
     /// # Errors
@@ -136,7 +136,7 @@ impl FilesAs {
     }
 }
 
-impl Drop for FilesAs {
+impl Drop for FsIdGuard {
     fn drop(&mut self) {
         set_fs_uid(self.uid);
         set_fs_gid(self.gid);

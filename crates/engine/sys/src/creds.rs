@@ -43,7 +43,7 @@ fn raise_permitted() -> io::Result<()> {
         permitted: 0,
         inheritable: 0,
     }; 2];
-    // SAFETY: version 3 wants a header and two data records, which these are.
+    // SAFETY: `header` and the two records in `data` have the layout that capability version 3 requires.
     check_long(unsafe { libc::syscall(libc::SYS_capget, &raw mut header, data.as_mut_ptr()) })?;
     for word in &mut data {
         word.effective = word.permitted;
@@ -130,7 +130,7 @@ pub fn set_capabilities(kept: u64) -> io::Result<()> {
             inheritable: 0,
         }
     });
-    // SAFETY: version 3 wants a header and two data records, which these are.
+    // SAFETY: `header` and the two records in `words` have the layout that capability version 3 requires.
     check_long(unsafe { libc::syscall(libc::SYS_capset, &raw mut header, words.as_ptr()) })
         .map(drop)
 }

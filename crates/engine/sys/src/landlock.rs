@@ -13,7 +13,7 @@ pub const MAKE_CHAR: u64 = 1 << 6;
 pub const MAKE_BLOCK: u64 = 1 << 11;
 /// The first ABI that can allow linking and renaming across directories. ABI 1 (Linux 5.13 to 5.18)
 /// denies both to every confined process.
-pub const FIRST_WITH_REFER: u32 = 2;
+pub const FIRST_ABI_WITH_REFER: u32 = 2;
 /// Truncating (ABI 3).
 pub const TRUNCATE: u64 = 1 << 14;
 /// Device ioctls (ABI 5).
@@ -80,7 +80,7 @@ pub fn restrict(
         allowed,
         parent: root.as_raw_fd(),
     };
-    // SAFETY: LANDLOCK_RULE_PATH_BENEATH (1) reads a packed record, which this is.
+    // SAFETY: `rule` has the packed layout that LANDLOCK_RULE_PATH_BENEATH (1) reads.
     check_long(unsafe {
         libc::syscall(
             libc::SYS_landlock_add_rule,

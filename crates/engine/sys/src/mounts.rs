@@ -75,7 +75,7 @@ pub struct DetachedMount {
     /// Whether mount propagation from the source is already disabled.
     is_private: bool,
     /// Set if [`DetachedMount::attach`] must still apply the restrictions. True means read-only.
-    pending: Option<bool>,
+    deferred_read_only: Option<bool>,
 }
 
 /// Clones the mount at `path` as a detached mount, including submounts if `recursive`.
@@ -93,7 +93,7 @@ pub fn clone_tree(path: &Path, recursive: bool) -> io::Result<DetachedMount> {
         fd: unsafe { OwnedFd::from_raw_fd(fd) },
         recursive,
         is_private: false,
-        pending: None,
+        deferred_read_only: None,
     })
 }
 
@@ -108,7 +108,7 @@ pub fn clone_opened(source: BorrowedFd<'_>, recursive: bool) -> io::Result<Detac
         fd: open_tree(source, "", flags)?,
         recursive,
         is_private: false,
-        pending: None,
+        deferred_read_only: None,
     })
 }
 
@@ -155,7 +155,7 @@ impl DetachedMount {
         });
         match result {
             Err(e) if e.raw_os_error() == Some(libc::ENOSYS) && ids.is_none() => {
-                self.pending = Some(read_only);
+                self.deferred_read_only = Some(read_only);
                 Ok(())
             }
             result => {
@@ -170,7 +170,7 @@ impl DetachedMount {
     /// # Errors
     /// After a failure, the mount may be attached without its restrictions.
     pub fn attach(&self, target: &Path) -> io::Result<()> {
-        let text = c_path(target)?;
+        let c_target = c_path(target)?;
         // SAFETY: both paths are NUL-terminated. MOVE_MOUNT_F_EMPTY_PATH (4) makes the descriptor itself the source.
         check_long(unsafe {
             libc::syscall(
@@ -178,7 +178,7 @@ impl DetachedMount {
                 self.fd.as_raw_fd(),
                 c"".as_ptr(),
                 libc::AT_FDCWD,
-                text.as_ptr(),
+                c_target.as_ptr(),
                 4,
             )
         })?;
@@ -186,7 +186,7 @@ impl DetachedMount {
             let recursive = if self.recursive { libc::MS_REC } else { 0 };
             mount("none", target, "none", libc::MS_PRIVATE | recursive, "")?;
         }
-        let Some(read_only) = self.pending else {
+        let Some(read_only) = self.deferred_read_only else {
             return Ok(());
         };
         remount(target, read_only)?;
@@ -274,7 +274,7 @@ pub fn loopback_up() -> io::Result<()> {
         *to = libc::c_char::from_ne_bytes(from.to_ne_bytes());
     }
     request.ifr_ifru.ifru_flags = i16::try_from(libc::IFF_UP).expect("a low bit");
-    // SAFETY: SIOCSIFFLAGS reads an ifreq, which this is.
+    // SAFETY: `request` is a valid ifreq for SIOCSIFFLAGS to read.
     check(unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &raw const request) })
         .map(drop)
 }

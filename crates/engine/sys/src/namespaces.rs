@@ -188,8 +188,8 @@ mod tests {
         // A listener on its loopback can be reached there.
         match process::fork(proof, 0, None).unwrap() {
             Fork::Child => {
-                let reached =
-                    process::join(proof, net.as_fd(), libc::CLONE_NEWNET).is_ok_and(|()| {
+                let reached = process::join_namespaces(proof, net.as_fd(), libc::CLONE_NEWNET)
+                    .is_ok_and(|()| {
                         std::net::TcpListener::bind("127.0.0.1:0")
                             .and_then(|l| std::net::TcpStream::connect(l.local_addr()?))
                             .is_ok()

@@ -51,7 +51,7 @@ fn libc_is_single_threaded() -> bool {
     !flag.is_null() && unsafe { flag.cast::<libc::c_char>().read() } != 0
 }
 
-/// libc's constant of this name overflows.
+/// Defined here because the `libc` crate's constant overflows its type.
 pub(crate) const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 
 /// Whether `clone3`, which `CLONE_INTO_CGROUP` needs, is available. Container seccomp filters hide it.
@@ -87,8 +87,8 @@ pub fn fork(_proof: SingleThread, flags: u64, cgroup: Option<BorrowedFd<'_>>) ->
         args.flags |= CLONE_INTO_CGROUP;
         args.cgroup = fd.as_raw_fd() as u64;
     }
-    // SAFETY: no CLONE_VM and no stack, so this is a plain fork; `_proof` says that no other thread holds a lock that the
-    // child could need, so the child may go on in Rust and allocate.
+    // SAFETY: without CLONE_VM or a stack, this is an ordinary fork. `_proof` guarantees that no
+    // other thread holds a lock, so the child may run Rust code and allocate.
     let result = check_long(unsafe {
         libc::syscall(
             libc::SYS_clone3,
@@ -128,7 +128,7 @@ pub fn fork_threaded(child: impl FnOnce(SingleThread)) -> io::Result<u32> {
     Ok(pid.cast_unsigned())
 }
 
-/// What a program needs to be started with [`spawn`]. Everything is allocated beforehand.
+/// The preallocated arguments and options with which [`spawn`] starts a program.
 #[derive(Debug)]
 pub struct SpawnPlan {
     paths: Vec<CString>,
@@ -237,7 +237,8 @@ fn join_leaderless_group() {
         let top = stack.as_mut_ptr().add(stack.len());
         let flags = libc::CLONE_VM | libc::CLONE_VFORK;
         let leader = libc::clone(lead, top.cast(), flags, std::ptr::null_mut());
-        // The zombie keeps its group alive. At the process limit, this process leads instead.
+        // The zombie keeps its group alive. If the clone failed at the process limit, this process
+        // becomes the group leader instead.
         if leader < 0 || libc::setpgid(0, leader) != 0 {
             libc::setpgid(0, 0);
         }
@@ -265,7 +266,7 @@ fn exec_program(exec: &Exec<'_>) -> i32 {
         if exec.plan.die_with_parent {
             libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL, 0, 0, 0);
         }
-        if let Some((size, mask)) = exec.plan.entry.and_then(processors::for_program) {
+        if let Some((size, mask)) = exec.plan.entry.and_then(processors::program_affinity) {
             libc::syscall(libc::SYS_sched_setaffinity, 0, size, mask);
         }
         let default = [0_u64; 4];
@@ -281,9 +282,13 @@ fn exec_program(exec: &Exec<'_>) -> i32 {
         if exec.plan.ignores_sigxfsz {
             libc::signal(libc::SIGXFSZ, libc::SIG_IGN);
         }
-        let mut none: libc::sigset_t = std::mem::zeroed();
-        libc::sigemptyset(&raw mut none);
-        libc::sigprocmask(libc::SIG_SETMASK, &raw const none, std::ptr::null_mut());
+        let mut empty_mask: libc::sigset_t = std::mem::zeroed();
+        libc::sigemptyset(&raw mut empty_mask);
+        libc::sigprocmask(
+            libc::SIG_SETMASK,
+            &raw const empty_mask,
+            std::ptr::null_mut(),
+        );
         let mut failure = libc::ENOENT;
         for path in exec.paths {
             libc::execve(*path, exec.argv, exec.env);
@@ -470,7 +475,7 @@ pub fn pidfd(pid: u32) -> io::Result<OwnedFd> {
 }
 
 /// Calls `setns` for the namespaces `kinds` (`CLONE_NEW*`). `fd` is a namespace file or a pidfd.
-pub fn join(_proof: SingleThread, fd: BorrowedFd<'_>, kinds: i32) -> io::Result<()> {
+pub fn join_namespaces(_proof: SingleThread, fd: BorrowedFd<'_>, kinds: i32) -> io::Result<()> {
     // SAFETY: no memory is passed; the process has one thread, so no other thread is left behind in the old namespaces.
     check(unsafe { libc::setns(fd.as_raw_fd(), kinds) }).map(drop)
 }
@@ -532,7 +537,7 @@ pub fn set_dumpable(on: bool) {
 }
 
 /// Ignores a signal from now on.
-pub fn ignore(signal: i32) {
+pub fn ignore_signal(signal: i32) {
     // SAFETY: SIG_IGN is a valid disposition; no handler of ours is involved.
     unsafe { libc::signal(signal, libc::SIG_IGN) };
 }
@@ -585,8 +590,12 @@ pub fn reset_inherited_signals() {
     // SAFETY: SIG_DFL is a valid disposition; a sigset_t is plain data, and the pointers are to a live local.
     unsafe {
         libc::signal(libc::SIGCHLD, libc::SIG_DFL);
-        let mut none: libc::sigset_t = std::mem::zeroed();
-        libc::sigemptyset(&raw mut none);
-        libc::sigprocmask(libc::SIG_SETMASK, &raw const none, std::ptr::null_mut());
+        let mut empty_mask: libc::sigset_t = std::mem::zeroed();
+        libc::sigemptyset(&raw mut empty_mask);
+        libc::sigprocmask(
+            libc::SIG_SETMASK,
+            &raw const empty_mask,
+            std::ptr::null_mut(),
+        );
     }
 }

@@ -57,7 +57,7 @@ pub fn save_default_affinity() {
 }
 
 /// This thread's CPU scheduling attributes and I/O priority, as opaque values for comparison.
-pub fn scheduling() -> io::Result<([u64; 7], libc::c_long)> {
+pub fn scheduling_attributes() -> io::Result<([u64; 7], libc::c_long)> {
     const IOPRIO_WHO_PROCESS: libc::c_long = 1;
     let mut attributes = [0u64; 7];
     let size = size_of_val(&attributes);
@@ -80,7 +80,7 @@ pub(crate) fn mask(cpus: &[usize]) -> [u64; MASK_WORDS] {
 
 /// The size in bytes and the address of a program's affinity mask, or `None` if it should inherit
 /// its parent's. Neither allocates nor locks.
-pub(crate) fn for_program(entry: &Entry) -> Option<(usize, usize)> {
+pub(crate) fn program_affinity(entry: &Entry) -> Option<(usize, usize)> {
     if let Some(reserved) = entry.reserved_cpus() {
         return Some((std::mem::size_of_val(reserved), reserved.as_ptr() as usize));
     }

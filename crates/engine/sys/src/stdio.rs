@@ -12,7 +12,7 @@ pub fn dup_to(fd: BorrowedFd<'_>, number: u32) -> io::Result<()> {
         // SAFETY: no memory is passed; clears close-on-exec.
         return check(unsafe { libc::fcntl(number, libc::F_SETFD, 0) }).map(drop);
     }
-    // SAFETY: no memory is passed. Callers own the low numbers of a process that is about to run something else.
+    // SAFETY: no memory is passed. Callers are about to exec, and own the descriptor that is replaced.
     check(unsafe { libc::dup2(fd.as_raw_fd(), number) }).map(drop)
 }
 
@@ -23,7 +23,7 @@ pub fn close_on_exec(number: i32) -> io::Result<()> {
 }
 
 /// Duplicates `fd` to the lowest free descriptor that is at least `from`, with close-on-exec.
-pub fn copy_above(fd: BorrowedFd<'_>, from: i32) -> io::Result<OwnedFd> {
+pub fn dup_at_least(fd: BorrowedFd<'_>, from: i32) -> io::Result<OwnedFd> {
     // SAFETY: no memory is passed.
     let copy = check(unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_DUPFD_CLOEXEC, from) })?;
     // SAFETY: the kernel just gave us this descriptor.
@@ -88,7 +88,7 @@ pub fn close_all_but(kept: &[u32]) -> io::Result<()> {
 /// Sends one byte and a descriptor over a Unix socket.
 pub fn send_fd(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> io::Result<()> {
     let byte = 0u8;
-    let mut part = libc::iovec {
+    let mut iov = libc::iovec {
         iov_base: (&raw const byte).cast_mut().cast(),
         iov_len: 1,
     };
@@ -97,7 +97,7 @@ pub fn send_fd(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> io::Result<()> {
     // descriptor is 24 bytes of the 32 here), and CMSG_FIRSTHDR points into `control`.
     check_long(unsafe {
         let mut message: libc::msghdr = std::mem::zeroed();
-        message.msg_iov = &raw mut part;
+        message.msg_iov = &raw mut iov;
         message.msg_iovlen = 1;
         message.msg_control = control.as_mut_ptr().cast();
         message.msg_controllen = libc::CMSG_SPACE(4) as usize;
@@ -119,7 +119,7 @@ pub fn send_fd(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> io::Result<()> {
 /// `EAGAIN` if no message has arrived yet.
 pub fn receive_fd(socket: BorrowedFd<'_>) -> io::Result<Option<OwnedFd>> {
     let mut byte = 0u8;
-    let mut part = libc::iovec {
+    let mut iov = libc::iovec {
         iov_base: (&raw mut byte).cast(),
         iov_len: 1,
     };
@@ -127,7 +127,7 @@ pub fn receive_fd(socket: BorrowedFd<'_>) -> io::Result<Option<OwnedFd>> {
     // SAFETY: as in `send_fd`; a descriptor is taken only from a complete SCM_RIGHTS record, and owned once.
     unsafe {
         let mut message: libc::msghdr = std::mem::zeroed();
-        message.msg_iov = &raw mut part;
+        message.msg_iov = &raw mut iov;
         message.msg_iovlen = 1;
         message.msg_control = control.as_mut_ptr().cast();
         message.msg_controllen = std::mem::size_of_val(&control);
@@ -178,8 +178,8 @@ pub fn resize(terminal: BorrowedFd<'_>, rows: u16, columns: u16) -> io::Result<(
     check(unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) }).map(drop)
 }
 
-/// Writes to a descriptor by number; a failure is ignored. For processes that closed everything but a few known numbers.
+/// Writes to a raw descriptor and ignores errors. Used by processes that have closed all but a few known descriptors.
 pub fn write_to(number: i32, bytes: &[u8]) {
-    // SAFETY: pointer and length of one live slice; a wrong number is an error, not a hazard.
+    // SAFETY: the pointer and length come from one live slice. An invalid descriptor only makes the call fail.
     unsafe { libc::write(number, bytes.as_ptr().cast(), bytes.len()) };
 }

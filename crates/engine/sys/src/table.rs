@@ -30,7 +30,7 @@ pub struct Entry {
     state: AtomicU32,
     status: AtomicI32,
     pid: AtomicU32,
-    length: AtomicU32,
+    message_len: AtomicU32,
     hold: AtomicU32,
     spawned_pid: AtomicU32,
     affinity_flags: AtomicU32,
@@ -41,7 +41,7 @@ pub struct Entry {
     cpu_us: AtomicU64,
     peak: AtomicU64,
     fs_stats: [AtomicU64; 4],
-    text: [AtomicU8; MESSAGE_BYTES_MAX],
+    message: [AtomicU8; MESSAGE_BYTES_MAX],
 }
 
 /// The progress that a child has reported.
@@ -76,7 +76,7 @@ pub enum State {
 impl Entry {
     /// Resets the entry for a new run.
     pub fn reset(&self) {
-        self.length.store(0, Ordering::Release);
+        self.message_len.store(0, Ordering::Release);
         self.set_fs_stats([0; 4]);
         self.hold.store(0, Ordering::Release);
         self.spawned_pid.store(0, Ordering::Release);
@@ -159,7 +159,7 @@ impl Entry {
         Some(self.inner_pid.load(Ordering::Acquire)).filter(|pid| *pid != 0)
     }
 
-    /// Records the session of a command that does not lead it.
+    /// Records the session ID of a command that is not its session's leader.
     pub fn set_session(&self, session: u32) {
         self.session.store(session, Ordering::Release);
     }
@@ -217,7 +217,7 @@ impl Entry {
         self.store_failure(StartErrorKind::Other, message);
     }
 
-    /// Like [`Entry::failed`], and keeps the cause.
+    /// Reports a start failure together with its error kind.
     pub fn failed_with(&self, error: &StartError) {
         self.store_failure(error.kind, &error.message);
     }
@@ -251,19 +251,19 @@ impl Entry {
 
     fn store_message(&self, message: &str) {
         let bytes = &message.as_bytes()[..message.len().min(MESSAGE_BYTES_MAX)];
-        for (to, from) in self.text.iter().zip(bytes) {
+        for (to, from) in self.message.iter().zip(bytes) {
             to.store(*from, Ordering::Relaxed);
         }
-        let length = u32::try_from(bytes.len()).unwrap_or(0);
-        self.length.store(length, Ordering::Relaxed);
+        let message_len = u32::try_from(bytes.len()).unwrap_or(0);
+        self.message_len.store(message_len, Ordering::Relaxed);
     }
 
-    fn text(&self) -> String {
-        let length = self.length.load(Ordering::Relaxed) as usize;
+    fn message(&self) -> String {
+        let message_len = self.message_len.load(Ordering::Relaxed) as usize;
         let bytes: Vec<u8> = self
-            .text
+            .message
             .iter()
-            .take(length)
+            .take(message_len)
             .map(|b| b.load(Ordering::Relaxed))
             .collect();
         String::from_utf8_lossy(&bytes).into_owned()
@@ -289,7 +289,7 @@ impl Entry {
                 cpu_us: self.cpu_us.load(Ordering::Relaxed),
                 peak: self.peak.load(Ordering::Relaxed),
             },
-            _ => State::Failed(self.text()),
+            _ => State::Failed(self.message()),
         }
     }
 }

@@ -40,7 +40,7 @@ fn create(name: &str, kind: i32) -> io::Result<File> {
         *to = libc::c_char::from_ne_bytes([from]);
     }
     request.ifr_ifru.ifru_flags = i16::try_from(kind | libc::IFF_NO_PI).expect("low bits");
-    // SAFETY: TUNSETIFF reads and writes an ifreq, which this is.
+    // SAFETY: `request` is a valid ifreq for TUNSETIFF to read and write.
     check(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) })?;
     Ok(file)
 }

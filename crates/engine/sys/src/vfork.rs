@@ -295,7 +295,7 @@ fn exec_program(inner: &Inner) -> i32 {
             true => call(libc::SYS_setsid, [0; 5]),
             false => call(libc::SYS_setpgid, [0; 5]),
         };
-        if let Some((size, mask)) = processors::for_program(inner.entry) {
+        if let Some((size, mask)) = processors::program_affinity(inner.entry) {
             call(libc::SYS_sched_setaffinity, [0, size, mask, 0, 0]);
         }
         for signal in crate::process::IGNORED_SIGNALS {

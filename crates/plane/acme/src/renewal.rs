@@ -1,4 +1,5 @@
-//! Starts the orders that are due, while this server leads.
+//! Obtains and renews TLS certificates while this server is the cluster leader. An order is ACME's
+//! term for one certificate request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,8 +29,8 @@ pub fn run(mut leaders: LeaderWatch, settings: AcmeSettings) -> BoxFuture<'stati
             let renewals = RenewalLoop {
                 client: Arc::new(AcmeClient::new(control.clone(), settings.clone())),
                 histories: BTreeMap::new(),
-                ordering: BTreeSet::new(),
-                orders: JoinSet::new(),
+                hosts_in_progress: BTreeSet::new(),
+                order_tasks: JoinSet::new(),
             };
             tokio::select! {
                 () = leaders.wait_deposed(&control) => {}
@@ -42,9 +43,9 @@ pub fn run(mut leaders: LeaderWatch, settings: AcmeSettings) -> BoxFuture<'stati
 struct RenewalLoop {
     client: Arc<AcmeClient>,
     histories: BTreeMap<String, OrderHistory>,
-    /// The hosts of `orders`.
-    ordering: BTreeSet<String>,
-    orders: JoinSet<OrderOutcome>,
+    /// The host names that have a certificate order in progress.
+    hosts_in_progress: BTreeSet<String>,
+    order_tasks: JoinSet<OrderOutcome>,
 }
 
 impl RenewalLoop {
@@ -56,7 +57,7 @@ impl RenewalLoop {
             let hosts = control.read(|s| control.acme_hosts(s, directory)).await;
             self.start_due(hosts);
             tokio::select! {
-                Some(joined) = self.orders.join_next() => match joined {
+                Some(joined) = self.order_tasks.join_next() => match joined {
                     Ok(outcome) => self.finish(outcome),
                     Err(error) => tracing::error!(%error, "a certificate order crashed"),
                 },
@@ -72,13 +73,13 @@ impl RenewalLoop {
             .retain(|name, _| hosts.binary_search_by(|host| host.name.cmp(name)).is_ok());
         for host in hosts {
             let history = self.histories.entry(host.name.clone()).or_default();
-            if self.orders.len() < CONCURRENT_ORDERS
+            if self.order_tasks.len() < CONCURRENT_ORDERS
                 && host.can_order
                 && history.is_due(host.validity, now)
-                && self.ordering.insert(host.name.clone())
+                && self.hosts_in_progress.insert(host.name.clone())
             {
                 let client = Arc::clone(&self.client);
-                self.orders.spawn(async move {
+                self.order_tasks.spawn(async move {
                     let result = client.obtain(&host).await;
                     (host.name, result)
                 });
@@ -88,16 +89,16 @@ impl RenewalLoop {
 
     fn finish(&mut self, (host, result): OrderOutcome) {
         let control = &self.client.control;
-        self.ordering.remove(&host);
+        self.hosts_in_progress.remove(&host);
         let history = self.histories.entry(host.clone()).or_default();
         match result {
             Ok(validity) => {
                 tracing::info!(%host, expires = %validity.not_after.utc(), "obtained a certificate");
-                history.succeeded(validity, control.now());
+                history.record_success(validity, control.now());
                 control.set_acme_error(&host, None);
             }
             Err(error) => {
-                let retry = history.failed(error.kind(), control.now()).utc();
+                let retry = history.record_failure(error.kind(), control.now()).utc();
                 tracing::warn!(%host, %error, %retry, "could not obtain a certificate");
                 control.set_acme_error(&host, Some(format!("{error} (next try at {retry})")));
             }

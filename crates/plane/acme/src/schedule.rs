@@ -1,4 +1,4 @@
-//! Decides when a certificate is renewed, and when a failed order is retried.
+//! Decides when to renew a TLS certificate, and when to retry a failed ACME order (certificate request).
 
 use prism_control::ValidityPeriod;
 use prism_types::{Backoff, Millis, TimeMs};
@@ -7,36 +7,39 @@ const MINUTE: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailureKind {
-    /// The authority or the secret store was unavailable.
+    /// The certificate authority or the secret store was unavailable.
     Transient,
-    /// The failure may count against the authority's limits.
+    /// The order was rejected, which may count against the certificate authority's rate limits.
     Refused,
     RateLimited,
 }
 
-/// The recent orders for one host.
+/// Retry state of the certificate orders for one host name.
 #[derive(Debug, Default)]
 pub(crate) struct OrderHistory {
-    /// Counts by [`FailureKind`].
+    /// Failures since the last success, indexed by [`FailureKind`].
     failures: [u32; 3],
     next_try: TimeMs,
 }
 
 impl OrderHistory {
-    /// A certificate is renewed in the last third of its life.
+    /// Whether to order a certificate now: the retry delay has passed, and the certificate is
+    /// missing or in the last third of its lifetime.
     pub(crate) fn is_due(&self, validity: Option<ValidityPeriod>, now: TimeMs) -> bool {
         now >= self.next_try
-            && validity.is_none_or(|period| period.not_after.since(now) <= third(period))
+            && validity
+                .is_none_or(|period| period.not_after.since(now) <= third_of_lifetime(period))
     }
 
-    /// The pause prevents a loop of orders when a wrong clock makes every certificate look old.
-    pub(crate) fn succeeded(&mut self, validity: ValidityPeriod, now: TimeMs) {
+    /// Resets the failure counts and delays the next order. The delay prevents a renewal loop when
+    /// a wrong clock makes every certificate look old.
+    pub(crate) fn record_success(&mut self, validity: ValidityPeriod, now: TimeMs) {
         self.failures = [0; 3];
-        self.next_try = now.after(third(validity).clamp(Millis(1_000), Millis::DAY));
+        self.next_try = now.after(third_of_lifetime(validity).clamp(Millis(1_000), Millis::DAY));
     }
 
-    /// Returns the time of the next try.
-    pub(crate) fn failed(&mut self, kind: FailureKind, now: TimeMs) -> TimeMs {
+    /// Records a failure and returns the time of the next attempt.
+    pub(crate) fn record_failure(&mut self, kind: FailureKind, now: TimeMs) -> TimeMs {
         let backoff = match kind {
             FailureKind::Transient => Backoff::from_millis(2_000, 10 * MINUTE),
             FailureKind::Refused => Backoff::from_millis(MINUTE, 360 * MINUTE).with_factor(4),
@@ -50,7 +53,7 @@ impl OrderHistory {
     }
 }
 
-fn third(period: ValidityPeriod) -> Millis {
+fn third_of_lifetime(period: ValidityPeriod) -> Millis {
     Millis(period.not_after.since(period.not_before).0 / 3)
 }
 
@@ -73,14 +76,15 @@ mod tests {
     #[test]
     fn a_certificate_that_arrives_expired_is_not_ordered_again_at_once() {
         let mut history = OrderHistory::default();
-        history.succeeded(PERIOD, TimeMs(100 * MINUTE));
+        history.record_success(PERIOD, TimeMs(100 * MINUTE));
         assert!(!history.is_due(Some(PERIOD), TimeMs(101 * MINUTE)));
     }
 
     #[test]
     fn refusals_back_off_to_six_hours() {
         let mut history = OrderHistory::default();
-        let pauses = [(); 100].map(|()| history.failed(FailureKind::Refused, TimeMs(0)).0 / MINUTE);
+        let pauses =
+            [(); 100].map(|()| history.record_failure(FailureKind::Refused, TimeMs(0)).0 / MINUTE);
         assert_eq!(pauses[..5], [1, 4, 16, 64, 256]);
         assert_eq!(pauses[99], 360);
     }

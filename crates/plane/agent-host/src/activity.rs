@@ -1,4 +1,5 @@
-//! Tracks a run's open steps and calls, which decide when to save and when to suspend.
+//! Tracks the unfinished steps and API calls of a running agent program. The host uses them to
+//! decide when to save the agent's directory and when to suspend the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,35 +16,36 @@ use crate::timeouts::CommandStop;
 pub(crate) struct RunActivity {
     /// The local steps and commands in progress.
     pub steps: BTreeMap<String, LocalStep>,
-    /// The steps that a call is beginning or finishing.
+    /// Names of the steps that a call has locked in order to begin or finish them.
     pub locked_names: BTreeSet<String>,
-    /// The locked names that a cancellation has covered since they were locked.
-    pub overtaken: BTreeSet<String>,
+    /// Names of the locked steps that a cancellation has matched since they were locked.
+    pub cancelled_while_locked: BTreeSet<String>,
     /// The cancellations in progress.
     pub cancellations: Vec<Arc<CancelStepsBody>>,
-    /// Rises whenever a call starts or ends.
+    /// Incremented whenever a call starts or ends.
     pub epoch: u64,
     /// The last warnings about unsaved files that the leader has received.
     pub warnings: Vec<String>,
-    /// Whether a command that declared writes has started.
+    /// Whether any command has started that declares that it writes to the agent's directory.
     pub command_wrote: bool,
     /// Whether such a command left a process running. Changes between steps are then saved too.
     pub has_background_writer: bool,
-    /// The calls in progress, each with its awaited steps if it allows a suspension.
+    /// The calls in progress, by ID. The value lists the steps that the call awaits, or is `None`
+    /// if the call prevents suspension.
     calls: BTreeMap<u64, Option<Vec<String>>>,
 }
 
 #[derive(Default)]
 pub(crate) struct LocalStep {
     pub writes: Option<bool>,
-    /// The run's writer permit, if the step declared writes.
+    /// The exclusive permit to write to the agent's directory, if the step declared `writes`.
     pub permit: Option<Arc<OwnedSemaphorePermit>>,
     /// Whether the step's outcome is on its way to the leader.
     pub committing: bool,
     pub files: crate::step_files::StepFiles,
-    /// Whether the step may have a stream.
+    /// Whether the step may have streamed output that needs flushing.
     pub streamed: bool,
-    /// Unknown for a step that began under an earlier daemon.
+    /// The idempotency key for the step's side effects. `None` if the step began before the daemon restarted.
     pub effect_key: Option<prism_types::Id>,
     pub command: Option<CommandWatch>,
     pub stop: CommandStop,
@@ -54,7 +56,7 @@ pub(crate) struct LocalStep {
 }
 
 impl RunActivity {
-    /// Returns the ID for [`Self::end_call`].
+    /// Registers a call in progress and returns the ID for [`Self::end_call`].
     pub fn begin_call(&mut self, call: &AgentCall) -> u64 {
         self.epoch += 1;
         self.calls.insert(self.epoch, suspendable_steps(call));
@@ -67,7 +69,7 @@ impl RunActivity {
     }
 
     /// Returns the awaited steps if the program is blocked in suspendable waits and nothing else.
-    pub fn awaited(&self) -> Option<Vec<String>> {
+    pub fn awaited_steps(&self) -> Option<Vec<String>> {
         if self.calls.is_empty() || !self.steps.is_empty() {
             return None;
         }
@@ -83,7 +85,7 @@ impl RunActivity {
         self.steps.values().any(|step| step.committing)
     }
 
-    /// The open step that declared writes.
+    /// The name of the step that holds the writer permit.
     pub fn writer(&self) -> Option<String> {
         let found = self.steps.iter().find(|(_, step)| step.permit.is_some());
         found.map(|(name, _)| name.clone())
@@ -117,7 +119,7 @@ mod tests {
     #[test]
     fn only_suspendable_waits_allow_a_suspension() {
         let mut activity = RunActivity::default();
-        assert_eq!(activity.awaited(), None);
+        assert_eq!(activity.awaited_steps(), None);
         begin(&mut activity, "step", r#"{"name":"a","receive":{}}"#);
         begin(&mut activity, "wait", r#"{"steps":["a","b"]}"#);
         for (name, body) in [
@@ -128,11 +130,11 @@ mod tests {
             ("checkpoint", ""),
         ] {
             let id = begin(&mut activity, name, body);
-            assert_eq!(activity.awaited(), None, "{body}");
+            assert_eq!(activity.awaited_steps(), None, "{body}");
             activity.end_call(id);
-            assert_eq!(activity.awaited().unwrap(), ["a", "b"]);
+            assert_eq!(activity.awaited_steps().unwrap(), ["a", "b"]);
         }
         activity.steps.insert("local".into(), LocalStep::default());
-        assert_eq!(activity.awaited(), None);
+        assert_eq!(activity.awaited_steps(), None);
     }
 }

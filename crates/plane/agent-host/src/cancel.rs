@@ -38,7 +38,7 @@ impl RunActivity {
             .locked_names
             .iter()
             .filter(|name| cancel.covers(name, false));
-        self.overtaken.extend(beginning.cloned());
+        self.cancelled_while_locked.extend(beginning.cloned());
     }
 }
 

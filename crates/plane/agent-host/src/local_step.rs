@@ -1,4 +1,7 @@
-//! Begins and finishes the steps that run in the sandbox, following their `writes` declarations.
+//! Begins and finishes an agent's local steps, which run in its own sandbox.
+//!
+//! A step that declares `writes` holds the exclusive writer permit for the agent's directory, and
+//! the directory is saved when the step finishes.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,12 +17,12 @@ use crate::command::CommandWatch;
 use crate::leader::{Resends, program_call, program_reply, step_of};
 use crate::run::{HostedRun, blocking, interrupted};
 
-/// How long a call waits for one writing step. The host cannot tell a parallel call from a nested
-/// one, which would wait forever.
+/// How long a call waits for one step to release the writer permit. The host cannot distinguish a
+/// parallel call from a nested one, which would wait forever.
 const WRITER_WAIT: Duration = Duration::from_secs(10);
 
 const POLL_DELAY_MAX: Duration = Duration::from_secs(1);
-const HELD_DELAY: Duration = Duration::from_millis(25);
+const BEGIN_RETRY_DELAY: Duration = Duration::from_millis(25);
 
 impl HostedRun {
     /// Begins or replays a step, and starts its command if it has one. The future may be dropped:
@@ -32,20 +35,22 @@ impl HostedRun {
         loop {
             let lock = self.lock_name(&name).await;
             let is_open = self.activity.borrow().steps.contains_key(&name);
-            // The host's own resends need a token. The name lock makes the time unique for the step.
+            // The host needs an idempotency token for its own retries. The timestamp is unique for
+            // this step because its name is locked.
             step.token.get_or_insert_with(|| {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH);
                 format!("host-{}", now.unwrap_or_default().as_nanos())
             });
             let needs_permit = step.writes == Some(true) && !is_open;
-            let (view, permit) = self.begin_or_yield(step.clone(), needs_permit).await?;
+            let (view, permit) = self.begin_with_retries(step.clone(), needs_permit).await?;
             self.apply_deferred(&view).await?;
             if view.state != StepState::Running {
                 return Ok((view, None));
             }
             let mut command = None;
             let opened = self.activity.send_if_modified(|activity| {
-                if activity.overtaken.contains(&name) || activity.is_cancelling(&name, step.cleanup)
+                if activity.cancelled_while_locked.contains(&name)
+                    || activity.is_cancelling(&name, step.cleanup)
                 {
                     return false;
                 }
@@ -78,17 +83,18 @@ impl HostedRun {
         }
     }
 
-    /// Releases the writer permit between tries, because a held step may be waiting for the replay
-    /// of other steps that write.
-    async fn begin_or_yield(
+    /// Requests the step's start from the leader, retrying while the leader defers it. Releases the
+    /// writer permit between attempts, because the step may be waiting for other writing steps to
+    /// replay.
+    async fn begin_with_retries(
         &self,
         mut step: Box<StepCall>,
         needs_permit: bool,
     ) -> Result<(StepView, Option<Arc<OwnedSemaphorePermit>>), Rejection> {
-        // A long poll would keep the permit through the backoff.
+        // A long poll would hold the permit throughout the step's retry backoff, so use short polls.
         let (wait, polls) = (step.wait, needs_permit && step.backoff.is_some());
         step.wait &= !polls;
-        let (call, mut delay) = (program_call(AgentCall::Step(step)), HELD_DELAY);
+        let (call, mut delay) = (program_call(AgentCall::Step(step)), BEGIN_RETRY_DELAY);
         loop {
             let permit = match needs_permit {
                 true => Some(Arc::new(self.writer_permit().await?)),
@@ -103,7 +109,7 @@ impl HostedRun {
             drop(permit);
             tokio::time::sleep(delay).await;
             if polls {
-                delay = (delay + HELD_DELAY).min(POLL_DELAY_MAX);
+                delay = (delay + BEGIN_RETRY_DELAY).min(POLL_DELAY_MAX);
             }
         }
     }
@@ -115,14 +121,14 @@ impl HostedRun {
         envelope: fn(Box<AgentCall>) -> HostCall,
     ) -> Result<StepView, Rejection> {
         let name = finish.name.clone();
-        let _name = self.lock_name(&name).await;
+        let _name_guard = self.lock_name(&name).await;
         let open = self
             .activity
             .borrow()
             .steps
             .get(&name)
             .map(|step| (step.writes, step.streamed));
-        // A step that is not open was finished before, and the directory may have moved on since.
+        // A step that is not open has already finished. Do not save the directory, which may have changed since.
         let (writes, streamed) = open.unwrap_or((Some(false), false));
         if streamed {
             self.flush_stream(name.clone(), finish.attempt, finish.error.is_none())
@@ -144,7 +150,7 @@ impl HostedRun {
         view
     }
 
-    /// Loads the steps that began under an earlier daemon.
+    /// Restores the open steps that began before the daemon restarted.
     pub async fn adopt_steps(&self) {
         let mut backoff = Resends::default();
         let open_steps = loop {
@@ -171,7 +177,7 @@ impl HostedRun {
             .send_modify(|activity| activity.steps.extend(steps));
     }
 
-    /// Waits until no step that declared writes is open.
+    /// Acquires the writer permit. Fails if one step holds it for all of [`WRITER_WAIT`].
     pub async fn writer_permit(&self) -> Result<OwnedSemaphorePermit, Rejection> {
         let mut acquire = pin!(self.writer.clone().acquire_owned());
         loop {
@@ -191,13 +197,13 @@ impl HostedRun {
         }
     }
 
-    /// Returns whether the step is open.
+    /// Applies `update` to the step if it is open, and returns whether it is.
     pub fn update_step(&self, name: &str, update: impl FnOnce(&mut LocalStep)) -> bool {
         self.activity
             .send_if_modified(|activity| activity.steps.get_mut(name).map(update).is_some())
     }
 
-    /// Orders the calls for one step, so that a resend cannot overtake the original.
+    /// Serialises the calls for one step, so that a retry cannot overtake the original.
     pub async fn lock_name<'a>(&'a self, name: &'a str) -> impl Send + 'a {
         let lock = |activity: &mut RunActivity| activity.locked_names.insert(name.to_owned());
         while !self.activity.send_if_modified(lock) {
@@ -206,7 +212,7 @@ impl HostedRun {
         }
         self.on_drop(move |activity| {
             activity.locked_names.remove(name);
-            activity.overtaken.remove(name);
+            activity.cancelled_while_locked.remove(name);
         })
     }
 

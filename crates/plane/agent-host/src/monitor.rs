@@ -50,7 +50,7 @@ impl HostedRun {
         while !self.suspending.load(Ordering::SeqCst) {
             tokio::time::sleep(interval).await;
             let epoch = self.activity.borrow().epoch;
-            let Some(awaited) = self.activity.borrow().awaited() else {
+            let Some(awaited) = self.activity.borrow().awaited_steps() else {
                 tracker = IdleTracker::default();
                 continue;
             };

@@ -1,4 +1,5 @@
-//! Holds the calls that conflict with recorded steps which their run has yet to request.
+//! Checks that a restarted agent program replays the steps in its journal. A call that conflicts
+//! with a recorded step that has not been replayed yet is held (delayed) and checked again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,34 +19,34 @@ use crate::long_poll::POLL_MAX;
 use crate::{AgentService, Result};
 
 const RECHECK_BACKOFF: Backoff = Backoff::from_millis(2, 250);
-/// Short, because the host blocks steps that write meanwhile.
-const STASH_HOLD: Duration = Duration::from_secs(1);
+/// Maximum delay of a `stash` call. It is short because the agent's host blocks writing steps in the meantime.
+const STASH_DELAY_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct TrackedRun {
     tracker: ReplayTracker,
-    committed: ReplayStage,
-    /// Whether the data format allowed checks when the run made its first call.
-    checks: bool,
+    committed_stage: ReplayStage,
+    /// Whether the cluster's data format supported replay checks at the run's first call.
+    checks_enabled: bool,
     created: Instant,
 }
 
 type SharedRun = Arc<Mutex<TrackedRun>>;
 
-/// The replays of the runs that have called this leader.
+/// Replay progress of the agent runs that have called this leader, by agent ID and fencing token.
 #[derive(Debug, Default)]
 pub(crate) struct TrackedRuns {
     runs: HashMap<(AgentId, u64), SharedRun>,
-    /// The number of runs at which to forget those that have ended.
+    /// The map size at which finished runs are next removed.
     prune_at: usize,
 }
 
-/// Whether the data format has replay checks, cancellations and reports about files.
+/// Whether the cluster's data format supports replay checks, cancellations and file reports.
 pub(crate) fn has_replay_format(state: &State) -> bool {
     state.data_format() >= DataFormat::Volumes
 }
 
-/// The features that `start` reports. A host without them drops the field.
+/// The optional features that the response to `start` advertises. An agent host that lacks them drops the field.
 pub(crate) fn features(state: &State) -> Vec<String> {
     Vec::from_iter(has_replay_format(state).then(|| "replay".to_owned()))
 }
@@ -76,12 +77,12 @@ impl TrackedRuns {
             self.runs.retain(|key, _| current(*key).is_some());
             self.prune_at = 2 * self.runs.len() + 1;
         }
-        let checks = has_replay_format(state);
+        let checks_enabled = has_replay_format(state);
         let run = self.runs.entry(key).or_insert_with(|| {
             Arc::new(Mutex::new(TrackedRun {
-                tracker: ReplayTracker::new(state.agents(), agent, checks),
-                committed: agent.replay_stage(),
-                checks,
+                tracker: ReplayTracker::new(state.agents(), agent, checks_enabled),
+                committed_stage: agent.replay_stage(),
+                checks_enabled,
                 created: Instant::now(),
             }))
         });
@@ -90,7 +91,8 @@ impl TrackedRuns {
 }
 
 impl AgentService {
-    /// `None` for a run that is not current, whose calls the state refuses.
+    /// Returns the caller's replay state, creating it if needed. `None` if the run is not the
+    /// agent's current one; the state machine rejects its calls.
     async fn tracked_run(&self, caller: Caller) -> Option<SharedRun> {
         let key = (caller.agent, caller.fence);
         let known = self.replays.lock().runs.get(&key).cloned();
@@ -104,7 +106,8 @@ impl AgentService {
         }
     }
 
-    /// Records the version that a run gave to `start`, and notes which features it is told of.
+    /// Records the program version passed to `start` and begins tracking the run, which fixes
+    /// whether its replay is checked.
     pub(crate) async fn start_replay(&self, caller: Caller, version: Option<&str>) -> Result<()> {
         if version.is_some() || caller.instance.is_none() {
             let digest = version.map_or(0, |text| Digest::of(text.as_bytes()).short() as u32);
@@ -115,7 +118,8 @@ impl AgentService {
         Ok(())
     }
 
-    /// Returns whether the call may be proposed. Otherwise it is held and must be repeated.
+    /// Waits until the call is consistent with the replay and may be proposed to the state machine.
+    /// Returns `false` on timeout, after which the caller must retry.
     pub(crate) async fn check_replay(
         &self,
         caller: Caller,
@@ -124,12 +128,12 @@ impl AgentService {
         let Some(run) = self.tracked_run(caller).await else {
             return Ok(true);
         };
-        let checks = run.lock().checks;
-        if let (ProgramCall::Begin(begin), false) = (&mut *call, checks) {
+        let checks_enabled = run.lock().checks_enabled;
+        if let (ProgramCall::Begin(begin), false) = (&mut *call, checks_enabled) {
             begin.replay.rule = ReplayRule::Undeclared;
         }
         let (deadline, mut delay) = (
-            Instant::now() + hold_limit(caller, call),
+            Instant::now() + max_call_delay(caller, call),
             RECHECK_BACKOFF.first,
         );
         loop {
@@ -139,7 +143,7 @@ impl AgentService {
             let judge = |s: &State| {
                 let mut run = run.lock();
                 let now = TimeMs(run.created.elapsed().as_millis() as u64);
-                run.tracker.judge(s.agents(), call, now)
+                run.tracker.check_divergence(s.agents(), call, now)
             };
             match self.control.read(judge).await {
                 ReplayVerdict::Proceed => break,
@@ -153,11 +157,11 @@ impl AgentService {
             delay = RECHECK_BACKOFF.after(delay);
         }
         let stage = run.lock().tracker.stage();
-        let committed = run.lock().committed;
-        if stage > committed {
+        let committed_stage = run.lock().committed_stage;
+        if stage > committed_stage {
             self.update_replay(caller, ReplayUpdate::Stage(stage))
                 .await?;
-            run.lock().committed = stage;
+            run.lock().committed_stage = stage;
         }
         Ok(true)
     }
@@ -168,12 +172,13 @@ impl AgentService {
     }
 }
 
-/// A host must release its writer permit between tries, because recorded steps need it to replay.
-fn hold_limit(caller: Caller, call: &ProgramCall) -> Duration {
+/// How long a call may be delayed. A writing step returns at once, so that its host releases the
+/// writer permit that recorded steps need in order to replay.
+fn max_call_delay(caller: Caller, call: &ProgramCall) -> Duration {
     match call {
         _ if caller.instance.is_none() => POLL_MAX,
         ProgramCall::Begin(begin) if begin.writes == Some(true) => Duration::ZERO,
-        ProgramCall::Stash(_) => STASH_HOLD,
+        ProgramCall::Stash(_) => STASH_DELAY_MAX,
         _ => POLL_MAX,
     }
 }

@@ -98,7 +98,7 @@ impl From<WireError> for ConnectionEnd {
         let reason = match &why {
             WireError::UnknownProtocol | WireError::Protocol(_) => "malformed",
             WireError::Version { .. } => "version",
-            WireError::Silent(_) => "silent",
+            WireError::IdleTimeout(_) => "silent",
             WireError::Closed | WireError::Broken(_) => "broken_off",
             WireError::ClosedLocally => return Self::Closed(io::Error::other(why)),
         };
@@ -188,9 +188,9 @@ async fn handle_connection(
         Err(_) => return listener.connections.count_rejection("silent"),
     };
     let evicted = slot.evicted.clone();
-    let done = match purpose {
+    let outcome = match purpose {
         TlsPurpose::Join | TlsPurpose::JoinEtcd | TlsPurpose::JoinVault => tokio::select! {
-            done = Box::pin(handle_join(&mut stream, from.ip(), &listener, purpose, format)) => done,
+            outcome = Box::pin(handle_join(&mut stream, from.ip(), &listener, purpose, format)) => outcome,
             () = evicted.cancelled() => return,
         },
         TlsPurpose::Renew | TlsPurpose::RenewExpired => {
@@ -201,19 +201,19 @@ async fn handle_connection(
         TlsPurpose::Bootstrap => Box::pin(handle_bootstrap(&mut stream, &listener)).await,
         TlsPurpose::Raft | TlsPurpose::Api | TlsPurpose::Streams => {
             drop(slot);
-            let (handler, end) = match purpose {
+            let (handler, shutdown) = match purpose {
                 TlsPurpose::Raft => ((listener.deps.raft.clone(), Duration::ZERO), &close),
                 TlsPurpose::Streams => ((Some(listener.link_handler()), Duration::ZERO), &stop),
                 _ => ((listener.deps.api.clone(), REMOVED_SERVER_GRACE), &stop),
             };
-            Box::pin(serve_peer(stream, &listener, handler, end)).await
+            Box::pin(serve_peer(stream, &listener, handler, shutdown)).await
         }
         TlsPurpose::Session => {
             drop(slot);
             Box::pin(handle_session(stream, &listener, &stop)).await
         }
     };
-    match done {
+    match outcome {
         Ok(()) => {}
         Err(ConnectionEnd::Closed(error)) => {
             tracing::info!(%from, ?purpose, %error, "cluster connection closed");
@@ -274,13 +274,14 @@ fn describe_alpn_mismatch(offered: &[&[u8]]) -> String {
     )
 }
 
-/// Classifies a failure to start a session. A version mismatch is logged with the node's name.
+/// Classifies a failure to start a session with the cluster node `member`. A version mismatch is
+/// logged with the node's name.
 async fn session_start_error(control: &Control, member: NodeId, why: WireError) -> ConnectionEnd {
     let WireError::Version {
-        theirs_min,
-        theirs_max,
-        ours_min,
-        ours_max,
+        peer_min: theirs_min,
+        peer_max: theirs_max,
+        local_min: ours_min,
+        local_max: ours_max,
     } = why
     else {
         return why.into();
@@ -289,8 +290,8 @@ async fn session_start_error(control: &Control, member: NodeId, why: WireError) 
     let name = name.await.unwrap_or_else(|| member.to_string());
     let why = format!(
         "{name} speaks {}, cluster needs {}",
-        versions(theirs_min, theirs_max),
-        versions(ours_min, ours_max)
+        format_versions(theirs_min, theirs_max),
+        format_versions(ours_min, ours_max)
     );
     tracing::warn!(%member, %why, "rejected a node with an incompatible version");
     ConnectionEnd::Rejected("version", io::Error::other(why))
@@ -464,27 +465,27 @@ async fn handle_session(
 ) -> Result<(), ConnectionEnd> {
     let peer = peer(&stream)?;
     record_peer_root(&stream, &peer, listener);
-    let member = peer.subject.id;
+    let node_id = peer.subject.id;
     let connection = listener.connections.register(peer, &listener.trust);
     let connection =
         connection.map_err(|why| ConnectionEnd::Rejected(why.kind(), io::Error::other(why)))?;
     let control = listener.deps.leader_watch.local();
     let control = control.ok_or_else(|| closed("this server is not the leader"))?;
-    let (end, transport_end) = prism_protocol::pair();
+    let (session_end, transport_end) = prism_protocol::pair();
     let transport = Box::pin(prism_transport::relay_control(stream, transport_end)).await;
     let (link, transport) = match transport {
         // Run the transport in its own task, so that an incoming frame does not poll every shutdown
         // condition, and vice versa.
         Ok((link, transport)) => (link, AbortOnDropHandle::new(prism_spawn::task(transport))),
-        Err(why) => return Err(session_start_error(&control, member, why).await),
+        Err(why) => return Err(session_start_error(&control, node_id, why).await),
     };
-    let name = control.read(|s| s.member(member).map(|m| m.name.clone()));
+    let name = control.read(|s| s.member(node_id).map(|m| m.name.clone()));
     let node = link.node.with_streams(listener.tickets.clone());
     let node = Arc::new(match name.await {
         Some(name) => node.with_name(name.as_str()),
         None => node,
     });
-    let mut serving = std::pin::pin!(control.serve_member(member, end, node));
+    let mut serving = std::pin::pin!(control.serve_member(node_id, session_end, node));
     // Stop the transport first. The session then sees a disconnect and goes through its normal cleanup.
     let disconnected = async {
         tokio::select! {
@@ -493,7 +494,7 @@ async fn handle_session(
                 if let WireError::Protocol(_) = &why {
                     listener.connections.count_rejection("malformed");
                 }
-                tracing::info!(node = %member, %why, "worker disconnected");
+                tracing::info!(node = %node_id, %why, "worker disconnected");
             }
             () = connection.cancel.cancelled() => {}
             () = stop.cancelled() => {}
@@ -506,7 +507,7 @@ async fn handle_session(
     };
     served.map_err(|why| {
         listener.connections.count_rejection("session");
-        tracing::warn!(node = %member, %why, "refused a worker session");
+        tracing::warn!(node = %node_id, %why, "refused a worker session");
         closed(why)
     })
 }

@@ -60,7 +60,7 @@ impl Authority {
         root.sign_issuer(csr, server, Lifetime::year(now))
     }
 
-    /// Signs a member's CSR. The certificate is valid for one day.
+    /// Signs a cluster node's CSR. The certificate is valid for one day.
     ///
     /// # Errors
     /// Fails if the CSR is malformed or the issuing certificate expires too soon.

@@ -1,4 +1,5 @@
-//! One length-prefixed request and response over a connection.
+//! Messages for joining a cluster, renewing certificates and finding the leader. Each connection
+//! carries one length-prefixed request and one response.
 
 use std::io;
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub(crate) struct ServerGrant {
 
 prism_types::opaque_debug!(ServerGrant, number);
 
-/// A member's query for the current leader. Servers also use it to report their own address.
+/// A node's query for the current leader. Servers also use it to report their own address.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LeaderQuery {
     /// The sending server's advertised address.
@@ -105,7 +106,7 @@ pub struct JoinGrant {
     pub(crate) server: Option<ServerGrant>,
 }
 
-/// The join request of a server that gets its certificates from Vault.
+/// The join request of a server that gets its certificates from Vault. It extends the ordinary request in `ask`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VaultJoinRequest {
     pub(crate) ask: JoinRequest,
@@ -113,7 +114,7 @@ pub(crate) struct VaultJoinRequest {
     pub(crate) on_etcd: bool,
 }
 
-/// The join grant for a server that gets its certificates from Vault.
+/// The join grant for a server that gets its certificates from Vault. It extends the ordinary grant in `given`.
 #[derive(Serialize, Deserialize)]
 pub struct VaultJoinGrant {
     pub(crate) given: JoinGrant,
@@ -125,7 +126,7 @@ pub struct VaultJoinGrant {
 
 prism_types::opaque_debug!(VaultJoinGrant, number);
 
-/// The response to a join or renewal request.
+/// The response to a join or renewal request. `Given` grants the request, and `No` rejects it.
 #[derive(Debug, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum JoinResponse {

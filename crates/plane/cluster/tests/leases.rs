@@ -46,7 +46,7 @@ async fn leases_are_renewed_only_when_the_store_confirms_leadership() {
     assert!(until(|| async { control.node(node(7)).is_some() }).await);
     request_renewal(1).await;
     assert_eq!(granted_renewals(&mut worker, 1).await, [1]);
-    store.doubt(true);
+    store.set_confirm_fails(true);
     for sent in 2..20 {
         request_renewal(sent).await;
     }
@@ -59,7 +59,7 @@ async fn leases_are_renewed_only_when_the_store_confirms_leadership() {
         control.read(labels).await == 1
     };
     assert!(until(labelled).await);
-    store.doubt(false);
+    store.set_confirm_fails(false);
     request_renewal(20).await;
     assert_eq!(
         granted_renewals(&mut worker, 20).await,

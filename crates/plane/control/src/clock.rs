@@ -20,8 +20,8 @@ pub struct Clock {
     started: Instant,
     /// The sum of all clock steps, in milliseconds.
     total_step: AtomicI64,
-    /// How far ID time is ahead of steady time, in milliseconds. Never decreases.
-    ids_ahead: AtomicI64,
+    /// How far the timestamps in new IDs are ahead of steady time, in milliseconds. Never decreases.
+    id_time_offset: AtomicI64,
 }
 
 fn wall_clock() -> TimeMs {
@@ -42,7 +42,7 @@ impl Clock {
             base,
             started: Instant::now(),
             total_step: AtomicI64::new(0),
-            ids_ahead: AtomicI64::new(state.latest_id_time().since(base).0.cast_signed()),
+            id_time_offset: AtomicI64::new(state.latest_id_time().since(base).0.cast_signed()),
         }
     }
 
@@ -65,7 +65,7 @@ impl Clock {
     /// Returns the timestamp for new IDs, which never decreases.
     pub(crate) fn id_time(&self) -> TimeMs {
         self.steady()
-            .stepped(self.ids_ahead.load(Ordering::Relaxed))
+            .stepped(self.id_time_offset.load(Ordering::Relaxed))
     }
 
     /// Steps to the wall clock if it has jumped. Returns the step in milliseconds.
@@ -77,7 +77,7 @@ impl Clock {
             return None;
         }
         let total_step = self.total_step.fetch_add(step, Ordering::Relaxed) + step;
-        self.ids_ahead.fetch_max(total_step, Ordering::Relaxed);
+        self.id_time_offset.fetch_max(total_step, Ordering::Relaxed);
         Some(step)
     }
 }

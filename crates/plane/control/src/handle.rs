@@ -49,21 +49,21 @@ pub(crate) struct ControlShared {
     pub(crate) restores: mpsc::Sender<crate::restore::RestoreRequest>,
     pub(crate) changed: watch::Sender<u64>,
     pub(crate) waits: Arc<WaitRegistry>,
-    pub(crate) holds: crate::retention::RetentionHolds,
+    pub(crate) retention_holds: crate::retention::RetentionHolds,
     pub(crate) admission: watch::Sender<u64>,
     pub(crate) sessions: Mutex<SessionTable<WorkerLink>>,
     pub(crate) wake_leader: Notify,
     /// The images and trees of all retained revisions. `None` until they are first collected.
     pub(crate) retained: watch::Sender<Option<Arc<RetainedInputs>>>,
     pub(crate) revisions_changed: Notify,
-    /// Starts a repair of agent data.
+    /// Notified when a server connects, to repair the replicas of agent data.
     pub(crate) server_connected: Notify,
     pub(crate) copies: Arc<crate::replication::ActiveCopies>,
     pub(crate) blobs: Arc<prism_blobs::BlobLedger>,
-    /// A workload whose volumes are to be removed has no instances left.
+    /// Notified when a workload whose volumes are to be removed has no instances left.
     pub(crate) volumes_released: Notify,
     pub(crate) agent_handler: watch::Sender<Option<std::sync::Weak<dyn crate::AgentHandler>>>,
-    /// Locked after the state and before the sessions.
+    /// Lock order: `state`, then `services`, then `sessions`.
     pub(crate) services: Mutex<crate::services::ServicePublisher>,
     pub(crate) activity: Mutex<crate::activity::ActivityLog>,
     pub(crate) change_feed: Mutex<crate::change_feed::ChangeFeed>,
@@ -235,8 +235,8 @@ impl Control {
         f(&guard.state)
     }
 
-    /// For waiting until the record of one job, instance, workload or agent changes. A change of a
-    /// workload's instance also counts for the workload.
+    /// Subscribes to changes of one job, instance, workload or agent. A change of a workload's
+    /// instance also counts for the workload.
     pub fn await_change(&self, id: Id) -> ChangeWaiter {
         self.shared.waits.subscribe(id)
     }

@@ -5,6 +5,6 @@ pub use crate::blob_backup::{PREFIX, decode, key};
 pub use crate::certificates::validation::validate;
 pub use crate::cpu_meter::{CpuMeter, SampledRun};
 pub use crate::services::outbox::{ITEM_BYTES, MESSAGE_BYTES, TableOutbox};
-pub use crate::steps::leases::{LeaseTimer, STALL};
+pub use crate::steps::leases::{LeaseTimer, STALL_THRESHOLD};
 pub use crate::transitions::count_tasks;
 pub use crate::waits::{WaitEntry, WaitRegistry};

@@ -74,7 +74,7 @@ pub fn sweep_rows(
             return Ok(Vec::new());
         };
         let withdrawn = control
-            .read(|s| s.job(job).map(|j| j.withdrawn()))
+            .read(|s| s.job(job).map(|j| j.disqualified_beams()))
             .await
             .unwrap_or_default();
         let mut rows = Vec::new();

@@ -66,7 +66,7 @@ impl RetentionHolds {
 impl Control {
     /// Protects a job from removal while a client reads or follows it.
     pub fn hold(&self, job: JobId) -> JobHold {
-        let mut holds = self.shared.holds.lock();
+        let mut holds = self.shared.retention_holds.lock();
         let held = holds.entry(job).or_default();
         let reader = held.readers.upgrade().unwrap_or_default();
         held.readers = Arc::downgrade(&reader);
@@ -75,7 +75,7 @@ impl Control {
 
     /// Protects a job from removal for a client that will poll again within `time`.
     pub fn hold_for(&self, job: JobId, time: Duration) {
-        let mut holds = self.shared.holds.lock();
+        let mut holds = self.shared.retention_holds.lock();
         let held = holds.entry(job).or_default();
         held.until = held.until.max(Some(Instant::now() + time));
     }
@@ -126,7 +126,7 @@ impl RetentionSweeper {
     pub async fn sweep(&mut self, control: &Control) -> Result<bool, Rejection> {
         let policy = Command::Cluster(ClusterCommand::SetDefaultRetention(self.policy));
         control.propose_if_due(policy).await?;
-        let holds = &control.shared.holds;
+        let holds = &control.shared.retention_holds;
         if control
             .read(|s| holds.may_be_incomplete(s, control.now()))
             .await

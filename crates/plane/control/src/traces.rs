@@ -7,12 +7,13 @@ use prism_types::{Id, InstanceId, InstanceState, JobId, NodeId, TraceContext};
 
 use crate::Control;
 
-const NODES_PER_JOB: usize = 16;
-const INSTANCES_PER_WORKLOAD: usize = 32;
-/// A rollout fetches its image first, which must leave room for the replicas.
-const FETCHES_PER_WORKLOAD: usize = 8;
+const TRACED_NODES_MAX: usize = 16;
+const TRACED_INSTANCES_MAX: usize = 32;
+/// Limit on traced image fetches. A rollout fetches first, and must not use up the workload's limit
+/// before its replicas start.
+const TRACED_FETCHES_MAX: usize = 8;
 
-/// The work that a change may start, judged before it is applied to `state`.
+/// The ID of the job, workload or sandbox that `change` may start. Call before applying the change to `state`.
 pub(crate) fn requested_work(state: &State, change: &Change) -> Option<Id> {
     match change {
         Change::Job(JobChange::Added(job, _)) => Some(job.id.0),
@@ -31,9 +32,9 @@ pub(crate) fn requested_work(state: &State, change: &Change) -> Option<Id> {
 }
 
 impl Control {
-    /// Call before sending the assignment.
+    /// Sends the job's trace context to `node`. Call before sending the task assignment.
     pub(crate) fn trace_assignment(&self, node: NodeId, job: JobId) {
-        let origin = self.shared.traces.claim(job.0, node.0.0, NODES_PER_JOB);
+        let origin = self.shared.traces.claim(job.0, node.0.0, TRACED_NODES_MAX);
         if let Some(link) =
             origin.and_then(|origin| schedule_span(origin, node, "prism.job.id", job.0))
         {
@@ -41,8 +42,8 @@ impl Control {
         }
     }
 
-    /// Call before sending the orders.
-    pub(crate) async fn trace_orders(&self, node: NodeId, ids: &[InstanceId]) {
+    /// Sends the trace contexts of starting instances to `node`. Call before requesting their start.
+    pub(crate) async fn trace_instance_starts(&self, node: NodeId, ids: &[InstanceId]) {
         if !trace::is_enabled() {
             return;
         }
@@ -72,15 +73,15 @@ impl Control {
             .workload()
             .map_or(id.0, |workload| workload.0);
         let limit = match instance.spec.fetch_only {
-            true => FETCHES_PER_WORKLOAD,
-            false => INSTANCES_PER_WORKLOAD,
+            true => TRACED_FETCHES_MAX,
+            false => TRACED_INSTANCES_MAX,
         };
         let origin = self.shared.traces.claim(owner, id.0.0, limit)?;
         schedule_span(origin, node, "prism.instance.id", id.0)
     }
 }
 
-/// Records the wait for a node, and returns the parent for that node's spans.
+/// Records a span for the time spent waiting to be scheduled. Returns its context, the parent of the node's spans.
 fn schedule_span(
     origin: TraceOrigin,
     node: NodeId,

@@ -15,7 +15,7 @@ use crate::steps::instance_resume::instance_orders;
 use crate::{Control, results};
 
 impl Control {
-    /// Sends the deliveries of a committed round.
+    /// Sends workers the messages that result from a commit.
     pub(crate) async fn deliver(&self, deliveries: Vec<(NodeId, Delivery)>) {
         for (node, delivery) in deliveries {
             match delivery {
@@ -23,10 +23,10 @@ impl Control {
                 Delivery::Assign { job, slots, tasks } => {
                     self.assign(node, job, slots, tasks).await
                 }
-                Delivery::Orders(ids) => {
-                    self.trace_orders(node, &ids).await;
-                    let orders = self.read(|s| instance_orders(s, &ids)).await;
-                    self.send_to_worker(node, ToWorker::Apply(orders));
+                Delivery::InstanceUpdates(ids) => {
+                    self.trace_instance_starts(node, &ids).await;
+                    let updates = self.read(|s| instance_orders(s, &ids)).await;
+                    self.send_to_worker(node, ToWorker::Apply(updates));
                 }
             }
         }
@@ -67,7 +67,7 @@ impl Control {
             return;
         }
         let aggregate = spec.sweep().and_then(|s| s.aggregate_index());
-        let learns = spec.sweep().is_some_and(|s| s.is_adaptive());
+        let is_adaptive = spec.sweep().is_some_and(|s| s.is_adaptive());
         for task in &mut tasks {
             task.input = match aggregate == Some(task.index) {
                 true => match results::aggregate_input(self, job).await {
@@ -77,7 +77,7 @@ impl Control {
                         None
                     }
                 },
-                false if learns => self.chosen_params(job, task.index).await,
+                false if is_adaptive => self.chosen_params(job, task.index).await,
                 false => None,
             };
         }
@@ -109,7 +109,7 @@ impl Control {
             Some(_) => {}
         }
         let mut blobs = Vec::new();
-        for sha in blobs_of(&spec) {
+        for sha in file_digests(&spec) {
             match self.blob(&sha).await {
                 Some(content) => blobs.push((sha, content)),
                 None => {
@@ -169,7 +169,7 @@ impl Control {
 }
 
 /// Digests of all files of a job.
-fn blobs_of(spec: &JobSpec) -> BTreeSet<String> {
+fn file_digests(spec: &JobSpec) -> BTreeSet<String> {
     let mut files: Vec<&FileSpec> = spec.files.iter().collect();
     if let Work::Sweep(sweep) = &spec.work {
         files.extend(sweep.runners.iter().flat_map(|r| &r.files));

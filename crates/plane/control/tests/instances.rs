@@ -1,4 +1,5 @@
-//! Tests the leader's use of controllers, and the instance part of the session handshake.
+//! Tests that the leader runs the workload controllers and resynchronises instances when a worker
+//! connects. An order is a message that gives a worker an instance's desired state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ fn register() -> Command {
             disk: Bytes(1 << 40),
             ..Resources::default()
         },
-        allow_plain: false,
+        allow_unsandboxed: false,
         facts: NodeFacts {
             isolation: true,
             ..NodeFacts::default()
@@ -65,7 +66,7 @@ fn register() -> Command {
     })))
 }
 
-fn place_replica(state: &mut State) -> InstanceId {
+fn schedule_replica(state: &mut State) -> InstanceId {
     let create = Command::Workload(WorkloadCommand::CreateInstances {
         workload: WORKLOAD,
         instances: vec![NewInstance {
@@ -85,7 +86,7 @@ fn place_replica(state: &mut State) -> InstanceId {
 }
 
 /// A state with one workload instance that is starting on `NODE`.
-fn placed() -> (State, InstanceId) {
+fn state_with_replica() -> (State, InstanceId) {
     let mut state = State::default();
     run(
         &mut state,
@@ -95,16 +96,16 @@ fn placed() -> (State, InstanceId) {
             apply_workload(1),
         ],
     );
-    let id = place_replica(&mut state);
+    let id = schedule_replica(&mut state);
     (state, id)
 }
 
-/// Applies a greeting, and returns the desired states of the orders in response.
-fn greet(state: &mut State, instances: &[(InstanceId, InstanceStatus)]) -> Vec<DesiredState> {
-    let held = HeldInstances::listed(instances);
-    let reports = held.reports(state, NODE);
+/// Simulates the handshake of a worker that has `instances`. Returns the desired states that the leader sends back.
+fn handshake(state: &mut State, instances: &[(InstanceId, InstanceStatus)]) -> Vec<DesiredState> {
+    let on_worker = HeldInstances::from_list(instances);
+    let reports = on_worker.reports(state, NODE);
     run(state, reports);
-    let orders = held
+    let orders = on_worker
         .messages(state, NODE)
         .into_iter()
         .flat_map(|message| match message {
@@ -116,20 +117,23 @@ fn greet(state: &mut State, instances: &[(InstanceId, InstanceStatus)]) -> Vec<D
 
 #[test]
 fn a_missed_start_order_is_repeated() {
-    assert_eq!(greet(&mut placed().0, &[]), [DesiredState::Running]);
+    assert_eq!(
+        handshake(&mut state_with_replica().0, &[]),
+        [DesiredState::Running]
+    );
 }
 
 #[test]
-fn a_running_instance_missing_from_the_greeting_is_lost() {
-    let (mut state, id) = placed();
-    greet(&mut state, &[(id, InstanceStatus::new(1, RUNNING))]);
-    greet(&mut state, &[]);
+fn a_running_instance_missing_from_the_handshake_is_lost() {
+    let (mut state, id) = state_with_replica();
+    handshake(&mut state, &[(id, InstanceStatus::new(1, RUNNING))]);
+    handshake(&mut state, &[]);
     assert_eq!(state.instance(id).unwrap().reason, Some(Reason::Lost));
 }
 
 #[test]
 fn the_digest_matches_the_worker_after_each_status() {
-    let (mut state, id) = placed();
+    let (mut state, id) = state_with_replica();
     let backoff = InstancePhase::Backoff {
         last: RunReport::not_started(NOW, "x"),
         retry_at: TimeMs(2_000),
@@ -147,16 +151,16 @@ fn the_digest_matches_the_worker_after_each_status() {
             ..InstanceStatus::new(1, phase)
         };
         let item = SyncItem::instance(id, Some(&status));
-        assert!(greet(&mut state, &[(id, status)]).is_empty());
+        assert!(handshake(&mut state, &[(id, status)]).is_empty());
         assert_eq!(digest_items(&state, NODE), [item]);
-        let held = HeldInstances::summed(&BTreeSet::from([item]), &[]);
-        assert!(held.reports(&state, NODE).is_empty());
+        let on_worker = HeldInstances::from_comparison(&BTreeSet::from([item]), &[]);
+        assert!(on_worker.reports(&state, NODE).is_empty());
     }
 }
 
 #[test]
 fn a_replaced_instance_is_destroyed_when_its_node_returns() {
-    let (mut state, id) = placed();
+    let (mut state, id) = state_with_replica();
     let offline = Command::Cluster(ClusterCommand::SetNodeState {
         id: NODE,
         state: NodeState::Offline,
@@ -167,14 +171,17 @@ fn a_replaced_instance_is_destroyed_when_its_node_returns() {
         message: String::new(),
     });
     run(&mut state, [offline, delete]);
-    let held = [(id, InstanceStatus::new(1, RUNNING))];
-    assert_eq!(greet(&mut state, &held), [DesiredState::Deleted]);
-    assert_eq!(HeldInstances::listed(&held).unwanted(&state, NODE), [id]);
+    let on_worker = [(id, InstanceStatus::new(1, RUNNING))];
+    assert_eq!(handshake(&mut state, &on_worker), [DesiredState::Deleted]);
+    assert_eq!(
+        HeldInstances::from_list(&on_worker).unwanted(&state, NODE),
+        [id]
+    );
 }
 
 #[test]
 fn an_order_names_its_replica() {
-    let (state, id) = placed();
+    let (state, id) = state_with_replica();
     let replica = instance_order(&state, id).replica.unwrap();
     assert_eq!(
         (replica.workload, replica.slot, replica.revision),
@@ -184,8 +191,8 @@ fn an_order_names_its_replica() {
 
 #[test]
 fn replicas_are_stopped_before_others_start() {
-    let (mut state, old) = placed();
-    let new = place_replica(&mut state);
+    let (mut state, old) = state_with_replica();
+    let new = schedule_replica(&mut state);
     run(
         &mut state,
         [Command::Workload(WorkloadCommand::SetInstanceDesired {
@@ -195,7 +202,7 @@ fn replicas_are_stopped_before_others_start() {
     );
     assert_eq!(instance_orders(&state, &[new, old])[0].id, old);
     assert_eq!(
-        greet(&mut state, &[(old, InstanceStatus::new(1, RUNNING))]),
+        handshake(&mut state, &[(old, InstanceStatus::new(1, RUNNING))]),
         [DesiredState::Stopped, DesiredState::Running]
     );
 }
@@ -203,8 +210,8 @@ fn replicas_are_stopped_before_others_start() {
 #[test]
 fn a_disconnected_instance_is_adopted_with_its_present_health() {
     for (health, is_ready) in [(Health::Healthy, true), (Health::Unhealthy, false)] {
-        let (mut state, id) = placed();
-        let held = |health| {
+        let (mut state, id) = state_with_replica();
+        let on_worker = |health| {
             [(
                 id,
                 InstanceStatus {
@@ -213,7 +220,7 @@ fn a_disconnected_instance_is_adopted_with_its_present_health() {
                 },
             )]
         };
-        greet(&mut state, &held(Health::Healthy));
+        handshake(&mut state, &on_worker(Health::Healthy));
         run(
             &mut state,
             [Command::Cluster(ClusterCommand::SetNodeState {
@@ -221,12 +228,12 @@ fn a_disconnected_instance_is_adopted_with_its_present_health() {
                 state: NodeState::Offline,
             })],
         );
-        assert!(greet(&mut state, &held(health)).is_empty());
+        assert!(handshake(&mut state, &on_worker(health)).is_empty());
         assert!(has_disconnected(&state, NODE));
         run(&mut state, [register()]);
         assert_eq!(state.instance(id).unwrap().is_ready(), is_ready);
         assert!(
-            HeldInstances::listed(&held(health))
+            HeldInstances::from_list(&on_worker(health))
                 .unwanted(&state, NODE)
                 .is_empty()
         );
@@ -235,7 +242,7 @@ fn a_disconnected_instance_is_adopted_with_its_present_health() {
 
 /// A state with a sandbox that was stopped under generation 2 and is starting again.
 fn restarted_sandbox() -> (State, InstanceId) {
-    let (mut state, id) = (placed().0, InstanceId(Id(3)));
+    let (mut state, id) = (state_with_replica().0, InstanceId(Id(3)));
     let spec = Arc::new(prism_spec::parse_sandbox_wire(b"{}").unwrap());
     let plan = Plan {
         instances: vec![(id, NODE)],
@@ -267,11 +274,11 @@ fn an_exit_of_an_older_generation_does_not_prevent_a_start() {
     let (mut state, id) = restarted_sandbox();
     let other = state.instances_of(WORKLOAD).next().unwrap().id;
     let exited = InstancePhase::Exited(RunReport::not_started(NOW, "x"));
-    let held = [
+    let on_worker = [
         (other, InstanceStatus::new(1, RUNNING)),
         (id, InstanceStatus::new(2, exited)),
     ];
-    assert_eq!(greet(&mut state, &held), [DesiredState::Running]);
+    assert_eq!(handshake(&mut state, &on_worker), [DesiredState::Running]);
 }
 
 #[test]
@@ -298,7 +305,7 @@ fn a_forgotten_instance_is_deleted_without_a_generation() {
     );
 }
 
-async fn lead(store: Arc<FakeStore>) -> Control {
+async fn start_leader(store: Arc<FakeStore>) -> Control {
     let (control, leader) = prism_control::open(store).await.unwrap();
     tokio::spawn(leader.run(CancellationToken::new()));
     control
@@ -314,7 +321,7 @@ async fn assert_instance_count(control: &Control, count: usize) {
 
 #[tokio::test]
 async fn the_leader_creates_more_instances_than_fit_in_one_round() {
-    let control = lead(Arc::default()).await;
+    let control = start_leader(Arc::default()).await;
     for command in [
         Command::Cluster(ClusterCommand::UpgradeFormat),
         apply_workload(2_100),
@@ -325,7 +332,7 @@ async fn the_leader_creates_more_instances_than_fit_in_one_round() {
 }
 
 #[tokio::test]
-async fn a_new_leader_visits_stored_workloads() {
+async fn a_new_leader_reconciles_stored_workloads() {
     let (store, mut state) = (Arc::new(FakeStore::default()), State::default());
     let fence = store.lead().await.unwrap().fence;
     for command in [
@@ -340,5 +347,5 @@ async fn a_new_leader_visits_stored_workloads() {
         }
         store.commit(fence, batch).await.unwrap();
     }
-    assert_instance_count(&lead(store).await, 2).await;
+    assert_instance_count(&start_leader(store).await, 2).await;
 }

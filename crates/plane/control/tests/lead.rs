@@ -31,7 +31,7 @@ async fn uncommitted_state_is_never_exposed() {
     control.confirm().await.expect("it leads");
     // Simulate a brief loss of leadership with no other leader known.
     let leader = "nobody does".to_owned();
-    store.refuse_commits(0, StoreError::NotLeader { leader });
+    store.reject_commits(0, StoreError::NotLeader { leader });
     let rejection = control.propose(token(2), None).await.expect_err("lost");
     assert_eq!(rejection.outcome, Outcome::Unknown, "{rejection}");
     assert!(running.await.expect("no panic").is_err());
@@ -71,7 +71,7 @@ async fn a_rejected_commit_is_reported_as_not_applied_with_its_cause() {
         );
         control.propose(token(1), None).await.expect("committed");
         assert_eq!(control.read(|s| s.cluster()).await, Some(cluster));
-        store.refuse_commits(0, store_error.clone());
+        store.reject_commits(0, store_error.clone());
         let rejection = control.propose(token(2), None).await.expect_err("refused");
         assert_eq!(
             (rejection.outcome, rejection.reason, rejection.retryable),
@@ -87,7 +87,7 @@ async fn a_rejected_commit_is_reported_as_not_applied_with_its_cause() {
             "{ended}"
         );
         // Once the store accepts writes again, the next leader continues.
-        store.take_commits();
+        store.accept_commits();
         let (control, leader) = prism_control::open(store).await.expect("it leads");
         tokio::spawn(
             leader

@@ -175,8 +175,8 @@ async fn an_interrupted_restore_is_all_or_nothing() {
         own.propose(token(1), None).await.unwrap();
         let cluster = own.read(State::cluster).await;
         let before = dump_store(&inner).await;
-        let failing = inner.beside();
-        failing.refuse_commits(commits, StoreError::Stopped("broke".into()));
+        let failing = inner.peer_handle();
+        failing.reject_commits(commits, StoreError::Stopped("broke".into()));
         let control = start_leader(Arc::new(failing)).await;
         let outcome = restore(&control, &bytes).await;
         let again = start_leader(Arc::new(inner.clone())).await;

@@ -27,10 +27,10 @@ use crate::{JoinConfig, NodeConfig};
 pub const FILE: &str = "cohort.json";
 /// Delay between polling rounds.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// The founder releases a promise that stays unfulfilled for this long.
+/// How long the founder (the server chosen to create the cluster) waits for its peers to commit before it starts over.
 const PROMISE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of consecutive `Stop` decisions needed to abort. A server that is creating the cluster
-/// briefly looks foreign.
+/// briefly appears to belong to another one.
 const STOP_CONFIRMATIONS: u32 = 5;
 /// How often an unchanged reason for waiting is logged again.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -42,7 +42,8 @@ const JOIN_TOKEN_TTL: Millis = Millis(24 * 3_600_000);
 pub struct ExpectConfig {
     /// The number of servers, including this one: 1 to 7.
     pub servers: u16,
-    /// The shared bootstrap token. `None` if its file is missing, which is allowed once this server is a member.
+    /// The shared bootstrap token. `None` if its file is missing, which is allowed once this server
+    /// belongs to a cluster.
     pub token: Option<BootstrapToken>,
 }
 
@@ -126,11 +127,11 @@ pub(crate) async fn run(
     );
     tokio::select! {
         () = server.serve(listener) => Err(NodeError::NoServer),
-        outcome = drive(config, &token, state, &server, identity) => outcome,
+        outcome = run_protocol(config, &token, state, &server, identity) => outcome,
     }
 }
 
-async fn drive(
+async fn run_protocol(
     config: &NodeConfig,
     token: &BootstrapToken,
     mut state: BootstrapState,
@@ -138,7 +139,7 @@ async fn drive(
     identity: &Identity,
 ) -> Result<BootstrapOutcome, NodeError> {
     let data = &config.data_dir;
-    let (mut since, mut last_logged) = (Instant::now(), (String::new(), Instant::now()));
+    let (mut state_changed_at, mut last_logged) = (Instant::now(), (String::new(), Instant::now()));
     let mut log_waiting = |why: String| {
         if last_logged.0 != why || last_logged.1.elapsed() > LOG_INTERVAL {
             tracing::info!("no cluster yet: {why}");
@@ -149,13 +150,18 @@ async fn drive(
     loop {
         let round = server.poll_peers().await;
         let me = server.me();
-        let step = decide(&me, &state, &round, since.elapsed() > PROMISE_TIMEOUT);
+        let step = decide(
+            &me,
+            &state,
+            &round,
+            state_changed_at.elapsed() > PROMISE_TIMEOUT,
+        );
         let next = state.after(identity.id, &step, &round);
         if next != state {
             save(data, &next)?;
             server.announce(&next);
             state = next;
-            since = Instant::now();
+            state_changed_at = Instant::now();
         }
         stops = match step {
             BootstrapStep::Stop(_) => stops + 1,
@@ -166,7 +172,7 @@ async fn drive(
             BootstrapStep::Wait(why) => log_waiting(why.to_string()),
             BootstrapStep::Stop(why) if stops < STOP_CONFIRMATIONS => log_waiting(why.to_string()),
             BootstrapStep::Stop(why) => {
-                return Err(NodeError::Foreign(why.to_string()));
+                return Err(NodeError::ForeignDirectory(why.to_string()));
             }
             BootstrapStep::Join(peer) => {
                 match join_existing(config, token, &peer, identity, &me.address).await {

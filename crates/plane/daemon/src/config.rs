@@ -26,7 +26,7 @@ pub struct NodeConfig {
     /// Address of the gRPC node service, which only servers offer.
     pub grpc: Option<SocketAddr>,
     /// The listen address for cluster connections, if any. A server that joins others always listens.
-    pub serf: Option<SocketAddr>,
+    pub cluster_listen: Option<SocketAddr>,
     /// The advertised cluster address: `HOST`, `ADDRESS` or `HOST:PORT`. `None` detects it.
     pub advertise: Option<String>,
     /// The cluster to join. With `None`, the server creates a cluster or resumes its existing one.
@@ -34,20 +34,21 @@ pub struct NodeConfig {
     /// The etcd that stores the cluster state, or `None` for the built-in store. The node fills in
     /// the name and address fields.
     pub etcd: Option<prism_etcd::Config>,
-    /// The Vault that issues member certificates, or `None` for the built-in CA.
+    /// The Vault that issues node certificates, or `None` for the built-in CA.
     pub vault: Option<prism_vault::Config>,
     /// The Vault from which secrets can be read. Its mount and role are unused.
     pub secrets_vault: Option<prism_vault::Config>,
     /// Bootstraps a cluster with the servers in `join`, unless this server already belongs to a
     /// cluster or discovers one.
-    pub expect: Option<ExpectConfig>,
+    pub bootstrap_expect: Option<ExpectConfig>,
     /// Whether startup fails if any server in `join` is unreachable or belongs to another cluster.
     pub strict_join: bool,
-    /// Whether this server is announced on the local network by multicast DNS, in clear text: the cluster's id, its name and its port.
+    /// Whether to announce this server on the local network by multicast DNS. The cluster ID, name
+    /// and port are sent unencrypted.
     pub announce_mdns: bool,
     /// Removes a server that both gossip and Raft report offline for this long, if that is safe.
     /// `None` disables removal.
-    pub remove_gone_after: Option<Duration>,
+    pub remove_servers_after: Option<Duration>,
     /// Removes a worker that has been offline for this long. `None` disables removal.
     pub forget_workers_after: Option<Duration>,
     /// Failure detection times.
@@ -57,10 +58,10 @@ pub struct NodeConfig {
     /// Whether sandbox files are held in memory when the data directory cannot host them.
     pub sandboxes_in_memory: bool,
     /// Whether unsandboxed tasks may run on this node.
-    pub allow_plain: bool,
+    pub allow_unsandboxed: bool,
     /// The web origins allowed to call the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
-    /// Volumes, devices, registries and bucket.
+    /// The volumes, devices, image registries and storage bucket available to work on this node.
     pub offers: prism_worker::OfferConfig,
     /// Settings of the built-in drivers.
     pub drivers: crate::DriverSettings,
@@ -68,8 +69,9 @@ pub struct NodeConfig {
     pub guests: crate::GuestSettings,
     /// Settings of the service proxy.
     pub services: crate::ServiceSettings,
-    /// Without an extension, the node has no Docker or VM driver, service proxy, frontends, gRPC
-    /// service, Vault secrets, pools or federation, whatever the other settings say.
+    /// Provides the optional features. With `None`, the node has no Docker or VM driver, service
+    /// proxy, frontends, gRPC service, Vault secrets, pools or federation, regardless of the other
+    /// settings.
     pub extension: Option<std::sync::Arc<dyn crate::NodeExtension>>,
     /// Additional drivers. They override the built-in drivers of the same kinds.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
@@ -81,15 +83,15 @@ pub struct NodeConfig {
     pub is_ephemeral: bool,
     /// The resources that the node offers. Defaults to those of the machine.
     pub capacity: Option<Resources>,
-    /// Overrides `capacity` once set. The value only grows.
-    pub granted: tokio::sync::watch::Sender<Option<Resources>>,
+    /// Capacity granted at run time, which overrides `capacity` once set. The value only grows.
+    pub granted_capacity: tokio::sync::watch::Sender<Option<Resources>>,
     /// The fraction of memory in use above which no new work starts.
     pub pressure_threshold: f64,
     /// The fraction of disk space in use above which no new work starts.
     pub pressure_disk: f64,
     /// Whether running work stops with the node (embedded nodes and `dev`) or outlives it (a service).
     pub runs_end_with_node: bool,
-    /// Set by [`crate::run_borrowed`].
+    /// Settings for a worker on a borrowed machine. Set by [`crate::run_borrowed`].
     pub borrowed: Option<prism_worker::BorrowedConfig>,
     /// Whether the node is the main process of a container.
     pub is_container_main: bool,
@@ -114,21 +116,21 @@ impl NodeConfig {
             api_tls: false,
             tls: None,
             grpc: None,
-            serf: None,
+            cluster_listen: None,
             advertise: None,
             join: None,
             etcd: None,
             vault: None,
             secrets_vault: None,
-            expect: None,
+            bootstrap_expect: None,
             strict_join: false,
             announce_mdns: false,
-            remove_gone_after: Some(Duration::from_secs(24 * 3600)),
+            remove_servers_after: Some(Duration::from_secs(24 * 3600)),
             forget_workers_after: None,
             timeouts: ClusterTimeouts::default(),
             retention: prism_state::Retention::default(),
             sandboxes_in_memory: false,
-            allow_plain: false,
+            allow_unsandboxed: false,
             cors_origins: Vec::new(),
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),
@@ -140,7 +142,7 @@ impl NodeConfig {
             unsandboxed_fallback: false,
             is_ephemeral: false,
             capacity: None,
-            granted: tokio::sync::watch::Sender::default(),
+            granted_capacity: tokio::sync::watch::Sender::default(),
             pressure_threshold: 0.8,
             pressure_disk: 0.95,
             runs_end_with_node: true,

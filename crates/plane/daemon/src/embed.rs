@@ -22,7 +22,7 @@ pub struct EmbedConfig {
     pub port: u16,
     /// The cache shared with the nodes of other runs.
     pub cache_dir: PathBuf,
-    /// Registry settings.
+    /// Image registry settings.
     pub offers: prism_worker::OfferConfig,
     /// Settings of the microVM driver.
     pub guests: crate::GuestSettings,
@@ -36,8 +36,8 @@ pub struct EmbeddedNode {
     /// An API token.
     pub token: String,
     /// Which tasks run unsandboxed because no sandbox can be created for them.
-    pub plain: UnsandboxedFallback,
-    granted: tokio::sync::watch::Sender<Option<Resources>>,
+    pub unsandboxed: UnsandboxedFallback,
+    granted_capacity: tokio::sync::watch::Sender<Option<Resources>>,
     node: Node,
 }
 
@@ -56,24 +56,24 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
         // A resumed run may have tasks that need microVMs.
         settings.guests.microvm |= config.data_dir.join(crate::guests::MICROVM_DIR).exists();
         settings.is_ephemeral = true;
-        settings.allow_plain = true;
+        settings.allow_unsandboxed = true;
         // Disable the pressure limits: users decide how heavily to load their own machine.
         settings.pressure_threshold = 1.0;
         settings.pressure_disk = 1.0;
         settings.capacity = Some(config.capacity);
-        let granted = settings.granted.clone();
+        let granted_capacity = settings.granted_capacity.clone();
         let node = standalone::start(&settings).await?;
         node.ready().await;
         if config.capacity == Resources::default() {
             node.wait_for_old_tasks().await;
         }
         let probe = prism_spawn::blocking(move || (node.unsandboxed_tasks(), node));
-        let (plain, node) = probe.await.expect("asking the runtime does not panic");
+        let (unsandboxed, node) = probe.await.expect("asking the runtime does not panic");
         Ok(EmbeddedNode {
             api_url: format!("http://{}", node.api),
             token: node.token(),
-            plain,
-            granted,
+            unsandboxed,
+            granted_capacity,
             node,
         })
     })
@@ -82,7 +82,7 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
 impl EmbeddedNode {
     /// Raises the node's capacity. Takes effect within one heartbeat.
     pub fn grant(&self, capacity: Resources) {
-        self.granted.send_replace(Some(capacity));
+        self.granted_capacity.send_replace(Some(capacity));
     }
 
     /// Shuts down gracefully, leaving nothing running. Unfinished work resumes at the next start.
@@ -109,6 +109,6 @@ pub fn remove_scratch(data: &std::path::Path) -> Option<String> {
 }
 
 /// Whether work started by the node in `data` is still running, even if the node has exited.
-pub fn still_runs(data: &std::path::Path) -> bool {
+pub fn has_running_work(data: &std::path::Path) -> bool {
     prism_sandbox::has_running_work(&data.join("supervisor"))
 }

@@ -183,13 +183,14 @@ impl NodeError {
             Self::Control(_) => Fault::DiskFailed,
             Self::Vault(prism_vault::VaultError::File { .. }) => Fault::File,
             Self::Vault(_) => Fault::Usage,
-            Self::Listen(..) | Self::Grpc(..) | Self::Serf(..) => Fault::Listen,
+            Self::Listen(..) | Self::Grpc(..) | Self::ClusterListen(..) => Fault::Listen,
             Self::Member(e) => return Self::member_code(e),
-            Self::Foreign(_) | Self::OwnCluster(_) | Self::Newer(_) | Self::Renamed(..) => {
-                Fault::DataForeign
-            }
+            Self::ForeignDirectory(_)
+            | Self::OwnCluster(_)
+            | Self::NewerVersion(_)
+            | Self::Renamed(..) => Fault::DataForeign,
             Self::InUse(..) => Fault::DataInUse,
-            Self::NoToken | Self::NoServer | Self::NoSerf(_) => Fault::Usage,
+            Self::NoToken | Self::NoServer | Self::NoClusterListen(_) => Fault::Usage,
 
             Self::Unresolved(..) | Self::NoLeader | Self::StrictJoin(..) => Fault::Unreachable,
             Self::NoIdentity(_) | Self::StoreMissing(_) => Fault::DataDamaged,
@@ -230,7 +231,7 @@ impl NodeError {
             Self::Directory(..) | Self::Worker(WorkerError::Directory(..)) => {
                 data_dir!("choose a directory that this user can write to", recovery)
             }
-            Self::Newer(_)
+            Self::NewerVersion(_)
             | Self::Store(OpenError::Newer { .. })
             | Self::Etcd(prism_etcd::OpenError::Newer { .. }) => {
                 "start the version of prismd that wrote it, or a newer one"
@@ -252,10 +253,12 @@ impl NodeError {
             Self::Grpc(..) => "choose another address with --grpc",
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
             Self::Rejected(_) => "restart the node",
-            Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
+            Self::ClusterListen(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
                 "use a free port: --serf 0.0.0.0:0"
             }
-            Self::Serf(..) | Self::NoSerf(_) => "set the cluster address: --serf 0.0.0.0:4200",
+            Self::ClusterListen(..) | Self::NoClusterListen(_) => {
+                "set the cluster address: --serf 0.0.0.0:4200"
+            }
             Self::NoIdentity(_) => "restore identity.json from a copy",
             Self::StoreMissing(_) => {
                 "run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, put the store back or restore a backup into a new directory"
@@ -275,7 +278,7 @@ impl NodeError {
             Self::Member(MemberError::Rejected(why)) => rejection_advice(why.reason),
             Self::StrictJoin(..) => "start that server first, or omit --strict-join",
             Self::Advertise(_) => "set an address that other nodes can reach: --advertise ADDRESS",
-            Self::Member(MemberError::Storage(_)) | Self::Foreign(_) => {
+            Self::Member(MemberError::Storage(_)) | Self::ForeignDirectory(_) => {
                 data_dir!("use another directory", recovery)
             }
             Self::Member(MemberError::Unreachable { .. })

@@ -41,7 +41,7 @@ pub fn read(data: &Path) -> Result<Option<u32>, NodeError> {
         number.parse::<u32>().ok().filter(|n| *n > 0)
     });
     match number {
-        Some(newer) if newer > VERSION => Err(NodeError::Newer(format!(
+        Some(newer) if newer > VERSION => Err(NodeError::NewerVersion(format!(
             "{} specifies format {newer}, but this version of Prism reads up to {VERSION}; nothing was started or changed",
             path.display()
         ))),
@@ -86,7 +86,7 @@ pub fn check(data: &Path, extra_names: &[&'static str]) -> Result<(), NodeError>
         return Ok(());
     }
     if let Some(name) = foreign_entry(data, extra_names) {
-        return Err(NodeError::Foreign(format!(
+        return Err(NodeError::ForeignDirectory(format!(
             "{0} contains `{name}`, which Prism did not create and would overwrite; use a dedicated directory, such as {0}/prism",
             data.display()
         )));

@@ -25,7 +25,7 @@ pub(crate) async fn during_shutdown(
         () = drained.cancelled() => {}
         true = grace_over => {}
     }
-    store.hand_over().await;
+    store.transfer_leadership().await;
 }
 
 /// Waits until this server leads, since a follower can be elected while it stops, and checks for other servers.

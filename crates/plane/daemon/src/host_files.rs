@@ -19,7 +19,7 @@ use prism_types::{Bytes, Endpoint, RunId};
 /// directory walk for each small upload.
 const USAGE_CACHE_TTL: Duration = Duration::from_secs(1);
 
-/// Files of sandboxes, snapshots and images of the process engine.
+/// Gives access to the sandbox engine's sandbox files, snapshots and images.
 #[derive(Debug)]
 pub struct EngineFiles {
     store: PathBuf,
@@ -31,7 +31,7 @@ pub struct EngineFiles {
     free_space: Mutex<BTreeMap<PathBuf, (Instant, u64)>>,
 }
 
-/// The runtime that knows where the roots of running sandboxes are.
+/// The runtime, which locates the root directories of running sandboxes.
 struct RuntimeHandle(Arc<dyn Runtime>);
 
 impl std::fmt::Debug for RuntimeHandle {
@@ -83,7 +83,7 @@ impl EngineFiles {
     }
 }
 
-/// The error for a mismatched outcome, which only a helper of another version could return.
+/// The error for a result of the wrong type, which only a helper process of another version could return.
 fn unexpected<T>(outcome: &FileOutcome) -> Result<T, RuntimeError> {
     let why = format!("unexpected response to a file operation: {outcome:?}");
     Err(RuntimeError::Unavailable(why))
@@ -135,7 +135,7 @@ impl HostFiles for EngineFiles {
             offset,
             max,
         })? {
-            FileOutcome::Data(data, end) => Ok((data, end)),
+            FileOutcome::Data(data, eof) => Ok((data, eof)),
             other => unexpected(&other),
         }
     }
@@ -156,8 +156,11 @@ impl HostFiles for EngineFiles {
         {
             let mut cache = cache();
             cache.retain(|_, (at, _)| at.elapsed() < USAGE_CACHE_TTL);
-            if let Some((_, left)) = cache.get_mut(&scratch).filter(|(_, left)| *left >= bytes) {
-                *left -= bytes;
+            if let Some((_, remaining)) = cache
+                .get_mut(&scratch)
+                .filter(|(_, remaining)| *remaining >= bytes)
+            {
+                *remaining -= bytes;
                 return Ok(());
             }
         }
@@ -165,12 +168,12 @@ impl HostFiles for EngineFiles {
             FileOutcome::Room(free_space) => free_space,
             other => return unexpected(&other),
         };
-        let left = free_space.checked_sub(bytes).ok_or_else(|| {
+        let remaining = free_space.checked_sub(bytes).ok_or_else(|| {
             RuntimeError::Invalid(format!(
                 "not enough space on the sandbox's disk: {free_space} of {limit} bytes are free"
             ))
         })?;
-        cache().insert(scratch, (Instant::now(), left));
+        cache().insert(scratch, (Instant::now(), remaining));
         Ok(())
     }
 

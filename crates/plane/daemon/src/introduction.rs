@@ -104,7 +104,7 @@ impl ServerAnnouncer {
                 // Another server is the leader now, or may be later.
                 Err(why)
                     if matches!(why.reason, Reason::NotLeader | Reason::Pressure)
-                        && (self.listener.is_some() || !self.store.is_alone()) =>
+                        && (self.listener.is_some() || !self.store.is_only_server()) =>
                 {
                     Ok(false)
                 }

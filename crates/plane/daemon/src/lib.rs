@@ -63,7 +63,9 @@ pub use borrowed::{Allocation, BorrowedExit, BorrowedSettings, SpotNoticeUrl, ru
 pub use config::NodeConfig;
 pub use credentials::Credentials;
 pub use drivers::DriverSettings;
-pub use embed::{EmbedConfig, EmbeddedNode, embed, remove_scratch, still_runs, take_survivors};
+pub use embed::{
+    EmbedConfig, EmbeddedNode, embed, has_running_work, remove_scratch, take_survivors,
+};
 pub use error::{NodeError, REJOIN_ADVICE};
 pub use extension::{DriverContext, NodeExtension, ServiceTask};
 pub use guests::{GuestSettings, LIBVIRT_URI_FILE, VM_DIR, libvirt_backend, storage_roots};

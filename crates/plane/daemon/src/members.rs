@@ -66,10 +66,10 @@ pub(crate) struct StartingServer {
 fn check_issuer(data: &Path, me: &Membership, by_vault: bool) -> Result<(), NodeError> {
     let data = data.display();
     match (me.vault.is_some(), by_vault) {
-        (true, false) => Err(NodeError::Foreign(format!(
+        (true, false) => Err(NodeError::ForeignDirectory(format!(
             "{data} belongs to a cluster that gets its certificates from Vault; start this server with --issuer=vault and the --vault-* flags"
         ))),
-        (false, true) => Err(NodeError::Foreign(format!(
+        (false, true) => Err(NodeError::ForeignDirectory(format!(
             "{data} belongs to a cluster that uses the built-in certificate authority; start this server without --issuer=vault; to switch to Vault, create a new cluster with that flag and restore a backup into it"
         ))),
         _ => Ok(()),
@@ -80,7 +80,7 @@ fn check_issuer(data: &Path, me: &Membership, by_vault: bool) -> Result<(), Node
 pub(crate) fn stored_membership(data: &Path) -> Result<Option<Membership>, NodeError> {
     let stored_membership = Membership::load(data).map_err(NodeError::Member)?;
     match stored_membership {
-        Some(me) if me.role != Role::Server => Err(NodeError::Foreign(format!(
+        Some(me) if me.role != Role::Server => Err(NodeError::ForeignDirectory(format!(
             "{} is the directory of a {}, but this node was started as a server",
             data.display(),
             me.role
@@ -100,7 +100,8 @@ pub(crate) async fn prepare(
     let data = &config.data_dir;
     let joins = config.join.as_ref().filter(|_| membership.is_none());
     // A server that already decided to create the cluster resumes doing so.
-    let founding = membership.is_none() && config.expect.is_some() && bootstrap::is_founder(data)?;
+    let founding =
+        membership.is_none() && config.bootstrap_expect.is_some() && bootstrap::is_founder(data)?;
     if let Some(me) = &membership {
         check_issuer(data, me, config.vault.is_some())?;
     }
@@ -126,7 +127,7 @@ pub(crate) async fn prepare(
     // Lock before binding, because a process that holds the directory also holds its ports.
     starting.lock = Some(lock(data)?);
     if let Some(join) = joins.filter(|_| data.join("store").exists() && !founding) {
-        if join.token.is_none() && config.expect.is_none_or(|e| e.token.is_none()) {
+        if join.token.is_none() && config.bootstrap_expect.is_none_or(|e| e.token.is_none()) {
             return Err(NodeError::NoToken);
         }
         crate::unused_cluster::move_state_aside(data).await?;
@@ -190,12 +191,12 @@ impl StartingServer {
         let default = (!store_knows && (config.join.is_some() || self.number() > 1))
             .then(|| DEFAULT_CLUSTER_ADDRESS.into());
         Some(ListenAddresses {
-            serf: config.serf.or(before.serf).or(default)?,
+            serf: config.cluster_listen.or(before.serf).or(default)?,
             port: before.serf.map(|at| at.port()),
             advertise: config
                 .advertise
                 .clone()
-                .or(before.advertise.filter(|_| config.serf.is_none())),
+                .or(before.advertise.filter(|_| config.cluster_listen.is_none())),
         })
     }
 
@@ -211,7 +212,8 @@ impl StartingServer {
             advertise,
         } = addresses;
         let listening = saved_addresses::listen(serf, port).await;
-        let (listener, listen_address) = listening.map_err(|e| NodeError::Serf(serf, e))?;
+        let (listener, listen_address) =
+            listening.map_err(|e| NodeError::ClusterListen(serf, e))?;
         let mut peer_addresses: Vec<SocketAddr> = Vec::new();
         for server in &self.peers {
             peer_addresses.extend(resolve(server).await.unwrap_or_default());
@@ -261,7 +263,7 @@ impl StartingServer {
         let (StoreBackend::Raft(raft), Some(_), None) = (store, &self.me, &self.listener) else {
             return Ok(());
         };
-        if !store.has_others() && self.number() == 1 && config.join.is_none() {
+        if !store.has_other_servers() && self.number() == 1 && config.join.is_none() {
             return Ok(());
         }
         let servers = raft.raft_status().borrow().servers.clone();
@@ -293,11 +295,11 @@ impl StartingServer {
         store: &StoreBackend,
     ) -> Result<(), NodeError> {
         let data = data.display().to_string();
-        if self.me.is_none() && store.has_others() {
+        if self.me.is_none() && store.has_other_servers() {
             return Err(NodeError::NoIdentity(data));
         }
         if self.listener.is_none() && !store.other_addresses(std::iter::empty()).is_empty() {
-            return Err(NodeError::NoSerf(data));
+            return Err(NodeError::NoClusterListen(data));
         }
         match self.answering_original(store).await {
             Some(address) => Err(crate::peer_dialer::already_running(&address)),
@@ -308,7 +310,7 @@ impl StartingServer {
     /// Returns a lone server's former address if its cluster still responds there. This process is
     /// not serving yet, so the responder is another one.
     async fn answering_original(&self, store: &StoreBackend) -> Option<String> {
-        let (StoreBackend::Raft(raft), true) = (store, store.is_alone()) else {
+        let (StoreBackend::Raft(raft), true) = (store, store.is_only_server()) else {
             return None;
         };
         let former = raft.raft_status().borrow().servers.first()?.address.clone();
@@ -337,7 +339,7 @@ impl StartingServer {
         let data = &config.data_dir;
         let node_identity = identity::load(data, config.name.as_ref(), fresh_id())
             .map_err(|e| NodeError::Directory(data.display().to_string(), e))?;
-        match config.expect {
+        match config.bootstrap_expect {
             Some(expect) => {
                 match bootstrap::run(config, expect, listener, (&node_identity, address)).await? {
                     BootstrapOutcome::Founder => self.is_founder = true,
@@ -395,7 +397,7 @@ impl StartingServer {
             None => identity::load(data, name, fresh_id()).map_err(directory)?,
         };
         match &self.me {
-            Some(me) if me.node != node_identity.id => Err(NodeError::Foreign(format!(
+            Some(me) if me.node != node_identity.id => Err(NodeError::ForeignDirectory(format!(
                 "{} belongs to {} {}, but this is server {}",
                 data.join("identity.json").display(),
                 me.role,
@@ -438,7 +440,7 @@ impl StartingServer {
         let cluster = wait_for_cluster_id(&control).await?;
         let me = match &mut self.me {
             Some(me) if me.cluster != cluster => {
-                return Err(NodeError::Foreign(format!(
+                return Err(NodeError::ForeignDirectory(format!(
                     "{} identifies a server of cluster {}, but the store belongs to cluster {cluster}",
                     data.join("identity.json").display(),
                     me.cluster
@@ -517,7 +519,7 @@ impl StartingServer {
             labels: config.labels.clone(),
             listen: self.listen_address?,
             address: self.advertised.clone()?,
-            remove_gone_after: config.remove_gone_after,
+            remove_gone_after: config.remove_servers_after,
         }))
     }
 

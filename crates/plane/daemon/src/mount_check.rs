@@ -19,7 +19,7 @@ pub(crate) fn check(data: &Path) -> Result<(), NodeError> {
     match resolved
         .and_then(|data| missing_mount(&data, &read("/etc/fstab"), &read("/proc/self/mounts")))
     {
-        Some(mount) => Err(NodeError::Foreign(format!(
+        Some(mount) => Err(NodeError::ForeignDirectory(format!(
             "{0} is on {1}, which is listed in /etc/fstab but is not mounted, so the server would start without its data; mount {1} first",
             data.display(),
             mount.display()

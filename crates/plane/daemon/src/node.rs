@@ -211,7 +211,7 @@ async fn start_on(
     let mut grpc = GrpcListener::bind(config).await?;
     starting.listen_as_stored(config, &store).await?;
     starting.check_can_start(data, &store).await?;
-    let identity = starting.identity(data, config.name.as_ref(), store.is_alone())?;
+    let identity = starting.identity(data, config.name.as_ref(), store.is_only_server())?;
     let token_name = config.token_name.filter(|_| starting.number() == 1);
     let proxy = services::proxy_client(config, identity.id, starting.exposure()).await?;
     let mut parts = start_leader(config, &store, dialer.clone(), identity.id).await?;
@@ -219,7 +219,7 @@ async fn start_on(
     starting
         .init_cluster(data, &parts.leader_watch, &identity)
         .await?;
-    bootstrap::register_join_token(data, config.expect, &parts.leader_watch).await?;
+    bootstrap::register_join_token(data, config.bootstrap_expect, &parts.leader_watch).await?;
     let authority = crate::api::AuthorityHandle::new(data);
     let gateway = gateway_config(
         config,
@@ -297,7 +297,7 @@ fn start_member_tasks(
     proxy: Option<ProxyClient>,
     parts: &mut NodeParts,
 ) -> Result<(), NodeError> {
-    if let Some(token) = config.expect.and_then(|e| e.token) {
+    if let Some(token) = config.bootstrap_expect.and_then(|e| e.token) {
         listener
             .serve_bootstrap_status(&token)
             .map_err(NodeError::Member)?;
@@ -350,9 +350,9 @@ fn base_gateway_config(
         "restart this server: it creates an administrator token if it has none".to_owned();
     gateway.disk = Some(disk::gauge(&config.data_dir, store, &name));
     gateway.peers = Some(store.peers(leader_watch));
-    gateway.store = store.gauge();
+    gateway.store = store.health_source();
     gateway.spool = config.data_dir.clone();
-    gateway.allow_plain = config.allow_plain;
+    gateway.allow_unsandboxed = config.allow_unsandboxed;
     gateway.docker_host = config.drivers.docker_host.clone();
     gateway.checkout_dir = config.data_dir.join("stack-sources");
     // A killed server leaves its checkouts and image archives behind.
@@ -373,7 +373,7 @@ fn gateway_config(
     (starting, authority): (&StartingServer, &Arc<crate::api::AuthorityHandle>),
 ) -> Result<GatewayConfig, NodeError> {
     let mut gateway = base_gateway_config(config, store, identity, &parts.leader_watch);
-    gateway.joining = starting.joining()?;
+    gateway.join_endpoint = starting.joining()?;
     gateway.authority = Some(authority.clone());
     // With etcd, servers do not need gossip.
     if let StoreBackend::Raft(raft) = store
@@ -501,16 +501,16 @@ fn open_worker(
     let files = Arc::new(files.with_max_image_size(config.offers.max_image_size));
     let mut settings =
         prism_worker::Config::new(identity.id, identity.name.clone(), data.join("worker"));
-    settings.may_have_runs = |dir| dir.parent().is_some_and(crate::still_runs);
+    settings.may_have_runs = |dir| dir.parent().is_some_and(crate::has_running_work);
     settings.labels = config.labels.clone();
     settings.capacity = config.capacity;
-    settings.granted = config.granted.clone();
+    settings.granted = config.granted_capacity.clone();
     settings.offers = config.offers.clone();
     settings.cache_dir = config.cache_dir.clone().unwrap_or(settings.cache_dir);
-    settings.allow_plain = config.allow_plain;
+    settings.allow_plain = config.allow_unsandboxed;
     if config.unsandboxed_fallback {
         settings.unsandboxed_fallback = UnsandboxedFallback::All;
-        settings.passes_own_env = true;
+        settings.inherits_worker_env = true;
     }
     settings.pressure_memory = config.pressure_threshold;
     settings.pressure_disk = config.pressure_disk;
@@ -588,7 +588,7 @@ impl Node {
                     LeaderState::Remote(_) => return,
                     // There is no quorum, or this server is not in the cluster yet. The API still
                     // responds and reports that.
-                    LeaderState::Unknown if !self.store.is_alone() => return,
+                    LeaderState::Unknown if !self.store.is_only_server() => return,
                     LeaderState::Unknown => leader_watch.changed().await,
                 }
             }

@@ -20,7 +20,9 @@ pub(crate) struct ObjectPort {
 impl ObjectPort {
     /// Returns `None` if the worker must not or cannot listen.
     pub(crate) async fn open(config: &NodeConfig, dialer: &Dialer) -> Option<Self> {
-        let address = config.serf.filter(|_| config.borrowed.is_none())?;
+        let address = config
+            .cluster_listen
+            .filter(|_| config.borrowed.is_none())?;
         let (socket, listen) = match saved_addresses::listen(address, None).await {
             Ok(bound) => bound,
             Err(error) => {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use prism_control::{Control, ControlError, Leader, LeaderState, LeaderWatch};
 use prism_etcd::{Config, EtcdStore, LeaderRecord};
 use prism_fs::AtomicWrite;
-use prism_gateway::{Peer, Peers, StoreGauge, StoreHealth, StoreTrouble};
+use prism_gateway::{Peer, Peers, StoreFailure, StoreGauge, StoreHealth};
 use prism_pki::ClusterId;
 use prism_runtime::checksummed;
 use prism_state::{ServerRecord, State};
@@ -111,7 +111,7 @@ pub fn resolve_marker(
             "{data} belongs to cluster {cluster}, whose etcd prefix is {other}, but this server was started with the prefix {prefix}"
         ));
     }
-    let begun = marker
+    let initialized = marker
         .as_ref()
         .map_or(joined.is_some(), |marker| marker.begun);
     let expected = joined.or(marker.as_ref().map(|marker| marker.cluster));
@@ -121,7 +121,7 @@ pub fn resolve_marker(
                 "the etcd prefix {prefix} holds the state of cluster {found}, but {data} belongs to cluster {expected}"
             ));
         }
-        (Some(expected), None) if begun => {
+        (Some(expected), None) if initialized => {
             return foreign(format!(
                 "{data} belongs to cluster {expected}, but the etcd prefix {prefix} holds no cluster state; check --etcd-endpoints, or restore etcd from a backup if it lost its data"
             ));
@@ -141,7 +141,7 @@ pub fn resolve_marker(
         store: BackendKind::Etcd,
         prefix: prefix.to_owned(),
         cluster,
-        begun: begun || found.is_some(),
+        begun: initialized || found.is_some(),
     })
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct EtcdBackend {
     /// Set once this server must no longer lead.
     retired: watch::Sender<bool>,
     servers: watch::Sender<Vec<ServerRecord>>,
-    trouble: Mutex<Option<StoreTrouble>>,
+    last_failure: Mutex<Option<StoreFailure>>,
 }
 
 impl EtcdBackend {
@@ -166,14 +166,15 @@ impl EtcdBackend {
         starting: &mut StartingServer,
     ) -> Result<Arc<Self>, NodeError> {
         let data = &config.data_dir;
-        let before = load_marker(data)?;
+        let saved_marker = load_marker(data)?;
         let me = starting.identity(data, config.name.as_ref(), starting.advertised.is_none())?;
         starting.node_identity = Some(me.clone());
         let mut settings = etcd.clone();
         settings.name = me.name.to_string();
         settings.address = starting.advertised.clone().unwrap_or_default();
         let store = prism_etcd::open(settings).await.map_err(NodeError::Etcd)?;
-        let opened = Self::from_store(config, etcd, starting, before, me, store.clone()).await;
+        let opened =
+            Self::from_store(config, etcd, starting, saved_marker, me, store.clone()).await;
         if opened.is_err() {
             store.close().await;
         }
@@ -184,7 +185,7 @@ impl EtcdBackend {
         config: &NodeConfig,
         etcd: &Config,
         starting: &StartingServer,
-        before: Option<BackendMarker>,
+        saved_marker: Option<BackendMarker>,
         me: Identity,
         store: Arc<EtcdStore>,
     ) -> Result<Self, NodeError> {
@@ -193,7 +194,7 @@ impl EtcdBackend {
         let state = state.map_err(NodeError::Control)?;
         let found = state.cluster().map(ClusterId);
         let joined = starting.me.as_ref().map(|me| me.cluster);
-        let marker = resolve_marker(data, before.clone(), &etcd.prefix, joined, found)?;
+        let marker = resolve_marker(data, saved_marker.clone(), &etcd.prefix, joined, found)?;
         if state.server(me.id).is_some_and(|server| server.gone) {
             return Err(NodeError::Removed(format!(
                 "{} belongs to server {}, which was removed from cluster {}",
@@ -202,7 +203,7 @@ impl EtcdBackend {
                 marker.cluster
             )));
         }
-        if before.as_ref() != Some(&marker) {
+        if saved_marker.as_ref() != Some(&marker) {
             save_marker(data, &marker)?;
         }
         let founder = starting.number() == 1 && state.member(me.id).is_none();
@@ -213,7 +214,7 @@ impl EtcdBackend {
             marker,
             retired: watch::Sender::new(false),
             servers: watch::Sender::new(state.servers().cloned().collect()),
-            trouble: Mutex::default(),
+            last_failure: Mutex::default(),
         })
     }
 
@@ -237,18 +238,19 @@ impl EtcdBackend {
         match leader_record {
             // The leader is an earlier process of this server, whose lease will expire.
             Some(leader_record)
-                if !self.store.is_mine(leader_record)
+                if !self.store.is_local_leader(leader_record)
                     && leader_record.name == self.me.name.as_str() =>
             {
                 ElectionState::Unknown
             }
             Some(leader_record)
-                if !self.store.is_mine(leader_record) && leader_record.address.is_empty() =>
+                if !self.store.is_local_leader(leader_record)
+                    && leader_record.address.is_empty() =>
             {
                 ElectionState::Unknown
             }
-            Some(leader_record) if !self.store.is_mine(leader_record) => {
-                self.set_trouble(None);
+            Some(leader_record) if !self.store.is_local_leader(leader_record) => {
+                self.record_failure(None);
                 ElectionState::Other(leader_record.address.clone())
             }
             _ if *self.retired.borrow() => ElectionState::Unknown,
@@ -268,8 +270,8 @@ impl EtcdBackend {
                 self.marker.prefix, self.marker.cluster
             ))));
         }
-        let gone = |s: &State| s.server(self.me.id).is_some_and(|server| server.gone);
-        if control.read(gone).await {
+        let is_removed = |s: &State| s.server(self.me.id).is_some_and(|server| server.gone);
+        if control.read(is_removed).await {
             tracing::error!("this server was removed from the cluster and can no longer lead");
             self.retire().await;
         }
@@ -277,7 +279,7 @@ impl EtcdBackend {
             let leader = "this server can no longer be the leader".to_owned();
             return Err(ControlError::Store(StoreError::NotLeader { leader }));
         }
-        self.set_trouble(None);
+        self.record_failure(None);
         Ok((control, leader.with_cluster_id(self.marker.cluster.0)))
     }
 
@@ -319,15 +321,15 @@ impl EtcdBackend {
     }
 
     /// Records why this server cannot lead. `None` clears the reason once there is a leader.
-    pub(crate) fn set_trouble(&self, why: Option<&ControlError>) {
-        let trouble = match why {
+    pub(crate) fn record_failure(&self, why: Option<&ControlError>) {
+        let last_failure = match why {
             Some(ControlError::Store(StoreError::Full { why, advice })) => {
-                Some(StoreTrouble::Full(format!(
+                Some(StoreFailure::Full(format!(
                     "etcd, which stores the cluster state, is out of space ({why}); nothing was changed: {advice}"
                 )))
             }
             Some(ControlError::Store(StoreError::Unavailable { why, advice })) => {
-                Some(StoreTrouble::Unavailable(format!(
+                Some(StoreFailure::Unavailable(format!(
                     "etcd, which stores the cluster state, is unavailable ({why}); nothing was changed: {advice}"
                 )))
             }
@@ -335,7 +337,7 @@ impl EtcdBackend {
             Some(_) => return,
             None => None,
         };
-        *self.trouble.lock() = trouble;
+        *self.last_failure.lock() = last_failure;
     }
 
     pub(crate) fn servers(&self) -> Vec<ServerRecord> {
@@ -451,20 +453,20 @@ impl EtcdBackend {
                 Some(since.saturating_sub(HEARTBEAT_INTERVAL))
             };
             let to_peer = |server: ServerRecord| {
-                let mine = server.id == backend.me.id;
-                let leads = match &leader {
-                    Some(leader_record) if backend.store.is_mine(leader_record) => {
-                        mine && control.is_some()
+                let is_self = server.id == backend.me.id;
+                let is_leader = match &leader {
+                    Some(leader_record) if backend.store.is_local_leader(leader_record) => {
+                        is_self && control.is_some()
                     }
                     Some(leader_record) => leader_record.address == server.address,
                     None => false,
                 };
                 Peer {
                     number: server.number,
-                    leader: leads,
+                    leader: is_leader,
                     voter: false,
                     behind: None,
-                    last_contact: if mine {
+                    last_contact: if is_self {
                         Some(Duration::ZERO)
                     } else {
                         last_contact(server.id)
@@ -476,26 +478,26 @@ impl EtcdBackend {
         })
     }
 
-    pub(crate) fn gauge(self: &Arc<Self>) -> StoreGauge {
+    pub(crate) fn health_source(self: &Arc<Self>) -> StoreGauge {
         let backend = self.clone();
         StoreGauge::new(move || {
             let health = backend.store.health();
-            let recorded = backend.trouble.lock();
-            let trouble = match &*recorded {
-                Some(trouble) => trouble.clone(),
+            let recorded = backend.last_failure.lock();
+            let last_failure = match &*recorded {
+                Some(last_failure) => last_failure.clone(),
                 None if !health.reachable && !health.warnings.is_empty() => {
                     let why = health.warnings.join("; ");
-                    StoreTrouble::Unavailable(format!(
+                    StoreFailure::Unavailable(format!(
                         "etcd, which stores the cluster state, is unavailable: {why}; nothing was changed"
                     ))
                 }
-                None => StoreTrouble::Unavailable(
+                None => StoreFailure::Unavailable(
                     "the cluster has no leader: the previous leader's etcd lease has not expired, or etcd is not responding; nothing was changed; try again"
                         .to_owned(),
                 ),
             };
             StoreHealth {
-                trouble: Some(trouble),
+                failure: Some(last_failure),
                 warnings: health.warnings,
             }
         })
@@ -513,11 +515,11 @@ impl EtcdBackend {
         if control.read(|s| s.cluster()).await != Some(self.marker.cluster.0) {
             return Ok(());
         }
-        let begun = BackendMarker {
+        let updated = BackendMarker {
             begun: true,
             ..self.marker.clone()
         };
-        save_marker(data, &begun)
+        save_marker(data, &updated)
     }
 
     pub(crate) async fn retire(&self) {

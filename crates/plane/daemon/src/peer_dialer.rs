@@ -123,7 +123,7 @@ impl PeerDialer {
 
 /// The error for a server that is already running at `address`.
 pub(crate) fn already_running(address: &str) -> NodeError {
-    NodeError::Foreign(format!(
+    NodeError::ForeignDirectory(format!(
         "this server is already running at {address} from a copy of this data directory; to move it here, stop that process first"
     ))
 }

@@ -101,7 +101,7 @@ pub fn survey(data: &Path) -> BoxFuture<'_, Result<SurvivingServer, NodeError>> 
         let directory = |e| NodeError::Directory(path.to_string(), e);
         let own = identity::read_stored(data).map_err(directory)?;
         let own = own.filter(|own| own.id == me.node).ok_or_else(|| {
-            NodeError::Foreign(format!(
+            NodeError::ForeignDirectory(format!(
                 "node.json in {path} does not identify server {}",
                 me.node
             ))

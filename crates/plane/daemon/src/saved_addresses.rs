@@ -14,7 +14,7 @@ const FILE: &str = "network.json";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SavedAddresses {
-    /// The address on which the server listened for cluster members.
+    /// The address on which the server listened for other nodes (`--serf`).
     pub(crate) serf: Option<SocketAddr>,
     /// The explicitly configured advertise address.
     pub(crate) advertise: Option<String>,

@@ -180,14 +180,14 @@ impl StoreBackend {
         match self {
             Self::Raft(_) => RAFT_RETRY_DELAY,
             Self::Etcd(etcd) => {
-                etcd.set_trouble(Some(why));
+                etcd.record_failure(Some(why));
                 ETCD_RETRY_DELAY
             }
         }
     }
 
     /// Whether this is the only server, so that no other can become the leader.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_only_server(&self) -> bool {
         match self {
             Self::Raft(store) => {
                 matches!(&store.raft_status().borrow().servers[..], [only] if only.number == store.number())
@@ -196,8 +196,8 @@ impl StoreBackend {
         }
     }
 
-    /// Whether the store lists servers among which this one needs a cluster identity.
-    pub(crate) fn has_others(&self) -> bool {
+    /// Whether the store shows a multi-server cluster, in which this server needs a cluster identity.
+    pub(crate) fn has_other_servers(&self) -> bool {
         match self {
             Self::Raft(store) => store.raft_status().borrow().servers.len() > 1,
             Self::Etcd(etcd) => !etcd.servers().is_empty(),
@@ -267,10 +267,10 @@ impl StoreBackend {
     }
 
     /// Supplies the gateway with the health of the external store, if there is one.
-    pub(crate) fn gauge(&self) -> Option<StoreGauge> {
+    pub(crate) fn health_source(&self) -> Option<StoreGauge> {
         match self {
             Self::Raft(_) => None,
-            Self::Etcd(etcd) => Some(etcd.gauge()),
+            Self::Etcd(etcd) => Some(etcd.health_source()),
         }
     }
 
@@ -312,7 +312,7 @@ impl StoreBackend {
     }
 
     /// Transfers leadership to another server, if possible. This server does not lead again until it restarts.
-    pub(crate) async fn hand_over(&self) {
+    pub(crate) async fn transfer_leadership(&self) {
         match self {
             Self::Raft(store) => store.hand_over().await,
             Self::Etcd(etcd) => etcd.retire().await,

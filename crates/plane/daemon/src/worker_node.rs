@@ -87,7 +87,7 @@ pub fn start_worker(
         crate::permissions::restrict_subdirs(data);
         if saved_role(data) == Some(SavedRole::Server) {
             let data = data.display();
-            return Err(NodeError::Foreign(format!(
+            return Err(NodeError::ForeignDirectory(format!(
                 "{data} is the directory of a server, but this node was started as a worker"
             )));
         }
@@ -165,7 +165,7 @@ async fn load_or_join(
             rejoin_if_root_changed(data, joining, &own, me).await?
         }
         Some(me) => {
-            return Err(NodeError::Foreign(format!(
+            return Err(NodeError::ForeignDirectory(format!(
                 "{} belongs to {} {}, but this is worker {}",
                 data.join("identity.json").display(),
                 me.role,
@@ -210,7 +210,7 @@ async fn rejoin_if_root_changed(
         && ["worker/scratch", "worker/snapshots"].iter().any(has_files)
         && are_two_clusters(&joining.servers, token.pin, &pins).await
     {
-        return Err(NodeError::Foreign(format!(
+        return Err(NodeError::ForeignDirectory(format!(
             "{} has sandboxes or snapshots of cluster {}, which is still running; the join token is for another cluster, and joining would delete them",
             data.display(),
             me.cluster

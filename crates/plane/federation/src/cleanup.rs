@@ -1,4 +1,4 @@
-//! Deletes what this cluster left on another one.
+//! Deletes the job copies and secrets that this cluster created when it sent jobs to a remote cluster.
 
 use hyper::Method;
 use prism_state::{CopyRecord, FederationCommand};
@@ -7,8 +7,8 @@ use prism_types::Reason;
 use crate::error::ignoring;
 use crate::{ClusterLink, Federation, LinkError, send};
 
-/// These refusals mean that the token can no longer see the thing, so repeating cannot help.
-const GONE: &[Reason] = &[Reason::NotFound, Reason::Expired, Reason::Forbidden];
+/// These rejections mean that our token can no longer access the remote object, so a retry cannot help.
+const INACCESSIBLE: &[Reason] = &[Reason::NotFound, Reason::Expired, Reason::Forbidden];
 
 impl Federation {
     pub(crate) async fn remove_secrets(
@@ -19,13 +19,14 @@ impl Federation {
         for position in 0..copy.secrets {
             let (name, namespace) = (copy.secret_name(position), &copy.namespace);
             let target = format!("/secrets/{name}?namespace={namespace}");
-            ignoring(link.act(Method::DELETE, target).await, GONE)?;
+            ignoring(link.act(Method::DELETE, target).await, INACCESSIBLE)?;
         }
         self.propose(FederationCommand::SecretsRemoved(copy.key))
             .await
     }
 
-    /// Cancels a copy. A later call finds it finished, and deletes it with its secrets.
+    /// Cancels a job's remote copy if it is still active. Once it has finished, a later call
+    /// deletes it and its secrets.
     pub(crate) async fn discard(
         &self,
         link: &ClusterLink,
@@ -33,7 +34,7 @@ impl Federation {
     ) -> Result<(), LinkError> {
         let found = match send::find(link, copy).await {
             Ok(mut jobs) => jobs.pop(),
-            error => ignoring(error, GONE).map(|()| None)?,
+            error => ignoring(error, INACCESSIBLE).map(|()| None)?,
         };
         if let Some(job) = found {
             if !job.status.is_final() {
@@ -42,7 +43,7 @@ impl Federation {
             }
             ignoring(
                 link.act(Method::DELETE, format!("/jobs/{}", job.id)).await,
-                GONE,
+                INACCESSIBLE,
             )?;
         }
         self.remove_secrets(link, copy).await?;

@@ -1,7 +1,8 @@
-//! Sends jobs to other Prism clusters and follows them there.
+//! Sends jobs to other Prism clusters and tracks their progress there.
 //!
-//! The state decides what is due (`State::copy_step` and `State::federation_commands`). This crate
-//! runs on the leader, makes those calls and proposes their results. Every call is safe to repeat.
+//! The state machine decides which remote calls are due (`State::copy_step` and
+//! `State::federation_commands`). This crate runs on the leader, makes those calls and proposes
+//! their results as commands. Every call is idempotent.
 
 #![forbid(unsafe_code)]
 
@@ -27,7 +28,7 @@ use prism_types::{Name, TimeMs};
 pub use gateway::remote_clusters;
 pub use link::ClusterLink;
 
-/// One leader's connections to the other clusters, and what it last heard from each.
+/// The leader's connections to remote clusters, and the last known health of each.
 #[derive(Debug)]
 pub struct Federation {
     control: Control,
@@ -40,7 +41,7 @@ struct ClusterEntry {
     updated: TimeMs,
     link: Option<Arc<ClusterLink>>,
     health: ClusterHealth,
-    /// A call failed, so the next check is due at once.
+    /// Set when a call fails, to trigger an immediate health check.
     is_suspect: bool,
 }
 
@@ -85,11 +86,11 @@ impl Federation {
             Some((state.remote_cluster(name)?.clone(), token.sealed.clone()))
         });
         let removed = || LinkError::Local(format!("cluster {name} was removed"));
-        let (record, sealed) = stored.await.ok_or_else(removed)?;
+        let (record, encrypted) = stored.await.ok_or_else(removed)?;
         if let Some(Some(link)) = self.with_entry(&record, |entry| entry.link.clone()) {
             return Ok(link);
         }
-        let token = self.control.unseal(&namespace, &secret, &sealed).await;
+        let token = self.control.unseal(&namespace, &secret, &encrypted).await;
         let token = token.map_err(LinkError::Local)?;
         let link = ClusterLink::new(&record.url, record.pin.as_deref(), &token);
         let link = Arc::new(link.map_err(LinkError::Local)?);

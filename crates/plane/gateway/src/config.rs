@@ -1,4 +1,4 @@
-//! Gateway configuration and limits.
+//! Configuration and limits of the gateway, which serves the HTTP API.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -39,15 +39,15 @@ prism_types::opaque_debug!(DiskGauge);
 /// The health of an external store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreHealth {
-    /// Why no server can lead at present, as far as this one knows.
-    pub trouble: Option<StoreTrouble>,
+    /// The store failure that currently prevents any server from becoming the leader, if known.
+    pub failure: Option<StoreFailure>,
     /// Additional warnings for the operator.
     pub warnings: Vec<String>,
 }
 
-/// Why no server can lead. Each message gives the problem and a fix.
+/// A store failure that prevents any server from becoming the leader. Each message gives the problem and a fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StoreTrouble {
+pub enum StoreFailure {
     /// The store is unreachable or rejects requests.
     Unavailable(String),
     /// The store is out of space.
@@ -139,7 +139,7 @@ pub struct GatewayConfig {
     pub small_bodies_max: usize,
     /// Total memory for buffered responses that are being sent, in bytes.
     pub responses_max: usize,
-    /// Maximum time that a request waits for space in these budgets.
+    /// Maximum time that a request waits for space within the body and response limits above.
     pub budget_timeout: Duration,
     /// Maximum time that a create request waits for its sandbox to run.
     pub start_wait: Duration,
@@ -152,7 +152,7 @@ pub struct GatewayConfig {
     /// How often a stream checks that its token is still valid.
     pub token_check_interval: Duration,
     /// The endpoint through which nodes can join, if any.
-    pub joining: Option<JoinEndpoint>,
+    pub join_endpoint: Option<JoinEndpoint>,
     /// The cluster's certificate authority, if this server has one.
     pub authority: Option<Arc<dyn Authority>>,
     /// Whether the API uses TLS.
@@ -168,11 +168,11 @@ pub struct GatewayConfig {
     /// The Docker engine that builds the images of stacks from Git. `None` disables builds.
     pub docker_host: Option<String>,
     /// Whether pool providers may run programs on this server.
-    pub allow_plain: bool,
+    pub allow_unsandboxed: bool,
     /// This server's memory. New jobs are rejected while existing ones use half of it.
     pub memory: Option<prism_types::Bytes>,
     /// How long open requests may continue after shutdown starts.
-    pub drain: Duration,
+    pub drain_timeout: Duration,
     /// Reads secrets from Vault, if this server has Vault settings.
     pub secret_reader: Option<Arc<dyn crate::SecretReader>>,
     /// The pause between refreshes of those secrets.
@@ -206,7 +206,7 @@ impl GatewayConfig {
             peers: None,
             gossip: None,
             token_check_interval: Duration::from_secs(3),
-            joining: None,
+            join_endpoint: None,
             authority: None,
             tls: false,
             disk: None,
@@ -215,8 +215,8 @@ impl GatewayConfig {
             spool: std::env::temp_dir(),
             checkout_dir: std::env::temp_dir(),
             docker_host: None,
-            allow_plain: false,
-            drain: Duration::from_secs(3),
+            allow_unsandboxed: false,
+            drain_timeout: Duration::from_secs(3),
             secret_reader: None,
             secret_refresh: Duration::from_secs(60),
         }
@@ -224,13 +224,16 @@ impl GatewayConfig {
 }
 
 impl GatewayConfig {
-    /// The pin of the cluster's root, if this server knows it.
+    /// The public key digest (pin) of the cluster's root CA, if this server knows it.
     pub fn pin(&self) -> Option<Pin> {
         let newest = self
             .authority
             .as_ref()
             .and_then(|a| a.roots().into_iter().next());
         let newest = newest.and_then(|root| certificate_pins(&[root]).ok()?.pop());
-        newest.or(self.joining.as_ref().map(|joining| joining.pin))
+        newest.or(self
+            .join_endpoint
+            .as_ref()
+            .map(|join_endpoint| join_endpoint.pin))
     }
 }

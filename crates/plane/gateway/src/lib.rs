@@ -20,7 +20,7 @@ pub mod remote;
 mod services;
 
 pub use config::{
-    DiskGauge, DiskSpace, GatewayConfig, Peer, Peers, StoreGauge, StoreHealth, StoreTrouble,
+    DiskGauge, DiskSpace, GatewayConfig, Peer, Peers, StoreFailure, StoreGauge, StoreHealth,
 };
 pub use handler::direct::StreamAcceptor;
 pub use handler::query::check_query;

@@ -268,7 +268,7 @@ async fn logs_of_a_task_are_read_from_its_node() {
 }
 
 #[tokio::test]
-async fn a_sweep_reports_its_beams_best_beam_and_results_table() {
+async fn a_sweep_reports_its_trials_best_trial_and_results_table() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
     let body = json!({
@@ -287,17 +287,17 @@ async fn a_sweep_reports_its_beams_best_beam_and_results_table() {
         (&json!("find it"), &json!("PARTIALLY_COMPLETED"))
     );
     assert_eq!(view["pending"], json!([]));
-    let beams = view["completed"].as_array().unwrap();
-    assert_eq!(beams.len(), 8);
+    let trials = view["completed"].as_array().unwrap();
+    assert_eq!(trials.len(), 8);
     assert_eq!(
-        (&beams[3]["point"], &beams[3]["status"]),
+        (&trials[3]["point"], &trials[3]["status"]),
         (&json!({"lr": 0.2, "n": 2}), &json!("done"))
     );
     assert_eq!(
         (
-            &beams[6]["status"],
-            &beams[6]["reason"],
-            &beams[6]["result"]
+            &trials[6]["status"],
+            &trials[6]["reason"],
+            &trials[6]["result"]
         ),
         (&json!("failed"), &json!("exit_code"), &Value::Null)
     );

@@ -6,7 +6,7 @@ use crate::harness;
 use std::collections::BTreeSet;
 
 use harness::{HttpResponse, Request, Server, server};
-use prism_api::{Access, Method, Op, ROUTES, Reach, Role, Route};
+use prism_api::{Access, Method, Op, ROUTES, Role, Route, RouteScope};
 use prism_state::{AccessCommand, Command};
 use prism_types::{Millis, Noun, Scope, Verb};
 use serde_json::{Value, json};
@@ -95,7 +95,7 @@ async fn fixture() -> Fixture {
 impl Fixture {
     /// Returns the ID or name for a route's path. Namespaced objects are in `amber`.
     async fn subject(&self, route: &Route) -> String {
-        match route.noun {
+        match route.resource_type {
             // Create a new one each time, because the first authorised caller deletes it.
             Noun::Jobs | Noun::Sweeps if route.method == Method::Delete => {
                 let sweep = json!({"sweep": "spare", "namespace": "amber", "command": ["x"], "space": {"x": [1]}});
@@ -176,7 +176,7 @@ fn addresses_one_object(route: &Route) -> bool {
         && !route.path.contains("/stacks/")
         && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
         && !matches!(
-            route.noun,
+            route.resource_type,
             Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Schedules | Noun::Agents
         )
 }
@@ -216,9 +216,9 @@ async fn authorisation_matches_the_route_table_for_every_role_and_namespace() {
                 if !role.satisfies(needed) {
                     let error = response.error(403);
                     assert_eq!(error["details"]["needed"], needed.as_str(), "{case}");
-                } else if route.reach == Reach::Cluster && valid_in != ValidIn::All {
+                } else if route.scope == RouteScope::Cluster && valid_in != ValidIn::All {
                     response.error(403);
-                } else if route.reach == Reach::Namespaced
+                } else if route.scope == RouteScope::Namespaced
                     && addresses_one_object(route)
                     && valid_in == ValidIn::Other
                 {
@@ -233,9 +233,9 @@ async fn authorisation_matches_the_route_table_for_every_role_and_namespace() {
                     if response.status == 404
                         && !route.path.contains("/templates/")
                         && !route.path.contains("/stacks/")
-                        && route.reach == Reach::Namespaced
+                        && route.scope == RouteScope::Namespaced
                         && !matches!(
-                            route.noun,
+                            route.resource_type,
                             Noun::Secrets | Noun::Webhooks | Noun::Schedules | Noun::Agents
                         )
                     {
@@ -318,14 +318,14 @@ async fn objects_in_other_namespaces_look_like_missing_ones() {
         .await;
     let mut compared = 0;
     for route in ROUTES {
-        if route.reach != Reach::Namespaced || !addresses_one_object(route) {
+        if route.scope != RouteScope::Namespaced || !addresses_one_object(route) {
             continue;
         }
         let id = w.subject(route).await;
         // By ID, ID prefix, name and task.
         let mut pairs = vec![(id.clone(), unused_id(&id))];
-        if route.noun != Noun::Namespaces
-            && route.noun != Noun::Tokens
+        if route.resource_type != Noun::Namespaces
+            && route.resource_type != Noun::Tokens
             && route.op != Op::SnapshotDelete
         {
             pairs.push((id[..12].to_owned(), unused_id(&id)[..12].to_owned()));
@@ -395,7 +395,7 @@ async fn lists_and_events_leave_other_namespaces_out() {
         for valid_in in ValidIn::EACH {
             let (_, token) = w.server.scoped_token(Role::Admin, valid_in.scope()).await;
             let text = w.send(route, "x", &token).await;
-            if route.reach == Reach::Cluster && valid_in != ValidIn::All {
+            if route.scope == RouteScope::Cluster && valid_in != ValidIn::All {
                 continue;
             }
             let text = text.ok().text();
@@ -493,8 +493,8 @@ async fn a_token_for_one_noun_and_verb_allows_exactly_their_routes() {
             };
             let (_, token) = w.server.scoped_token(Role::Admin, scope).await;
             for route in ROUTES.iter().filter(|r| r.access != Access::Open) {
-                let is_allowed =
-                    route.reach == Reach::Caller || (route.noun, route.verb) == (*noun, *verb);
+                let is_allowed = route.scope == RouteScope::Caller
+                    || (route.resource_type, route.verb) == (*noun, *verb);
                 let response = w.send(route, "nothing-here", &token).await;
                 let case = format!("{} {noun} {verb}: {}", route.op.name(), response.status);
                 assert_eq!(response.status != 403, is_allowed, "{case}");

@@ -1,5 +1,5 @@
-//! Tests the pool routes and the admission of jobs that use pools. No provider runs, so machines
-//! stay planned unless a test reports on them.
+//! Tests the routes of autoscaling pools and the admission of jobs that use them. No machine
+//! provider runs, so machines stay planned unless a test simulates their creation.
 
 use prism_api::Role;
 use prism_gateway::{GatewayConfig, JoinEndpoint};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::harness::{self, HttpResponse, Request, Server};
 
 const PATH: &str = "/api/v1/pools/burst";
-/// More than the fake node has.
+/// More CPUs than the fake node has, so that only a pool can run the job.
 const LARGE_CPU: u32 = 500;
 
 struct Fixture {
@@ -24,8 +24,8 @@ pub fn config() -> GatewayConfig {
         address: "127.0.0.1:4200".to_owned(),
     };
     GatewayConfig {
-        joining: Some(joining),
-        allow_plain: true,
+        join_endpoint: Some(joining),
+        allow_unsandboxed: true,
         ..harness::config()
     }
 }
@@ -52,7 +52,7 @@ impl Fixture {
         fixture
     }
 
-    async fn ask(&self, method: &str, path: &str) -> HttpResponse {
+    async fn request(&self, method: &str, path: &str) -> HttpResponse {
         self.server
             .send(Request::new(method, path).token(&self.admin))
             .await
@@ -72,7 +72,7 @@ impl Fixture {
             .await
     }
 
-    /// Submits a job for the pool, and plays a provider that accepts the machine as `i-1`.
+    /// Submits a job for the pool, and simulates a provider that creates the machine with the ID `i-1`.
     async fn start_machine(&self) {
         self.submit(LARGE_CPU, &["burst"]).await.ok();
         let (control, pool) = (&self.server.control, &"burst".parse::<Name>().unwrap());
@@ -102,7 +102,7 @@ impl Fixture {
 #[tokio::test]
 async fn the_returned_spec_can_be_applied_again() {
     let f = Fixture::with_pool().await;
-    let first = f.ask("GET", PATH).await.ok().json();
+    let first = f.request("GET", PATH).await.ok().json();
     assert_eq!(f.apply(first["spec"].clone()).await.ok().json(), first);
 }
 
@@ -123,7 +123,7 @@ async fn a_viewer_sees_the_pool_without_its_spec() {
 #[tokio::test]
 async fn a_server_that_nodes_cannot_join_refuses_pools() {
     let f = Fixture::new(GatewayConfig {
-        joining: None,
+        join_endpoint: None,
         ..config()
     })
     .await;
@@ -131,9 +131,9 @@ async fn a_server_that_nodes_cannot_join_refuses_pools() {
 }
 
 #[tokio::test]
-async fn a_provider_that_runs_programs_needs_allow_plain() {
+async fn a_command_provider_requires_unsandboxed_execution() {
     let f = Fixture::new(GatewayConfig {
-        allow_plain: false,
+        allow_unsandboxed: false,
         ..config()
     })
     .await;
@@ -171,14 +171,20 @@ async fn a_pools_secret_must_exist_as_long_as_the_pool() {
         .await
         .ok();
     f.apply(spec).await.ok();
-    f.ask("DELETE", "/api/v1/secrets/cloud").await.error(409);
+    f.request("DELETE", "/api/v1/secrets/cloud")
+        .await
+        .error(409);
 }
 
 #[tokio::test]
 async fn pause_and_resume_change_the_state() {
     let f = Fixture::with_pool().await;
     for (action, state) in [("pause", "paused"), ("resume", "active")] {
-        let pool = f.ask("POST", &format!("{PATH}/{action}")).await.ok().json();
+        let pool = f
+            .request("POST", &format!("{PATH}/{action}"))
+            .await
+            .ok()
+            .json();
         assert_eq!(pool["state"], state);
     }
 }
@@ -187,11 +193,11 @@ async fn pause_and_resume_change_the_state() {
 async fn every_change_is_audited() {
     let f = Fixture::with_pool().await;
     for (method, suffix) in [("POST", "/pause"), ("POST", "/resume"), ("DELETE", "")] {
-        f.ask(method, &format!("{PATH}{suffix}")).await.ok();
+        f.request(method, &format!("{PATH}{suffix}")).await.ok();
     }
     for verb in ["apply", "pause", "resume", "remove"] {
         let events = f
-            .ask("GET", &format!("/api/v1/events?kind=audit.pool_{verb}"))
+            .request("GET", &format!("/api/v1/events?kind=audit.pool_{verb}"))
             .await;
         assert_eq!(
             events.ok().json()["items"].as_array().unwrap().len(),
@@ -210,16 +216,19 @@ async fn a_repeated_removal_succeeds_with_its_key() {
             .header("idempotency-key", "k");
         f.server.send(request).await.ok();
     }
-    f.ask("DELETE", PATH).await.error(404);
+    f.request("DELETE", PATH).await.error(404);
 }
 
 #[tokio::test]
 async fn a_deleted_pool_stays_while_it_has_machines() {
     let f = Fixture::with_pool().await;
     f.start_machine().await;
-    let removal = f.ask("DELETE", PATH).await.ok().json();
+    let removal = f.request("DELETE", PATH).await.ok().json();
     assert_eq!(removal["remaining"][0]["provider_id"], "i-1");
-    assert_eq!(f.ask("GET", PATH).await.ok().json()["state"], "deleting");
+    assert_eq!(
+        f.request("GET", PATH).await.ok().json()["state"],
+        "deleting"
+    );
 }
 
 #[tokio::test]
@@ -227,12 +236,12 @@ async fn a_forced_removal_names_the_forgotten_machines() {
     let f = Fixture::with_pool().await;
     f.start_machine().await;
     let removal = f
-        .ask("DELETE", &format!("{PATH}?force=true"))
+        .request("DELETE", &format!("{PATH}?force=true"))
         .await
         .ok()
         .json();
     assert_eq!(removal["forgotten"][0]["provider_id"], "i-1");
-    f.ask("GET", PATH).await.error(404);
+    f.request("GET", PATH).await.error(404);
 }
 
 #[tokio::test]
@@ -262,9 +271,9 @@ async fn an_unknown_pool_is_refused() {
 #[tokio::test]
 async fn explain_reports_why_a_jobs_pool_does_not_grow() {
     let f = Fixture::with_pool().await;
-    f.ask("POST", &format!("{PATH}/pause")).await.ok();
+    f.request("POST", &format!("{PATH}/pause")).await.ok();
     f.submit(LARGE_CPU, &["burst"]).await.ok();
-    let explained = f.ask("GET", "/api/v1/explain/big").await.ok().json();
+    let explained = f.request("GET", "/api/v1/explain/big").await.ok().json();
     assert_eq!(explained["pools"][0]["fits"], true);
     assert!(
         explained["pools"][0]["reason"]
@@ -281,7 +290,7 @@ async fn the_preview_of_a_removal_leaves_out_nodes_outside_the_pool() {
     f.server.send(volume.token(&f.admin)).await.ok();
     f.start_machine().await;
     let path = |name: &str| format!("/api/v1/data-impact?operation=PoolRemove&name={name}");
-    let preview = f.ask("GET", &path("burst")).await.ok().json();
+    let preview = f.request("GET", &path("burst")).await.ok().json();
     assert_eq!(preview["data_impact"], json!([]));
-    f.ask("GET", &path("other")).await.error(404);
+    f.request("GET", &path("other")).await.error(404);
 }

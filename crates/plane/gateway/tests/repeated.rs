@@ -56,7 +56,7 @@ async fn register(server: &Server) {
         labels: Default::default(),
         offers: Default::default(),
         capacity: Resources::default(),
-        allow_plain: false,
+        allow_unsandboxed: false,
         facts: NodeFacts::default(),
     };
     let command = Command::Cluster(ClusterCommand::RegisterNode(Box::new(registration)));

@@ -65,7 +65,7 @@ impl TestClient {
         self.settled().await
     }
 
-    async fn act(&self, action: &str, body: &str) -> Value {
+    async fn run_action(&self, action: &str, body: &str) -> Value {
         self.send(post_web(action, body)).await.ok();
         self.settled().await
     }
@@ -94,7 +94,8 @@ impl TestClient {
         panic!("the workload keeps changing: {view}");
     }
 
-    /// Gives the secret `KEY` a new version, which is its time of change.
+    /// Sets the secret `KEY` again. A secret's version is its modification time, so this first
+    /// waits for the clock to advance.
     async fn set_secret(&self) {
         let before = self.server.control.now();
         self.server
@@ -115,8 +116,9 @@ impl TestClient {
         client
     }
 
-    async fn drop_allow_plain(&mut self) {
-        // The harness's tokens have no creator, which gives them that right.
+    async fn use_token_without_host_access(&mut self) {
+        // Tokens from the harness have no creator, so they have the `allow_plain` permission
+        // (unsandboxed work and host access). A token created through the API lacks it.
         let admin = self.server.token(Role::Admin).await;
         let create = Request::post("/api/v1/tokens", r#"{"name": "ci", "role": "submitter"}"#);
         let created = self.server.send(create.token(&admin)).await.json();
@@ -124,7 +126,7 @@ impl TestClient {
     }
 }
 
-fn pick(object: &Value, fields: &str) -> Value {
+fn select_fields(object: &Value, fields: &str) -> Value {
     fields.split(' ').map(|name| object[name].clone()).collect()
 }
 
@@ -137,12 +139,12 @@ async fn an_applied_workload_runs_one_instance_per_replica() {
     let client = TestClient::new().await;
     let view = client.deploy(json!({"replicas": 2})).await;
     assert_eq!(
-        pick(&view, "status ready up_to_date"),
+        select_fields(&view, "status ready up_to_date"),
         json!(["RUNNING", 2, 2])
     );
     assert_eq!(view["owner"], "a test's Submitter");
     assert_eq!(
-        pick(&view["instances"][1], "slot status node health"),
+        select_fields(&view["instances"][1], "slot status node health"),
         json!([1, "RUNNING", "n1", "unchecked"])
     );
 }
@@ -157,7 +159,10 @@ async fn apply_reports_what_it_changed() {
         (json!({"env": {"A": "b"}}), json!([false, true, 2])),
     ] {
         let applied = client.send(put_web(fields)).await.ok().json();
-        assert_eq!(pick(&applied, "created changed revision"), expected);
+        assert_eq!(
+            select_fields(&applied, "created changed revision"),
+            expected
+        );
     }
 }
 
@@ -192,12 +197,12 @@ async fn a_broken_revision_is_reported_beside_the_working_one() {
         .ok();
     let view = client.watch(|view| view["status"] == "DEGRADED").await;
     assert_eq!(
-        pick(&view, "status ready up_to_date reason"),
+        select_fields(&view, "status ready up_to_date reason"),
         json!(["DEGRADED", 1, 0, "exit_code"])
     );
     let broken = &view["instances"][0];
     assert_eq!(
-        pick(broken, "status revision restarts"),
+        select_fields(broken, "status revision restarts"),
         json!(["RESTARTING", 2, 1])
     );
     assert_eq!(broken["last_exit"]["reason"], "exit_code");
@@ -232,12 +237,12 @@ async fn a_workload_that_fits_no_node_is_refused_or_explained() {
         .await;
     let view = client.json("workloads/web").await;
     assert_eq!(
-        pick(&view, "status reason"),
+        select_fields(&view, "status reason"),
         json!(["PENDING", "no_placement"])
     );
     let explained = client.json("explain/web").await;
     assert_eq!(
-        pick(&explained["candidates"][0], "node fits"),
+        select_fields(&explained["candidates"][0], "node fits"),
         json!(["n1", false])
     );
     assert_eq!(
@@ -268,9 +273,9 @@ async fn a_kind_that_a_node_offers_is_accepted() {
 }
 
 #[tokio::test]
-async fn host_paths_and_published_ports_need_allow_plain() {
+async fn host_paths_and_published_ports_need_host_access() {
     let mut client = TestClient::new().await;
-    client.drop_allow_plain().await;
+    client.use_token_without_host_access().await;
     for fields in [
         json!({"volumes": ["/srv/data"]}),
         json!({"publish": [8080]}),
@@ -317,7 +322,10 @@ async fn a_repeated_apply_does_not_undo_a_later_one() {
     client.send(first()).await.ok();
     client.send(put_web(json!({"env": {"A": "b"}}))).await.ok();
     let repeated = client.send(first()).await.ok().json();
-    assert_eq!(pick(&repeated, "created revision"), json!([true, 1]));
+    assert_eq!(
+        select_fields(&repeated, "created revision"),
+        json!([true, 1])
+    );
     assert_eq!(repeated["workload"]["revision"], 2);
 }
 
@@ -460,8 +468,8 @@ async fn an_unfinished_upgrade_is_reported_before_admission() {
     let token = server.token(Role::Submitter).await;
     let mut request = put_web(json!({"resources": {"memory": "500Gi"}}));
     request.target += "?fit=true";
-    let answer = server.send(request.token(&token)).await;
-    assert!(answer.text().contains("upgrade all servers"));
+    let response = server.send(request.token(&token)).await;
+    assert!(response.text().contains("upgrade all servers"));
 }
 
 #[tokio::test]

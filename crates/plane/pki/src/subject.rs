@@ -31,7 +31,7 @@ impl FromStr for ClusterId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// A member of the control plane.
+    /// A control plane node.
     Server,
     /// A node that runs work and nothing else.
     Worker,

@@ -1,14 +1,15 @@
-//! The server settings that the pool service uses.
+//! The server settings for the pool service, which calls the providers of node pools.
 
 use prism_pki::Pin;
 
 /// Settings of the pool service.
 pub struct PoolSettings {
-    /// Whether providers may run programs on this server.
+    /// Whether pool providers may run unsandboxed programs on this server (`--allow-plain`).
     pub allow_plain: bool,
     /// The address at which nodes join this server, if they can.
     pub address: Option<String>,
-    /// Returns the pin of the cluster's root certificate, which a rotation changes.
+    /// Returns the pinned fingerprint of the cluster's root certificate. It is a callback because
+    /// certificate rotation changes the value.
     pub pin: Box<dyn Fn() -> Option<Pin> + Send + Sync>,
 }
 

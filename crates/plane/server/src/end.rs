@@ -1,6 +1,8 @@
-//! Stops a node's workloads without a leader or a worker, for `prismd end` and for a daemon whose
-//! work ends with it. The order comes from the node's files and each run is stopped by its own
-//! request, so this spans all engines and works with the supervisor of an earlier release.
+//! Stops a node's workloads without a leader or a worker. Used by `prismd end`, and by a daemon
+//! that stops its workloads on exit.
+//!
+//! The stop order is read from the node's files, and each run gets its own stop request. This
+//! therefore covers all engines and works with the supervisor of an earlier release.
 
 mod engines;
 mod plan;
@@ -19,7 +21,7 @@ use plan::StopPlan;
 
 const MIN_POLL: Duration = Duration::from_millis(5);
 const MAX_POLL: Duration = Duration::from_millis(250);
-/// Quicker stops are not reported.
+/// How long a workload may take to stop before a progress message is printed.
 const REPORT_AFTER: Duration = Duration::from_secs(1);
 /// The time that a killed instance has to exit.
 const KILL_WAIT: Duration = Duration::from_secs(60);
@@ -34,7 +36,7 @@ pub struct EndOptions<'a> {
     /// Whether to delete those containers and VMs afterwards.
     pub remove: bool,
     /// Once set, the remaining workloads are killed.
-    pub hurry: &'a AtomicBool,
+    pub force_kill: &'a AtomicBool,
     /// Receives progress messages.
     pub report: &'a (dyn Fn(&str) + Sync),
 }
@@ -69,7 +71,7 @@ pub fn end_workloads(
 }
 
 async fn stop_in_order(plan: &StopPlan, engines: &mut NodeEngines<'_>, options: EndOptions<'_>) {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut signalled: BTreeMap<InstanceId, (Instant, Millis)> = BTreeMap::new();
     let (mut reported, mut stuck) = (BTreeSet::new(), BTreeSet::new());
     loop {
@@ -81,24 +83,20 @@ async fn stop_in_order(plan: &StopPlan, engines: &mut NodeEngines<'_>, options: 
         if signalled.is_empty() {
             engines.stop_other_runs(plan);
         }
-        let is_hurried = options.hurry.load(Ordering::Relaxed);
-        let due = if is_hurried {
+        let is_forced = options.force_kill.load(Ordering::Relaxed);
+        let due = if is_forced {
             running
         } else {
             plan.next_to_stop(running)
         };
         for id in due {
-            let grace = if is_hurried {
-                Millis(0)
-            } else {
-                plan.grace(id)
-            };
+            let grace = if is_forced { Millis(0) } else { plan.grace(id) };
             let Some((since, _)) = signalled
                 .get(&id)
                 .copied()
-                .filter(|(_, given)| *given == grace)
+                .filter(|(_, sent_grace)| *sent_grace == grace)
             else {
-                if is_hurried {
+                if is_forced {
                     (options.report)(&format!("killing {}", plan.label(id)));
                 }
                 engines.stop(plan, id, grace).await;
@@ -118,6 +116,6 @@ async fn stop_in_order(plan: &StopPlan, engines: &mut NodeEngines<'_>, options: 
                 ));
             }
         }
-        tokio::time::sleep((began.elapsed() / 4).clamp(MIN_POLL, MAX_POLL)).await;
+        tokio::time::sleep((started.elapsed() / 4).clamp(MIN_POLL, MAX_POLL)).await;
     }
 }

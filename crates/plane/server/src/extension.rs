@@ -29,10 +29,10 @@ pub struct ServerExtension {
     pub history: Option<HistorySettings>,
     /// The ACME account, which only the leader uses.
     pub acme: Option<AcmeSettings>,
-    /// Whether Docker containers and libvirt VMs stop too, if the node's work ends with it.
-    pub ends_external_work: bool,
+    /// Whether a node that stops its workloads on exit also stops Docker containers and libvirt VMs.
+    pub stops_external_workloads: bool,
     /// A flag that a second Ctrl-C sets, to kill the workloads that a shutdown waits for.
-    pub hurry: Option<&'static AtomicBool>,
+    pub force_kill: Option<&'static AtomicBool>,
 }
 
 impl NodeExtension for ServerExtension {
@@ -57,17 +57,17 @@ impl NodeExtension for ServerExtension {
     }
 
     fn stop_workloads(&self, data: &Path, runtime: &dyn Runtime) {
-        let never = AtomicBool::new(false);
-        let report = |line: &str| match self.hurry {
-            Some(hurry) if !hurry.load(Ordering::Relaxed) => {
+        let never_set = AtomicBool::new(false);
+        let report = |line: &str| match self.force_kill {
+            Some(force_kill) if !force_kill.load(Ordering::Relaxed) => {
                 tracing::warn!("{line}; press Ctrl-C again to kill all workloads")
             }
             _ => tracing::warn!("{line}"),
         };
         let options = EndOptions {
-            external: self.ends_external_work,
+            external: self.stops_external_workloads,
             remove: false,
-            hurry: self.hurry.unwrap_or(&never),
+            force_kill: self.force_kill.unwrap_or(&never_set),
             report: &report,
         };
         if let Err(why) = end_workloads(data, Some(runtime), options) {
@@ -124,11 +124,14 @@ impl NodeExtension for ServerExtension {
     }
 }
 
-/// Calls the providers of pools whenever this server leads.
+/// Creates the service that calls the node pool providers while this server is the leader.
 fn pool_service(gateway: GatewayConfig, leaders: &LeaderWatch) -> ServiceTask {
     let settings = prism_pools::PoolSettings {
-        allow_plain: gateway.allow_plain,
-        address: gateway.joining.as_ref().map(|own| own.address.clone()),
+        allow_plain: gateway.allow_unsandboxed,
+        address: gateway
+            .join_endpoint
+            .as_ref()
+            .map(|own| own.address.clone()),
         pin: Box::new(move || gateway.pin()),
     };
     prism_pools::run(leaders.clone(), settings)

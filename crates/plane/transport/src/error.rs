@@ -16,32 +16,32 @@ pub enum WireError {
     Broken(#[from] io::Error),
     /// Nothing, not even a keepalive, was received for this many seconds.
     #[error("received nothing from the other end for {0} s")]
-    Silent(u64),
+    IdleTimeout(u64),
     /// The peer uses another protocol.
     #[error("the other end does not speak this protocol")]
     UnknownProtocol,
     /// No version is common to both ends.
     #[error(
         "the other end speaks {}, but this node needs {}; upgrade the older node to within one version of the newer",
-        versions(*theirs_min, *theirs_max), versions(*ours_min, *ours_max)
+        format_versions(*peer_min, *peer_max), format_versions(*local_min, *local_max)
     )]
     Version {
         /// The peer's oldest supported version.
-        theirs_min: u16,
+        peer_min: u16,
         /// The peer's newest supported version.
-        theirs_max: u16,
+        peer_max: u16,
         /// This side's oldest supported version.
-        ours_min: u16,
+        local_min: u16,
         /// This side's newest supported version.
-        ours_max: u16,
+        local_max: u16,
     },
     /// The peer violated the protocol.
     #[error("the other end broke the protocol: {0}")]
     Protocol(&'static str),
 }
 
-/// `v9`, or `v7–v8`.
-pub fn versions(min: u16, max: u16) -> String {
+/// Formats a version range as `v9` or `v7–v8`.
+pub fn format_versions(min: u16, max: u16) -> String {
     if min == max {
         format!("v{min}")
     } else {

@@ -38,24 +38,24 @@ pub fn greeting((min, max): (u16, u16)) -> [u8; 8] {
 
 #[doc(hidden)]
 pub fn choose_version(
-    (ours_min, ours_max): (u16, u16),
+    (local_min, local_max): (u16, u16),
     peer_greeting: [u8; 8],
 ) -> Result<u16, WireError> {
     let [p, r, s, m, a, b, c, d] = peer_greeting;
-    let (theirs_min, theirs_max) = (u16::from_le_bytes([a, b]), u16::from_le_bytes([c, d]));
-    if [p, r, s, m] != MAGIC || theirs_min > theirs_max {
+    let (peer_min, peer_max) = (u16::from_le_bytes([a, b]), u16::from_le_bytes([c, d]));
+    if [p, r, s, m] != MAGIC || peer_min > peer_max {
         return Err(WireError::UnknownProtocol);
     }
-    let newest = ours_max.min(theirs_max);
+    let newest = local_max.min(peer_max);
     // The handshake announces a range, so it cannot exclude the unreleased versions 4 to 8.
-    let is_unreleased = newest > ours_min && !PROTOCOL_VERSIONS.contains(&newest);
-    let ours_min = if is_unreleased { STAGING } else { ours_min };
-    if newest < ours_min.max(theirs_min) {
+    let is_unreleased = newest > local_min && !PROTOCOL_VERSIONS.contains(&newest);
+    let local_min = if is_unreleased { STAGING } else { local_min };
+    if newest < local_min.max(peer_min) {
         return Err(WireError::Version {
-            theirs_min,
-            theirs_max,
-            ours_min,
-            ours_max,
+            peer_min,
+            peer_max,
+            local_min,
+            local_max,
         });
     }
     Ok(newest)

@@ -22,7 +22,7 @@ mod streams;
 mod versions;
 mod write;
 
-pub use error::{WireError, versions};
+pub use error::{WireError, format_versions};
 pub use message::SessionMessage;
 pub use prism_tunnel::LinkSocket;
 pub use relay::{

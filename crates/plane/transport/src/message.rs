@@ -1,5 +1,7 @@
-//! Encodes session messages. A tag byte selects either the named encoding or one of the per-task
-//! batches, which use postcard because field names would dominate their size.
+//! Encodes the messages between the control plane and a worker.
+//!
+//! A tag byte selects either the encoding with field names (since protocol version `NAMED`) or one
+//! of the per-task batches. Batches use postcard, because field names would dominate their size.
 
 use prism_protocol::{ToControl, ToWorker};
 use prism_types::named;
@@ -71,7 +73,11 @@ impl SessionMessage for ToWorker {
             return legacy::ToWorker::encode(self, version);
         }
         match &self {
-            Self::Assign { job, lanes, tasks } => encode_batch(TAG_ASSIGN, &(job, lanes, tasks)),
+            Self::Assign {
+                job,
+                lanes: task_slots,
+                tasks,
+            } => encode_batch(TAG_ASSIGN, &(job, task_slots, tasks)),
             Self::Ack(tasks) => encode_batch(TAG_ACK, tasks),
             message => named::append(message, vec![TAG_NAMED]).ok(),
         }
@@ -84,8 +90,12 @@ impl SessionMessage for ToWorker {
         match bytes {
             [TAG_NAMED, body @ ..] => named::decode(body).ok(),
             [TAG_ASSIGN, body @ ..] => {
-                let (job, lanes, tasks) = decode_batch(body)?;
-                Some(Self::Assign { job, lanes, tasks })
+                let (job, task_slots, tasks) = decode_batch(body)?;
+                Some(Self::Assign {
+                    job,
+                    lanes: task_slots,
+                    tasks,
+                })
             }
             [TAG_ACK, body @ ..] => decode_batch(body).map(Self::Ack),
             _ => None,

@@ -132,7 +132,7 @@ where
             Err(why) => why,
             Ok(never) => match never {},
         },
-        () = silent => WireError::Silent(IDLE_TIMEOUT.as_secs()),
+        () = silent => WireError::IdleTimeout(IDLE_TIMEOUT.as_secs()),
     }
 }
 

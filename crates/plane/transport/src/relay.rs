@@ -218,7 +218,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let negotiation = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(stream)).await;
-    negotiation.unwrap_or(Err(WireError::Silent(HANDSHAKE_TIMEOUT.as_secs())))
+    negotiation.unwrap_or(Err(WireError::IdleTimeout(HANDSHAKE_TIMEOUT.as_secs())))
 }
 
 fn close_reason(written: std::io::Result<()>) -> WireError {

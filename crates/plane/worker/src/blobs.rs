@@ -48,7 +48,7 @@ pub fn check_reserve(disk: Disk) -> Result<(), BlobError> {
 
 /// A client for the namespace of an agent's run. Its calls must not run on an async thread.
 pub(crate) fn client(shared: &WorkerShared, run: InstanceId) -> BlobClient {
-    BlobClient::new(blob_transport(shared.wants.clone(), run))
+    BlobClient::new(blob_transport(shared.data_requester.clone(), run))
 }
 
 #[doc(hidden)]

@@ -33,27 +33,27 @@ pub struct Config {
     pub cache_dir: PathBuf,
     /// Returns whether the worker that used the given directory may have left runs behind.
     pub may_have_runs: fn(&std::path::Path) -> bool,
-    /// Volumes, devices, registries and bucket.
+    /// The volumes, devices, registries and bucket that this node makes available.
     pub offers: crate::OfferConfig,
     /// The directories for the disks of VMs.
     pub storage_pools: BTreeMap<Name, PathBuf>,
-    /// The offered resources. `None` means all of the machine's.
+    /// The resources available for scheduling. `None` means all of the machine's resources.
     pub capacity: Option<Resources>,
-    /// Overrides `capacity` once it is set. It only grows.
+    /// Capacity granted while the worker runs. Once set, it overrides `capacity` and only grows.
     pub granted: tokio::sync::watch::Sender<Option<Resources>>,
     /// Whether unsandboxed tasks may run here.
     pub allow_plain: bool,
     /// Which tasks may run unsandboxed if the sandbox that they request is unavailable.
     pub unsandboxed_fallback: UnsandboxedFallback,
-    /// Whether unsandboxed tasks find programs through the worker's own environment. Set when all
-    /// work belongs to the user who started the worker.
-    pub passes_own_env: bool,
+    /// Whether unsandboxed tasks find programs through the worker's environment variables. Set when
+    /// all work belongs to the user who started the worker.
+    pub inherits_worker_env: bool,
     /// Whether tasks that request no disk also store their files on disk. Detected by the worker:
     /// in memory the files would not be accounted for, and a program might ignore failed writes
     /// once that space is full.
     pub files_on_disk: bool,
     /// Whether allocations fail at a task's memory limit, instead of the task being killed. Detected by the worker.
-    pub refuses_memory: bool,
+    pub allocations_fail_at_limit: bool,
     /// Fraction of memory in use (0 to 1) above which no new work starts. Default 0.8.
     pub pressure_memory: f64,
     /// Fraction of disk in use (0 to 1) above which no new work starts. Default 0.95, because
@@ -70,13 +70,13 @@ pub struct Config {
     pub heartbeat: Millis,
     /// Time between comparisons of the instances with their drivers' inventories.
     pub reconcile_interval: Millis,
-    /// Kinds that the node does not offer. Their drivers still manage existing instances.
+    /// Workload kinds that the node does not accept. Their drivers still manage existing instances.
     pub disabled_kinds: Vec<String>,
     /// Maximum number of instances on this node, including stopped ones.
     pub sandboxes_max: u32,
     /// The node's service proxy. Without one, work that needs the service network fails to start.
     pub proxy: Option<prism_proxy::ProxyClient>,
-    /// Set on a machine that a pool has borrowed.
+    /// Settings for a machine that a node pool uses temporarily. `None` on other nodes.
     pub borrowed: Option<crate::BorrowedConfig>,
 }
 
@@ -96,9 +96,9 @@ impl Config {
             granted: tokio::sync::watch::Sender::default(),
             allow_plain: false,
             unsandboxed_fallback: UnsandboxedFallback::None,
-            passes_own_env: false,
+            inherits_worker_env: false,
             files_on_disk: false,
-            refuses_memory: false,
+            allocations_fail_at_limit: false,
             pressure_memory: 0.8,
             pressure_disk: 0.95,
             log_bytes: 16 << 20,

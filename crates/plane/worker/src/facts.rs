@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use prism_protocol::{NodeFacts, Readings};
-use prism_runtime::{Capability, GROUPS, ON_DISK, Runtime};
+use prism_runtime::{CGROUPS_CAPABILITY, Capability, DISK_SANDBOX_CAPABILITY, Runtime};
 use prism_types::{Bytes, MilliCpu, Resources};
 use rustix::io::Errno;
 
@@ -54,7 +54,9 @@ fn can_sandbox(capabilities: &[Capability]) -> bool {
 
 /// Returns the class of tasks that cannot be sandboxed here.
 pub fn unsandboxable_tasks(capabilities: &[Capability]) -> UnsandboxedFallback {
-    let on_disk = capabilities.iter().find(|c| c.name == ON_DISK);
+    let on_disk = capabilities
+        .iter()
+        .find(|c| c.name == DISK_SANDBOX_CAPABILITY);
     if !can_sandbox(capabilities) {
         UnsandboxedFallback::All
     } else if on_disk.is_some_and(|c| !c.works) {
@@ -66,12 +68,17 @@ pub fn unsandboxable_tasks(capabilities: &[Capability]) -> UnsandboxedFallback {
 
 /// Whether to store task files on disk, because no cgroup would account for them in memory.
 pub fn keeps_files_on_disk(capabilities: &[Capability]) -> bool {
-    lacks_cgroups(capabilities) && capabilities.iter().any(|c| c.name == ON_DISK && c.works)
+    lacks_cgroups(capabilities)
+        && capabilities
+            .iter()
+            .any(|c| c.name == DISK_SANDBOX_CAPABILITY && c.works)
 }
 
 /// Whether cgroup memory limits are unavailable.
 pub fn lacks_cgroups(capabilities: &[Capability]) -> bool {
-    capabilities.iter().any(|c| c.name == GROUPS && !c.works)
+    capabilities
+        .iter()
+        .any(|c| c.name == CGROUPS_CAPABILITY && !c.works)
 }
 
 /// The resources that this machine can offer: its CPUs and GPUs, 90% of its memory and its free disk space.

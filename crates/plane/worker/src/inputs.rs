@@ -1,6 +1,8 @@
-//! Writes a job's files once, atomically, as read-only layers under `jobs/<job>/`: `common`,
-//! `runner-<n>` and `aggregate`. Owner-only files go in `private/<part>` and are copied for each
-//! task, because the task's user does not own files in a layer.
+//! Writes a job's input files once, atomically, as read-only layers under `jobs/<job>/`.
+//!
+//! The files are grouped into parts: `common` for every task, and `runner-<n>` and `aggregate` for
+//! a sweep's trials and its aggregate task. Owner-only files go in `private/<part>` and are copied
+//! for each task, because the task's user does not own files in a layer.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +23,8 @@ use crate::metrics::ExpectedMetrics;
 /// The part with the files that every task gets.
 const COMMON: &str = "common";
 const PRIVATE: &str = "private";
-/// The file with a sweep's [`ExpectedMetrics`], for beams that finish before the worker has received their job again.
+/// The file with a sweep's [`ExpectedMetrics`], for beams (sweep trials) that finish before the
+/// worker has received their job again.
 const METRICS_FILE: &str = "metric";
 /// Maximum total size of the private files copied for each task, in bytes.
 const PRIVATE_BYTES_MAX: u64 = 256 << 10;
@@ -37,7 +40,7 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
     let exists = target.exists();
     let part_paths = |part: &String| [PathBuf::from(part), Path::new(PRIVATE).join(part)];
     let mut parts = parts(&bundle.spec);
-    // If the job's files exist, only the aggregate of a sweep extension can be new.
+    // If the job's directory exists, the only new files can be those of the aggregate task of an extended sweep.
     parts.retain(|(part, files)| {
         !files.is_empty() && !part_paths(part).iter().any(|p| target.join(p).exists())
     });
@@ -177,14 +180,18 @@ fn parts(spec: &JobSpec) -> Vec<(String, &[FileSpec])> {
 
 /// The parts that task `index` gets, highest precedence first.
 fn parts_of(spec: &JobSpec, index: u32) -> impl Iterator<Item = (String, &[FileSpec])> {
-    let own = spec.sweep().map(|sweep| match sweep.beam(index) {
+    let task_part = spec.sweep().map(|sweep| match sweep.beam(index) {
         Some((_, runner)) => format!("runner-{runner}"),
         None => aggregate_part(spec),
     });
-    let has_none = own.is_none() && spec.files.is_empty();
-    let all = if has_none { Vec::new() } else { parts(spec) };
+    let has_no_files = task_part.is_none() && spec.files.is_empty();
+    let all = if has_no_files {
+        Vec::new()
+    } else {
+        parts(spec)
+    };
     all.into_iter().rev().filter(move |(part, files)| {
-        !files.is_empty() && (part == COMMON || Some(part) == own.as_ref())
+        !files.is_empty() && (part == COMMON || Some(part) == task_part.as_ref())
     })
 }
 

@@ -168,7 +168,7 @@ fn command<'a>(
     spec: &'a JobSpec,
     task: &AssignedTask,
 ) -> Result<TaskCommand<'a>, RuntimeError> {
-    let (results, chosen) = match spec.sweep().is_some_and(|s| s.is_aggregate(task.index)) {
+    let (results, chosen_params) = match spec.sweep().is_some_and(|s| s.is_aggregate(task.index)) {
         true => (task.input.as_ref(), None),
         false => (
             None,
@@ -178,7 +178,7 @@ fn command<'a>(
         ),
     };
     let mut command = spec
-        .command_with(task.index, job, task.attempt, chosen.as_ref())
+        .command_with(task.index, job, task.attempt, chosen_params.as_ref())
         .ok_or_else(|| RuntimeError::Invalid(format!("the job has no task {}", task.index)))?;
     command
         .inline_files
@@ -234,17 +234,17 @@ pub(crate) fn task(
     task: &AssignedTask,
     (slots, lease): (u32, Option<BootMs>),
 ) -> Result<Launch, RuntimeError> {
-    let reference = TaskRef {
+    let task_ref = TaskRef {
         job,
         index: task.index,
         attempt: task.attempt,
     };
-    let id = RunId::task(reference);
+    let id = RunId::task(task_ref);
     let (isolation, is_fallback) = isolation(config, spec)?;
     let mut command = command(job, spec, task)?;
     let (image, image_env) = image(files, spec, &mut command)?;
     let mut env = command.env;
-    if is_fallback || config.passes_own_env && !isolation.is_isolated() {
+    if is_fallback || config.inherits_worker_env && !isolation.is_isolated() {
         crate::inherited_env::inherit(&mut env);
     }
     add_defaults(&mut env, spec, image_env, isolation);
@@ -267,7 +267,7 @@ pub(crate) fn task(
     let is_aggregate = spec.sweep().is_some_and(|s| s.is_aggregate(task.index));
     let scratch = scratch_of(config, &id, resources, isolation, spec.has_outputs());
     Ok(Launch {
-        logs: task_logs(&config.data_dir, reference),
+        logs: task_logs(&config.data_dir, task_ref),
         isolation,
         image,
         layers,
@@ -285,7 +285,7 @@ pub(crate) fn task(
         }),
         files: inline,
         limits: Limits {
-            // A beam's time budget does not apply to the aggregate task.
+            // The time budget of a beam (sweep trial) does not apply to the sweep's aggregate task.
             timeout: spec.timeout.filter(|_| !(spec.time_counts && is_aggregate)),
             ..Limits::new(resources, spec.pids, config.log_bytes)
         },

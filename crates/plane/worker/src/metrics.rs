@@ -1,4 +1,4 @@
-//! Scans the output of running beams for their sweep's early-stopping metric or objective.
+//! Scans the output of running beams (sweep trials) for their sweep's early-stopping metric or objective.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ pub struct ExpectedMetrics {
     pub objective: Option<String>,
     /// The early-stopping metric, if it differs from the objective.
     pub rule: Option<String>,
-    /// The number of early-stopping metric lines at which the first rung is reached.
+    /// The number of metric lines after which a beam reaches the first rung (checkpoint) of successive halving.
     pub first_rung: Option<u32>,
     /// The index of the aggregate task, which is not a beam.
     pub aggregate: Option<u32>,

@@ -315,7 +315,7 @@ impl NodeRpc for Service {
     }
 
     fn attach_links(&self, links: std::sync::Weak<dyn prism_protocol::PeerLinks>) {
-        self.shared.wants.attach_links(links);
+        self.shared.data_requester.attach_links(links);
     }
 
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
@@ -332,7 +332,7 @@ impl NodeRpc for Service {
             FileRead { sandbox, path, offset, max } => self.file_read(sandbox, path, offset, max),
             FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
             OfferStream { stream } =>
-                std::future::ready(Ok(self.shared.wants.links().and_then(|it| it.offer(*stream)))),
+                std::future::ready(Ok(self.shared.data_requester.links().and_then(|it| it.offer(*stream)))),
             FileList { sandbox, path } => self.file_list(sandbox, path),
             FileStat { sandbox, path } => self.file_stat(sandbox, path),
             FileMkdir { sandbox, path } => self.file_mkdir(sandbox, path),

@@ -1,4 +1,7 @@
-//! The session loop: handles control plane messages and runtime events, and sends reports.
+//! The worker's session loop: handles control plane messages and runtime events, and sends reports.
+//!
+//! A session is one connection to the leader. A hello message describes the node's capacity and its
+//! offers, such as images and volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,10 +31,10 @@ use crate::membership::ServiceMembership;
 use crate::queue::Queue;
 use crate::{Config, UnsandboxedFallback, retention, service, staging};
 
+mod control_messages;
 mod events;
 mod greeting;
 mod leaving;
-mod orders;
 mod reports;
 mod retained_logs;
 mod services;
@@ -46,7 +49,7 @@ use reports::Reports;
 const EVENT_QUEUE: usize = 1 << 20;
 /// Maximum number of tasks launched in one batch.
 const LAUNCH_BATCH: usize = 512;
-/// How often a busy node measures its task rate and polls the output of its beams.
+/// How often a busy node measures its task rate and polls the output of its beams (sweep trials).
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether a job is known to have `single_instance` set.
@@ -84,7 +87,7 @@ pub(crate) struct WorkerShared {
     pub(crate) subpaths: staging::subpath_guard::SubpathGuard,
     pub(crate) pulls: staging::images::Pulls,
     pub(crate) lookups: service::ImageLookups,
-    pub(crate) wants: staging::data_requester::DataRequester,
+    pub(crate) data_requester: staging::data_requester::DataRequester,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
     /// Notified when the node's images or volumes change.
@@ -97,7 +100,7 @@ pub(crate) struct WorkerShared {
     pub(crate) cleanups: tokio::sync::Semaphore,
     /// Wakes readers that follow task output.
     pub(crate) task_ended: tokio::sync::Notify,
-    /// The offers found by the latest check.
+    /// The images, volumes and other node features found by the latest check.
     pub(crate) current_offers: parking_lot::Mutex<prism_types::NodeOffers>,
     pub(crate) storage: crate::storage::StorageOffer,
     /// Queued and running tasks, whose output is not complete yet.
@@ -187,7 +190,7 @@ fn adapt_to_host(config: &mut Config, runtime: &dyn Runtime) {
     if config.unsandboxed_fallback != UnsandboxedFallback::None {
         config.unsandboxed_fallback = facts::unsandboxable_tasks(&capabilities);
     }
-    config.refuses_memory = facts::lacks_cgroups(&capabilities);
+    config.allocations_fail_at_limit = facts::lacks_cgroups(&capabilities);
     config.files_on_disk = facts::keeps_files_on_disk(&capabilities);
 }
 
@@ -207,7 +210,7 @@ fn create_directories(config: &Config) -> Result<(), WorkerError> {
             .and_then(|()| point!("worker.dirs.after_make"))
             .map_err(|e| directory_error(&path, e))?;
     }
-    if config.passes_own_env {
+    if config.inherits_worker_env {
         crate::version_files::link_into(&config.data_dir)
             .map_err(|e| directory_error(&config.data_dir, e))?;
     }
@@ -253,7 +256,7 @@ impl Worker {
         let _ = std::fs::File::create(config.data_dir.join(facts::WRITE_PROBE_FILE));
         let (memory, disk) = (config.pressure_memory, config.pressure_disk);
         let meter = Meter::new(&config.data_dir, memory, disk);
-        let (staging, wants) = staged::Staging::new();
+        let (staging, data_requester) = staged::Staging::new();
         let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
             membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
@@ -261,7 +264,7 @@ impl Worker {
             subpaths: Default::default(),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
-            wants,
+            data_requester,
             config,
             runtime,
             files,
@@ -356,7 +359,7 @@ impl Worker {
             .into_keys()
             .filter(|id| shared.table.is_active(*id));
         shared.agents.host.remove_leftovers(&Vec::from_iter(agents));
-        // An instance can restart before the first greeting, and must see the tasks that write its volumes.
+        // An instance can restart before the first session opens, and must see the tasks that write its volumes.
         let running = observed.iter().filter(|o| o.exited.is_none());
         *shared.live.lock() = running.filter_map(|o| o.id.as_task()).collect();
         let store = staging::store(&shared.config);
@@ -396,10 +399,10 @@ impl Worker {
         Box::pin(async move {
             let shared = self.shared.clone();
             shared.channels.close_interrupted();
-            let Some((holdings, mut statuses)) = self.instances.open_session().await else {
+            let Some((instances, mut statuses)) = self.instances.open_session().await else {
                 return self.instances.assert_alive();
             };
-            match self.opening_message(end.supports_resume, holdings) {
+            match self.opening_message(end.supports_resume, instances) {
                 Ok(greeting) => self.reports.open(greeting),
                 Err(e) => {
                     tracing::warn!(error = %e, "cannot start a session yet: the runtime did not list its runs");
@@ -408,13 +411,13 @@ impl Worker {
             }
             self.staging
                 .pending_requests()
-                .for_each(|want| self.reports.push(want));
-            let mut orders: Vec<ToWorker> = Vec::new();
+                .for_each(|request| self.reports.push(request));
+            let mut messages: Vec<ToWorker> = Vec::new();
             let mut services = self.open_services();
             let mut agents = shared.agents.caller.connect(end.to_control.clone());
             let mut heartbeat = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
             let mut progress = ticker(PROGRESS_INTERVAL);
-            let mut measured = Instant::now();
+            let mut last_measured = Instant::now();
             let mut leave = leaving::LeaveProgress::new(&shared.config);
             loop {
                 let busy = self.queue.counts() != (0, 0);
@@ -422,9 +425,9 @@ impl Worker {
                 self.reports.batching(self.queue.has_backlog());
                 let due = self.reports.due();
                 tokio::select! {
-                    n = end.from_control.recv_many(&mut orders, 64) => {
+                    n = end.from_control.recv_many(&mut messages, 64) => {
                         if n == 0 { break; }
-                        if let Err(why) = self.on_orders(orders.drain(..), &mut agents).await {
+                        if let Err(why) = self.on_control_messages(messages.drain(..), &mut agents).await {
                             tracing::warn!(why, "closing the session: invalid message from the control plane");
                             break;
                         }
@@ -450,8 +453,8 @@ impl Worker {
                     () = shared.offers_changed.notified() => self.resend_hello(),
                     () = shared.agents.lease.wanted.notified() => self.request_lease_renewal(),
                     _ = progress.tick(), if busy => {
-                        self.queue.update_rate(measured.elapsed().as_secs_f64());
-                        measured = Instant::now();
+                        self.queue.update_rate(last_measured.elapsed().as_secs_f64());
+                        last_measured = Instant::now();
                         if self.queue.target().abs_diff(self.reports.reported_target()) > self.queue.target() / 4 {
                             self.send_heartbeat();
                         }
@@ -482,8 +485,8 @@ impl Worker {
             .disk_total
             .zip(last.disk_used)
             .map_or(0, |(all, used)| all.saturating_sub(used));
-        let more = free.saturating_sub(self.offered_disk);
-        self.shared.config.capacity.is_none() && more > MIN_INCREASE.max(self.offered_disk / 10)
+        let increase = free.saturating_sub(self.offered_disk);
+        self.shared.config.capacity.is_none() && increase > MIN_INCREASE.max(self.offered_disk / 10)
     }
 
     fn on_heartbeat(&mut self) {

@@ -172,18 +172,18 @@ pub fn save_dev(context: Context) -> Result<(PathBuf, Name, Option<Name>), Conte
     Ok((path, name, before))
 }
 
-/// Switches back to the context `before`, if the development context is still current.
+/// Switches back to the context `previous`, if the development context is still current.
 ///
 /// # Errors
 /// See [`save`].
-pub fn restore_after_dev(before: Name) -> Result<(), ContextError> {
+pub fn restore_after_dev(previous: Name) -> Result<(), ContextError> {
     change(&path()?, |all| {
         let is_dev = all
             .current
             .as_ref()
             .is_some_and(|name| name.as_str() == DEV);
-        if is_dev && all.contexts.contains_key(&before) {
-            all.current = Some(before);
+        if is_dev && all.contexts.contains_key(&previous) {
+            all.current = Some(previous);
         }
         Ok(())
     })
@@ -254,10 +254,10 @@ fn update_address(known: &mut Context, started: &Context) {
 
 /// Adds or updates the context of a server that has just started.
 ///
-/// The name is `given`, else the server's previous context name, else `local`. If another server
-/// has that name, the port is appended.
+/// The name is `requested_name`, else the server's previous context name, else `local`. If another
+/// server has that name, the port is appended.
 ///
-/// It replaces the current context only if it is new and the server was started `by_hand`, because
+/// It replaces the current context only if it is new and the server was started manually, because
 /// nobody would see a service announce the switch.
 ///
 /// Returns the file path, the name and whether the context is now current.
@@ -265,27 +265,31 @@ fn update_address(known: &mut Context, started: &Context) {
 /// # Errors
 /// See [`save`].
 pub fn save_started(
-    given: Option<&Name>,
+    requested_name: Option<&Name>,
     mut context: Context,
-    by_hand: bool,
+    started_manually: bool,
 ) -> Result<(PathBuf, Name, bool), ContextError> {
     let path = path()?;
     let mut current = false;
-    let mut name: Name = given
+    let mut name: Name = requested_name
         .map_or("local", Name::as_str)
         .parse()
         .map_err(|e| ContextError(format!("{e}")))?;
     change(&path, |all| {
-        let is_own = |known: &Context| known.token == context.token;
-        for known in all.contexts.values_mut().filter(|known| is_own(known)) {
+        let is_same_server = |known: &Context| known.token == context.token;
+        for known in all
+            .contexts
+            .values_mut()
+            .filter(|known| is_same_server(known))
+        {
             update_address(known, &context);
         }
-        if given.is_none()
-            && !all.contexts.get(&name).is_some_and(is_own)
+        if requested_name.is_none()
+            && !all.contexts.get(&name).is_some_and(is_same_server)
             && let Some((before, _)) = all
                 .contexts
                 .iter()
-                .find(|(name, known)| is_own(known) && name.as_str() != DEV)
+                .find(|(name, known)| is_same_server(known) && name.as_str() != DEV)
         {
             name = before.clone();
         }
@@ -299,20 +303,22 @@ pub fn save_started(
             return Ok(());
         }
         context.namespace = named
-            .filter(|known| is_own(known))
+            .filter(|known| is_same_server(known))
             .and_then(|known| known.namespace.clone())
             .or(context.namespace.take());
-        let used = all.current.as_ref().and_then(|name| all.contexts.get(name));
+        let selected = all.current.as_ref().and_then(|name| all.contexts.get(name));
 
         // A development node that was killed could not restore the previous context.
-        let is_gone = |used: &Context| used.api == context.api || !is_listening_locally(&used.api);
+        let is_gone = |selected: &Context| {
+            selected.api == context.api || !is_listening_locally(&selected.api)
+        };
         let was_dev = all
             .current
             .as_ref()
             .is_some_and(|name| name.as_str() == DEV);
-        let is_free = used.is_none_or(|used| was_dev && is_gone(used));
+        let has_no_current = selected.is_none_or(|selected| was_dev && is_gone(selected));
         let is_new = all.contexts.insert(name.clone(), context).is_none();
-        if (is_new && by_hand) || is_free {
+        if (is_new && started_manually) || has_no_current {
             all.current = Some(name.clone());
         }
         current = all.current.as_ref() == Some(&name);
@@ -462,12 +468,12 @@ impl ContextError {
 pub const ADD_CONTEXT: &str = "add-context";
 
 /// Returns the `prismctl context add` command, and tries to save it as [`ADD_CONTEXT`].
-pub fn save_add_command(data: &Path, name: &Name, own: &Context) -> String {
-    let pin = own.pin.as_ref().map(|pin| format!(" --pin {pin}"));
+pub fn save_add_command(data: &Path, name: &Name, context: &Context) -> String {
+    let pin = context.pin.as_ref().map(|pin| format!(" --pin {pin}"));
     let token = data.join("token").display().to_string();
     let command = format!(
         "prismctl context add {name} --api {}{} --token-file {}",
-        crate::output::text::quoted(&own.api),
+        crate::output::text::quoted(&context.api),
         pin.unwrap_or_default(),
         crate::output::text::quoted(&token)
     );

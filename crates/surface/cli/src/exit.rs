@@ -146,8 +146,8 @@ impl Failure {
 
     /// Appends a clause to the message.
     #[must_use]
-    pub fn append(mut self, more: &str) -> Self {
-        self.message = format!("{}; {more}", self.message);
+    pub fn append(mut self, clause: &str) -> Self {
+        self.message = format!("{}; {clause}", self.message);
         self
     }
 
@@ -243,12 +243,12 @@ impl Failure {
             output.push('\n');
             output.push_str(&text::fill(&text::escape_lines(next), "  next: ", columns));
         }
-        let mut more = format!("prismctl explain {}", self.code);
+        let mut explain_hint = format!("prismctl explain {}", self.code);
         if let Some(request) = &self.request {
-            more.push_str(&format!(" (request {})", text::escape(request)));
+            explain_hint.push_str(&format!(" (request {})", text::escape(request)));
         }
         output.push('\n');
-        output.push_str(&text::fill(&more, "  more: ", columns));
+        output.push_str(&text::fill(&explain_hint, "  more: ", columns));
         output
     }
 }

@@ -16,7 +16,8 @@ const CANDIDATE_PREFIXES: &[(&str, FailureCause)] = &[
     ("does not allow ", FailureCause::NodePolicy),
 ];
 
-/// Fills in the causes, and a node's recent trouble, that an older server omits from an explanation.
+/// Fills in the fields that an older server omits from an `explain` response: why each candidate
+/// node was rejected, and a node's problems in the last hour.
 pub fn with_candidate_causes(mut view: ExplainView) -> ExplainView {
     for node in &mut view.candidates {
         node.cause = node

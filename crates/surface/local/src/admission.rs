@@ -59,7 +59,7 @@ impl<'a> Admission<'a> {
             share: None,
         };
         // A node without capacity would stop the tasks that a killed run left running.
-        if prism_daemon::still_runs(&run_dir.data()) {
+        if prism_daemon::has_running_work(&run_dir.data()) {
             admission.share = Some(admission.take_share(out).await);
         } else if admission.ticket.is_first() {
             admission.share = run_dir

@@ -214,7 +214,7 @@ impl RunDir {
         let orphaned = others.filter(|dir| {
             // A locked run is still managed by the lock holder.
             let is_free = open_lock(dir).is_ok_and(|lock| lock.try_lock().is_ok());
-            is_free && prism_daemon::still_runs(&dir.join("node"))
+            is_free && prism_daemon::has_running_work(&dir.join("node"))
         });
         let arguments = orphaned.map(|dir| std::fs::read_to_string(dir.join("unfinished")));
         arguments

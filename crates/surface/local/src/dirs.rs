@@ -56,8 +56,8 @@ pub fn config() -> Option<PathBuf> {
     })
 }
 
-/// This account's config directory on the shared volume. Prefers a top-level one that it owns from
-/// before the volume was shared.
+/// This account's config directory on the container image's volume. Prefers a top-level `config`
+/// directory that the account owns, which dates from before the volume was shared between accounts.
 fn config_on_volume() -> Option<PathBuf> {
     let top = volume()?.join("config");
     let euid = rustix::process::geteuid().as_raw();
@@ -74,7 +74,7 @@ pub fn default_config() -> Option<PathBuf> {
         && prism_sandbox::has_user_unit()
         && !rustix::process::geteuid().is_root();
     let explicit = xdg_dir("XDG_CONFIG_HOME").filter(|_| has_service)?;
-    home(".config").filter(|usual| *usual != explicit)
+    home(".config").filter(|default_dir| *default_dir != explicit)
 }
 
 /// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`.
@@ -118,8 +118,8 @@ fn per_user_dir(dir: PathBuf) -> PathBuf {
     // A copy of the volume may have another mode.
     let uid = rustix::process::geteuid().as_raw();
     let was_shared = dir.join(format!("prism-{uid}")).exists();
-    let own = (is_shared || was_shared).then(|| private_subdir(&dir));
-    own.flatten().unwrap_or(dir)
+    let user_dir = (is_shared || was_shared).then(|| private_subdir(&dir));
+    user_dir.flatten().unwrap_or(dir)
 }
 
 /// The system-wide server's configuration file, installed by packages.
@@ -211,7 +211,7 @@ pub fn custom_data_dir() -> Option<PathBuf> {
         // After a move back to a default directory, the link remains while the old one still has work.
         let default_is_running = ["server", "worker"]
             .iter()
-            .any(|usual| prism_daemon::is_running(&base.join(usual)));
+            .any(|default_dir| prism_daemon::is_running(&base.join(default_dir)));
         (!default_is_running || prism_daemon::is_running(&data)).then_some(data)
     };
     std::env::var_os("PRISM_DATA_DIR")
@@ -316,8 +316,8 @@ fn has_non_root_owner(dir: &Path) -> bool {
     nearest.is_some_and(|dir| dir.uid() != 0)
 }
 
-/// Returns true the first time that this account asks about `notice`, and records that. Always true
-/// if nothing can be recorded.
+/// Returns whether `notice` has not been shown to this account yet, and marks it as shown. Always
+/// true if the marker cannot be written.
 pub fn first_time(notice: &str) -> bool {
     let markers = state().map(|state| state.join("told"));
     let is_new = |markers: PathBuf| {
@@ -369,9 +369,9 @@ mod tests {
             per_user_dir(volume.path().to_owned())
         };
         assert_eq!(with_mode(0o755), volume.path());
-        let own = with_mode(0o1777);
-        assert_ne!(own, volume.path());
-        assert_eq!(with_mode(0o755), own);
+        let user_dir = with_mode(0o1777);
+        assert_ne!(user_dir, volume.path());
+        assert_eq!(with_mode(0o755), user_dir);
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl RunDir {
         let is_superseded = self
             .job()
             .is_some_and(|(id, name)| newest.get(&name) > Some(&id));
-        is_superseded && !self.is_locked() && !prism_daemon::still_runs(&self.data())
+        is_superseded && !self.is_locked() && !prism_daemon::has_running_work(&self.data())
     }
 
     /// Free bytes on the file system that stores the runs.
@@ -236,7 +236,7 @@ pub fn remove(id: &str) -> Result<(), LocalError> {
     let lock = open_lock(&run_dir.dir)
         .ok()
         .filter(|lock| lock.try_lock().is_ok());
-    if lock.is_none() || prism_daemon::still_runs(&run_dir.data()) {
+    if lock.is_none() || prism_daemon::has_running_work(&run_dir.data()) {
         return Err(
             reject(format!("run {id} is still active")).next(format!("prismctl job cancel {id}"))
         );

@@ -64,7 +64,7 @@ impl RunDir {
             if let Some((last, run)) = same
                 && crate::limits::is_partial(&run)
                 && let Some(_lock) = last.try_lock()?
-                && !prism_daemon::still_runs(&last.data())
+                && !prism_daemon::has_running_work(&last.data())
             {
                 return self.take_over(last);
             }
@@ -120,7 +120,7 @@ impl RunDir {
             return Ok(self);
         };
         let lock = last.try_lock()?;
-        if lock.is_none() || prism_daemon::still_runs(&last.data()) {
+        if lock.is_none() || prism_daemon::has_running_work(&last.data()) {
             let text = format!(
                 "{name} is still running locally with some of these points; nothing was started"
             );

@@ -29,7 +29,7 @@ impl RunTicket {
         // A killed run's tasks continue until their lease expires. A restarted run gets a later number.
         self.ahead.retain(|(number, other)| {
             other.ticket_number(&self.queue) == Some(*number)
-                && (other.is_running() || prism_daemon::still_runs(&other.data()))
+                && (other.is_running() || prism_daemon::has_running_work(&other.data()))
         });
         self.ahead.is_empty()
     }

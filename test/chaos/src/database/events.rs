@@ -1,5 +1,7 @@
-//! Collects the events that the entrypoint records on its volume. They are read from the nodes' disks, so the check relies on
-//! neither Prism's reports nor PostgreSQL's lock file.
+//! Checks that the chaos test's PostgreSQL volume was initialised once and never had two writers.
+//!
+//! The database's entrypoint records events as files on the volume. They are read from the nodes'
+//! disks, so the check relies on neither Prism's reports nor PostgreSQL's lock file.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,9 @@
 //! Tests event queries when several resources share a name.
+//!
+//! The scripts use the shell helpers in `words.sh`: `ask PATH` sends an API request, `answers
+//! STATUS PATH` asserts its status and saves the body in the file `answer`, `over JOB` waits for a
+//! job to finish, and `box` creates a sandbox. From `src/shell.rs`, `same` asserts equality and
+//! `soon` retries until success.
 
 /// Runs a script with extra helpers. `about QUERY` prints the subjects of the matching events, and
 /// `made` prints the ID in the last response.

@@ -1,4 +1,8 @@
 //! Tests HTTP API responses while the required worker is unavailable.
+//!
+//! Most shell helpers are in `machines.sh`: `first` bootstraps server `s1`, `on NODE` runs
+//! `prismctl` against a node, `ask NODE PATH` sends an API request, `says PATTERN COMMAND` asserts
+//! that the output matches, and `soon` retries until success.
 
 use super::clients::run_with_curl;
 
@@ -24,7 +28,7 @@ start w1 --role=worker; soon says '^hello$' ask s1 'jobs/it/file?task=0&path=out
 }
 
 #[test]
-fn an_unavailable_snapshot_is_not_mistaken_for_a_deleted_namesake() {
+fn an_unavailable_snapshot_is_not_mistaken_for_a_deleted_one_of_the_same_name() {
     run_with_curl(
         r#"short_timeouts; first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter); ask s1 sandboxes -f -d '{"name": "box"}'
 take() { ask s1 'sandboxes/box/snapshots?name=base' -f -X POST; }
@@ -94,7 +98,7 @@ start w1 --role=worker; soon says 'removed on request at 20' ask s1 sandboxes/bo
 }
 
 #[test]
-fn a_sweep_that_finishes_after_a_drain_has_the_last_lines_of_its_beams() {
+fn finishing_a_sweep_after_a_drain_uses_the_last_metrics_of_its_trials() {
     run_with_curl(
         r#"first; worker s1 w1; on s1 node cordon s1; token=$(on s1 token create app --role submitter)
 cat > beam.sh << 'END'

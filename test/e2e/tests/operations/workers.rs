@@ -1,4 +1,8 @@
 //! Tests removing, replacing, forgetting and relabelling workers.
+//!
+//! Most shell helpers are in `machines.sh`: `first` bootstraps server `s1`, `on NODE` runs
+//! `prismctl` against a node, and `door NODE` prints its join address. `says` and `lacks` assert
+//! that a command's output does or does not match a pattern, and `soon` retries until success.
 
 use super::run;
 

@@ -1,4 +1,5 @@
-//! Tests the example project, seeds and the report.
+//! Tests sweeps in a project: resuming the example, choosing the best point across seeds, the HTML
+//! report, and reusing beams (trials) when a sweep changes.
 
 use super::bash;
 
@@ -38,7 +39,7 @@ prismctl sweep report s r.html; grep -q 'v by way</figcaption><prism-chart' r.ht
 }
 
 #[test]
-fn a_sweep_with_an_environment_keeps_its_beams_when_it_grows() {
+fn extending_a_sweep_with_a_virtualenv_reuses_its_trials() {
     bash(
         r#"/usr/bin/python3 -m venv --without-pip venv
 it() { echo "{sweep: it, project: ., command: venv/bin/python -V, space: {x: $1}}" > it.yaml; prismctl run it.yaml 2>&1; }

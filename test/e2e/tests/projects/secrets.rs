@@ -3,7 +3,7 @@
 use super::bash;
 
 #[test]
-fn a_secret_reaches_its_task_and_is_stored_nowhere_in_the_clear() {
+fn a_secret_reaches_its_task_and_is_never_stored_in_plaintext() {
     bash(
         r#"server; worker far; prismctl node cordon first
 fails 'secret set' prismctl job submit --secret api-key -- true

@@ -1,4 +1,8 @@
 //! Tests that sandbox commands behave as they do in a local terminal.
+//!
+//! The scripts use a sandbox named `box` and the helpers in `src/shell.rs`: `sb` is `prismctl
+//! sandbox`, `inside` runs a script in `box`, and `soon` retries until success. `same` asserts
+//! equality, `ends` an exit code, and `fails` an error message.
 
 use super::{ISOLATION, with_box};
 
@@ -62,7 +66,7 @@ inside 'touch go'; soon inside 'test -e printed'
 }
 
 #[test]
-fn ctrl_c_ends_the_loop_around_a_command() {
+fn ctrl_c_stops_the_calling_shell_loop() {
     with_box(
         r#"
 python3 -c '
@@ -84,7 +88,7 @@ for verb in ["sandbox exec box", "job submit --wait", "run"]:
 }
 
 #[test]
-fn two_streams_into_one_file_keep_their_order() {
+fn stdout_and_stderr_keep_their_order_when_merged() {
     with_box(
         r#"
 same "$(inside 'for n in $(seq 1 2 200); do echo $n > /dev/stdout; echo $((n + 1)) > /dev/stderr; done' 2>&1)" "$(seq 200)"

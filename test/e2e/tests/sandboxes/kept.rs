@@ -1,4 +1,8 @@
 //! Tests that sandbox data persists until its owner removes it.
+//!
+//! The scripts use a sandbox named `box` and the helpers in `src/shell.rs`: `sb` is `prismctl
+//! sandbox`, `inside` runs a script in `box`, and `soon` retries until success. `same` asserts
+//! equality, and `fails` asserts an error message.
 
 use super::with_box;
 

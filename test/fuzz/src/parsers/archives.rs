@@ -1,5 +1,5 @@
-//! Parsers of archives: layers in tar, compressed and not, OCI documents, whole images, snapshots. Small limits keep one
-//! input cheap.
+//! Fuzz targets for the archive parsers: tar layers with and without compression, OCI documents,
+//! whole images and snapshots. Small limits keep each input cheap.
 
 use std::fs;
 use std::io::Write;
@@ -232,8 +232,8 @@ fn archives() -> Vec<Vec<u8>> {
         header.set_cksum();
         let _ = builder.append_data(&mut header, path, content);
     }
-    let plain = builder.into_inner().unwrap_or_default();
-    vec![gzip(&plain), plain]
+    let uncompressed = builder.into_inner().unwrap_or_default();
+    vec![gzip(&uncompressed), uncompressed]
 }
 
 fn snapshot() -> Harness {

@@ -60,7 +60,7 @@ fn check_response(response: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-pub async fn plain(servers: &TestServers, round: u64) -> Tally {
+pub async fn plaintext(servers: &TestServers, round: u64) -> Tally {
     let mut rng = Rng::new(100 + round);
     let seeds = requests(servers);
     let mut cases: Vec<Vec<u8>> = (0..STREAMS).map(|_| mutated(&mut rng, &seeds)).collect();
@@ -90,9 +90,9 @@ pub async fn tls(servers: &TestServers, round: u64) -> Tally {
             .step_by(16)
             .map(|len| hello[..len].to_vec()),
     );
-    let to = servers.tls;
+    let address = servers.tls;
     let mut tally = run_cases(cases, move |bytes| async move {
-        let response = send_tcp(to, bytes).await?;
+        let response = send_tcp(address, bytes).await?;
         match response.starts_with(b"HTTP/1.1 ") {
             // The only plaintext response allowed is the hint to use TLS.
             true if !response.starts_with(b"HTTP/1.1 400 ") => Err("an answer in the clear".into()),
@@ -106,7 +106,7 @@ pub async fn tls(servers: &TestServers, round: u64) -> Tally {
     tally += run_cases(inner, move |bytes| {
         let config = config.clone();
         async move {
-            let stream = connect_tls(to, &config, b"").await;
+            let stream = connect_tls(address, &config, b"").await;
             let stream = stream.map_err(|error| format!("no hands are shaken: {error}"))?;
             check_response(&exchange(stream, &bytes).await?)
         }

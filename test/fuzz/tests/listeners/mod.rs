@@ -28,7 +28,7 @@ fn listeners_reject_fuzzed_input_and_stay_healthy() {
     let before = servers.memory();
     let counts = servers.rejection_counts();
     for round in 0..2 {
-        tally += runtime.block_on(api::plain(&servers, round));
+        tally += runtime.block_on(api::plaintext(&servers, round));
         tally += runtime.block_on(api::tls(&servers, round));
         tally += runtime.block_on(members::as_unauthenticated(&servers, round));
         tally += runtime.block_on(members::as_foreign_server(&servers));

@@ -1,4 +1,5 @@
-//! Stands in for the agent service: proposes programs' calls and responds after the commit.
+//! Simulates the leader's agent service: proposes each call from an agent's program to the state
+//! machine, and responds after the commit.
 
 use prism_agents::{
     AgentChange, AgentCommand, Caller, CommandReply, ProgramCall, Record, ReplayTracker,
@@ -43,11 +44,12 @@ impl Server {
         }
         match proceeds {
             true => self.enqueue(sim, command(call).into(), Origin::Agent(conn, caller)),
-            false => self.answer_agent(sim, conn, caller, Ok(Reply::Agent(CommandReply::Held))),
+            false => self.respond_to_agent(sim, conn, caller, Ok(Reply::Agent(CommandReply::Held))),
         }
     }
 
-    /// Returns whether the call proceeds, and what to commit first. `None` for a replaced run.
+    /// Checks a call against the journal that the agent is replaying. Returns whether the call
+    /// proceeds, and an update to commit first. `None` if a newer run has replaced the caller.
     fn check_replay(
         &mut self,
         sim: &Sim,
@@ -65,7 +67,7 @@ impl Server {
             .or_insert_with(|| ReplayTracker::new(table, agent, checks_replays(sim)));
         let verdict = match tracker.admit(call) {
             true => ReplayVerdict::Proceed,
-            false => tracker.judge(table, call, TimeMs(sim.now)),
+            false => tracker.check_divergence(table, call, TimeMs(sim.now)),
         };
         let stage = Some(tracker.stage()).filter(|stage| *stage > agent.replay_stage());
         Some(match verdict {
@@ -75,19 +77,19 @@ impl Server {
         })
     }
 
-    pub(super) fn answer_agent(
+    pub(super) fn respond_to_agent(
         &self,
         sim: &mut Sim,
         conn: u64,
         caller: Caller,
-        answer: Result<Reply, Rejection>,
+        result: Result<Reply, Rejection>,
     ) {
         let (Some(control), Some(instance)) = (&self.control, caller.instance) else {
             return;
         };
         let table = control.state.agents();
         let response = AgentResponse {
-            reply: answer.map(|reply| match reply {
+            reply: result.map(|reply| match reply {
                 Reply::Agent(reply) => reply,
                 other => unreachable!("an agent command was answered with {other:?}"),
             }),
@@ -106,7 +108,7 @@ impl Server {
     }
 }
 
-/// The checks would hide these bugs from the invariants that must find them.
+/// Whether replay checks are enabled. They would hide these two injected bugs from the invariants that must find them.
 fn checks_replays(sim: &Sim) -> bool {
     !sim.has_bug(Bug::ArchiveLosesSteps) && !sim.has_bug(Bug::SendNotReplayed)
 }
@@ -127,7 +129,7 @@ fn observe_replay(sim: &mut Sim, update: &ReplayUpdate) {
     }
 }
 
-/// Shows the invariants the steps that a commit made durable.
+/// Records the steps that a commit made durable, for the invariants to check.
 pub(super) fn observe_commit(sim: &mut Sim, changes: &[Change]) {
     for change in changes {
         if let Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Step(step)))) = change
@@ -137,7 +139,8 @@ pub(super) fn observe_commit(sim: &mut Sim, changes: &[Change]) {
     }
 }
 
-/// Covers a commit that the previous leader never announced.
+/// Records all stored steps when a leader takes over, because the previous leader may have
+/// committed some without announcing them.
 pub(super) fn observe_takeover(sim: &mut Sim, state: &State) {
     let table = state.agents();
     for step in table.agents().flat_map(|agent| table.steps(agent.id)) {

@@ -18,7 +18,9 @@ impl Server {
             };
             let message = match delivery {
                 Delivery::Message(message) => *message,
-                Delivery::Orders(ids) => ToWorker::Apply(instance_orders(&control.state, &ids)),
+                Delivery::InstanceUpdates(ids) => {
+                    ToWorker::Apply(instance_orders(&control.state, &ids))
+                }
                 Delivery::Assign { job, slots, tasks } => {
                     if !self.send_job(sim, node, job) {
                         continue;
@@ -61,11 +63,11 @@ impl Server {
         let Some(conn) = self.session(node).map(|s| s.link.conn) else {
             return;
         };
-        let bound = sim.setup.outbox;
+        let outbox_capacity = sim.setup.outbox;
         let full = sim
             .conns
             .get(&conn)
-            .is_some_and(|c| c.at_worker.in_flight() >= bound);
+            .is_some_and(|c| c.at_worker.in_flight() >= outbox_capacity);
         if full {
             sim.sometimes("a worker did not keep up with its messages");
             if sim.has_bug(Bug::FullKeepsConnection) {

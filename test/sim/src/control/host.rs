@@ -1,4 +1,5 @@
-//! The simulation's side of a round: checks invariants and plants bugs around the real decisions.
+//! Implements `RoundHost` for the simulation. A round is one batch of leader decisions. The
+//! production code makes them, while this host checks invariants and injects deliberate bugs.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,7 @@ impl RoundHost for SimHost<'_> {
     }
 
     fn silence(&self, node: NodeId) -> Millis {
-        planted::silence(self.sim, self.sessions.silence(node, self.now))
+        planted::silence(self.sim, self.sessions.time_since_contact(node, self.now))
     }
 
     fn refresh_views(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> bool {
@@ -82,8 +83,8 @@ impl RoundHost for SimHost<'_> {
         {
             sim.sometimes("a result came again, or too late");
             if sim.has_bug(Bug::RecordedTwice) {
-                let again = planted::duplicate_results(state, &proposal.command, now);
-                decided.changes.extend(again);
+                let duplicates = planted::duplicate_results(state, &proposal.command, now);
+                decided.changes.extend(duplicates);
             }
         }
         Ok(decided)
@@ -124,9 +125,9 @@ impl RoundHost for SimHost<'_> {
 
     fn rejected(&mut self, stage: RoundStage, _: &Command, error: &Rejection) {
         if stage != RoundStage::Controller {
-            let what = format!("the core rejected the leader's own command: {error}");
+            let message = format!("the core rejected the leader's own command: {error}");
             self.sim
-                .check("the_state_is_what_the_store_holds", Err(what));
+                .check("the_state_is_what_the_store_holds", Err(message));
         }
     }
 }

@@ -14,11 +14,12 @@ use crate::net::Frame;
 use crate::server::Server;
 use crate::sim::{ClientResponse, Sim};
 
-/// Lower than in production, so that some parents have to wait for their controller.
+/// Maximum number of parents (resources with a controller, such as workloads and schedules)
+/// reconciled per round. Lower than in production, so that some have to wait.
 const ROUND_PARENTS: usize = 1;
 
 impl Server {
-    /// Loads the state and starts leading under a newly granted fence.
+    /// Loads the state and starts leading under a newly granted fence (fencing token).
     pub fn lead(&mut self, sim: &mut Sim, fence: Fence) {
         let skipped_prefix = sim.has_bug(Bug::KeysNotLoaded).then_some("keys/");
         let state = match the_state_is_what_the_store_holds::load(&self.table, None, skipped_prefix)
@@ -37,9 +38,10 @@ impl Server {
         if fence.0 > 1 {
             sim.sometimes("a leader took over");
         }
-        let first = first_commands(&state, Id::new(now.0, u128::from(sim.rng.next_u64())));
+        let initial_commands =
+            first_commands(&state, Id::new(now.0, u128::from(sim.rng.next_u64())));
         let config = RoundConfig {
-            parents: ROUND_PARENTS,
+            max_reconciles: ROUND_PARENTS,
             ..RoundConfig::default()
         };
         self.control = Some(Control {
@@ -64,7 +66,7 @@ impl Server {
             revision: self.table.revision().0,
             unconfirmed: Vec::new(),
         });
-        for command in first {
+        for command in initial_commands {
             self.enqueue(sim, command.into(), Origin::Nobody);
         }
     }
@@ -112,9 +114,9 @@ impl Server {
 fn check_takeover(sim: &mut Sim, state: &State, now: TimeMs) {
     let truth = &sim.truth;
     let verdict = truth.acknowledged.check(state);
-    let once = truth.keys.check(state);
+    let keys_verdict = truth.keys.check(state);
     sim.check("what_was_acknowledged_is_durable", verdict);
-    sim.check("a_key_is_answered_once", once);
+    sim.check("a_key_is_answered_once", keys_verdict);
     let mut after_takeover = state.clone();
     if !sim.has_bug(Bug::ClockBehind)
         && let Ok(decided) =

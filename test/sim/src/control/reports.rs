@@ -55,7 +55,7 @@ impl Server {
             check_renewal(session.link.conn, conn),
         );
         if session.on_heartbeat(readings, credits, now) {
-            self.poke(sim);
+            self.request_round(sim);
         }
         let control = self.control.as_ref();
         match control.and_then(|c| heartbeat_effect(&c.state, node)) {

@@ -1,4 +1,5 @@
-//! Schedules rounds, commits them to the simulated store and announces their outcomes.
+//! Schedules the leader's rounds (batches of decisions), commits them to the simulated store, and
+//! sends the results to clients and workers.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::sim::{Sim, Timer};
 /// The state is compared with the store after one commit in this many.
 const COMPARE_EVERY: u64 = 12;
 
-/// A round that is decided but not yet announced.
+/// A round whose decisions are made but not yet sent to clients and workers.
 #[derive(Debug)]
 pub(super) struct PendingRound {
     outcome: RoundOutcome,
@@ -26,12 +27,12 @@ pub(super) struct PendingRound {
     lease_check: LeaseCheck,
 }
 
-type Answer = (Origin, Result<Reply, Rejection>);
+type RoundResponse = (Origin, Result<Reply, Rejection>);
 
 impl PendingRound {
-    fn take_answers(&mut self) -> Vec<Answer> {
-        let answers = take(&mut self.outcome.answers);
-        take(&mut self.origins).into_iter().zip(answers).collect()
+    fn take_responses(&mut self) -> Vec<RoundResponse> {
+        let responses = take(&mut self.outcome.answers);
+        take(&mut self.origins).into_iter().zip(responses).collect()
     }
 }
 
@@ -40,12 +41,12 @@ impl Server {
     pub fn enqueue(&mut self, sim: &mut Sim, proposal: Proposal, origin: Origin) {
         if let Some(control) = &mut self.control {
             control.queue.push(Request { proposal, origin });
-            self.poke(sim);
+            self.request_round(sim);
         }
     }
 
     /// Requests a round.
-    pub(super) fn poke(&mut self, sim: &mut Sim) {
+    pub(super) fn request_round(&mut self, sim: &mut Sim) {
         if let Some(control) = &mut self.control
             && !std::mem::replace(&mut control.is_round_scheduled, true)
             && !control.is_committing()
@@ -61,7 +62,7 @@ impl Server {
             && control.wake_at == Some(at)
         {
             control.wake_at = None;
-            self.poke(sim);
+            self.request_round(sim);
         }
     }
 
@@ -105,11 +106,11 @@ impl Server {
         };
         sim.note("control.commits", [u64::from(self.id), ticket, changes]);
         let early = match sim.has_bug(Bug::AckBeforeCommit) {
-            true => round.take_answers(),
+            true => round.take_responses(),
             false => Vec::new(),
         };
         control.committing = Some(round);
-        self.send_answers(sim, early);
+        self.send_responses(sim, early);
         self.write(sim, write, Waiter::Round(ticket));
     }
 
@@ -130,44 +131,44 @@ impl Server {
         };
         control.revision = revision.0;
         if ticket % COMPARE_EVERY == 1 && self.table.revision() == revision {
-            let held = the_state_is_what_the_store_holds::check(&control.state, &self.table);
-            sim.check("the_state_is_what_the_store_holds", held);
+            let verdict = the_state_is_what_the_store_holds::check(&control.state, &self.table);
+            sim.check("the_state_is_what_the_store_holds", verdict);
         }
         sim.note(
             "control.committed",
             [u64::from(self.id), ticket, revision.0],
         );
         if take(&mut control.is_round_scheduled) {
-            self.poke(sim);
+            self.request_round(sim);
         }
         self.announce(sim, round);
     }
 
     fn announce(&mut self, sim: &mut Sim, mut round: PendingRound) {
         agents::observe_commit(sim, &round.outcome.changes);
-        let answers = round.take_answers();
+        let responses = round.take_responses();
         let deliveries = Deliveries::new(round.outcome.actions);
         self.deliver(sim, deliveries.before_responses);
-        self.send_answers(sim, answers);
+        self.send_responses(sim, responses);
         self.deliver(sim, deliveries.after_responses);
         for job in round.outcome.finished_jobs {
             self.on_job_finished(sim, job);
         }
         self.serve_connections(sim);
         self.send_confirmed(sim);
-        // The daemon checks in a separate task, which waits for the state lock.
+        // The real daemon checks node leases in a separate task, which waits for the state lock.
         if round.lease_check == LeaseCheck::Due {
             self.mark_late_nodes(sim);
         }
         self.schedule_round(sim);
     }
 
-    fn send_answers(&mut self, sim: &mut Sim, answers: Vec<Answer>) {
-        for (origin, answer) in answers {
+    fn send_responses(&mut self, sim: &mut Sim, responses: Vec<RoundResponse>) {
+        for (origin, response) in responses {
             match origin {
-                Origin::Client(client, op) => self.respond_with_result(sim, client, op, answer),
-                Origin::Connection(conn) => self.answer_connection(sim, conn, answer.is_ok()),
-                Origin::Agent(conn, caller) => self.answer_agent(sim, conn, caller, answer),
+                Origin::Client(client, op) => self.respond_with_result(sim, client, op, response),
+                Origin::Connection(conn) => self.answer_connection(sim, conn, response.is_ok()),
+                Origin::Agent(conn, caller) => self.respond_to_agent(sim, conn, caller, response),
                 Origin::Nobody => {}
             }
         }
@@ -179,7 +180,7 @@ impl Server {
             return;
         };
         let late = late_nodes(&control.state, control.runner.config.node_lease, |node| {
-            planted::silence(sim, control.sessions.silence(node, now))
+            planted::silence(sim, control.sessions.time_since_contact(node, now))
         });
         for (id, state) in late {
             if state == NodeState::Offline {
@@ -201,7 +202,7 @@ impl Server {
         let wait = control.runner.idle_time(&control.state, now, now).0;
         let at = sim.now + wait;
         if wait == 0 || !control.queue.is_empty() {
-            self.poke(sim);
+            self.request_round(sim);
         } else if control.wake_at.is_none_or(|pending| at < pending) {
             control.wake_at = Some(at);
             self.timer(sim, wait, Timer::Wake(at));

@@ -66,7 +66,7 @@ impl Default for InstanceNode {
         let clock = Arc::clone(&host_time);
         let host = FakeHost::new(move || TimeMs(clock.load(Ordering::Relaxed)));
         Self {
-            driver: FakeDriver::new(&host, &KINDS).with_facets(),
+            driver: FakeDriver::new(&host, &KINDS).with_optional_features(),
             host,
             journal: BTreeMap::new(),
             manager: InstanceManager::new(GRACE),

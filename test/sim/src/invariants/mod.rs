@@ -1,4 +1,5 @@
-//! The invariants, one per file. Each tracks events independently of Prism's state and describes any violation.
+//! The invariants that the simulation checks, one per module. Each tracks events independently of
+//! Prism's state and describes any violation.
 
 pub mod a_comparison_adds_up;
 pub mod a_daemon_restart_restarts_no_instance;
@@ -47,7 +48,7 @@ pub struct GroundTruth {
     pub entries: committed_entries_never_change::Entries,
     /// Digests of the replicas' state at each index.
     pub replicas: replicas_agree::Replicas,
-    /// The fences that were granted.
+    /// The fencing tokens that were granted to leaders.
     pub fences: a_deposed_leader_writes_nothing::Fences,
     /// The submissions and cancellations acknowledged to clients.
     pub acknowledged: what_was_acknowledged_is_durable::Acknowledged,
@@ -67,7 +68,7 @@ pub struct GroundTruth {
     pub reads: reads_and_watches_never_go_back::Reads,
     /// The effects of agents' steps.
     pub effects: effects_happen_once::EffectLog,
-    /// The repeats that an operator has allowed.
+    /// The retries of agent steps that an operator has approved.
     pub retry_permits: parked_steps_need_an_operator::RetryPermits,
     /// The writes that agents' directories must have.
     pub directories: directories_match_journals::RecordedWrites,

@@ -1,4 +1,4 @@
-//! Invariant: only a request to do so shortens a sandbox's lifetime or the retention of its files.
+//! Invariant: a sandbox's lifetime and the retention of its files are shortened only by an explicit request.
 
 use prism_state::{
     Change, ClusterCommand, Command, InstanceChange, InstanceCommand, InstanceRecord, State,
@@ -25,7 +25,7 @@ pub fn holds(
         | Command::Cluster(ClusterCommand::RemoveNode { .. })
         // A new leader converts deadlines to its own clock.
         | Command::Cluster(ClusterCommand::TakeOver) => return Ok(()),
-        // A duplicate has no changes, while the first request stores its key.
+        // Skip retried requests, which produce no changes. The first request always stores its idempotency key.
         Command::Instance(InstanceCommand::ExtendSandbox { id, lifetime, renew }) if !changes.is_empty() => {
             let old = state.sandbox(*id).ok_or("an unknown sandbox was extended")?;
             check_extension(sim, old, changes, *lifetime, *renew, now)?;
@@ -43,10 +43,10 @@ pub fn holds(
         let Some(old) = state.sandbox(id).filter(|old| has_files(old)) else {
             continue;
         };
-        if let Some(situation) = situation(old, new) {
-            sim.sometimes(situation);
+        if let Some(coverage_label) = coverage_label(old, new) {
+            sim.sometimes(coverage_label);
         }
-        if !keeps_promise(old, new, now) {
+        if !preserves_retention(old, new, now) {
             return Err(format!("at {now:?}, {old:?} became {new:?}"));
         }
     }
@@ -69,17 +69,17 @@ fn check_extension(
         Some(pause) if renew && !pause.renewed => now,
         _ => end_of_lifetime(old, now),
     };
-    let asked = now.after(lifetime);
-    if before > asked {
+    let requested_end = now.after(lifetime);
+    if before > requested_end {
         sim.sometimes("an extension lost to a longer lifetime");
     }
     if old.pause.is_some() {
         sim.sometimes("an extension arrived during a pause");
     }
-    match end_of_lifetime(new.unwrap_or(old), now) == before.max(asked) {
+    match end_of_lifetime(new.unwrap_or(old), now) == before.max(requested_end) {
         true => Ok(()),
         false => Err(format!(
-            "an extension to {asked:?} turned {old:?} into {new:?}"
+            "an extension to {requested_end:?} turned {old:?} into {new:?}"
         )),
     }
 }
@@ -89,22 +89,23 @@ fn has_files(sandbox: &InstanceRecord) -> bool {
     sandbox.is_kept() || (has_run && !sandbox.state.is_final() && !sandbox.is_deleted())
 }
 
-fn keeps_promise(old: &InstanceRecord, new: Option<&InstanceRecord>, now: TimeMs) -> bool {
-    let promised = promise(old, now);
+fn preserves_retention(old: &InstanceRecord, new: Option<&InstanceRecord>, now: TimeMs) -> bool {
+    let old_deadline = retained_until(old, now);
     let Some(new) = new else {
-        return promised <= now;
+        return old_deadline <= now;
     };
     match new.state {
         state if state.is_final() => {
-            new.is_kept() && new.due().unwrap_or(NEVER).max(now) >= promised
+            new.is_kept() && new.due().unwrap_or(NEVER).max(now) >= old_deadline
         }
-        // A pause or a resume exchanges one promise for the other, and carries the lifetime over.
+        // Pausing or resuming switches between the lifetime and the retention deadline, and must
+        // preserve the remaining lifetime.
         InstanceState::Starting | InstanceState::Running
             if old.pause.is_some() != new.pause.is_some() =>
         {
             end_of_lifetime(new, now) >= end_of_lifetime(old, now)
         }
-        _ => promise(new, now).max(now) >= promised,
+        _ => retained_until(new, now).max(now) >= old_deadline,
     }
 }
 
@@ -117,8 +118,8 @@ fn end_of_lifetime(sandbox: &InstanceRecord, now: TimeMs) -> TimeMs {
     }
 }
 
-/// How long the files would last without any further request or fault.
-fn promise(sandbox: &InstanceRecord, now: TimeMs) -> TimeMs {
+/// The time until which the sandbox's files are retained, absent any further request or fault.
+fn retained_until(sandbox: &InstanceRecord, now: TimeMs) -> TimeMs {
     let policy = sandbox.spec.pause;
     let retained = |since: TimeMs| policy.retention.map_or(NEVER, |time| since.after(time));
     match sandbox.pause {
@@ -128,7 +129,7 @@ fn promise(sandbox: &InstanceRecord, now: TimeMs) -> TimeMs {
     }
 }
 
-fn situation(old: &InstanceRecord, new: Option<&InstanceRecord>) -> Option<&'static str> {
+fn coverage_label(old: &InstanceRecord, new: Option<&InstanceRecord>) -> Option<&'static str> {
     use InstanceState::{Failed, Running, Starting, Stopping};
     let Some(new) = new else {
         return old.pause.and(Some("a pause retention expired"));

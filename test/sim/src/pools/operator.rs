@@ -1,4 +1,4 @@
-//! The operator, who applies pools, submits jobs, and sometimes interferes.
+//! The simulated operator, who configures node pools, submits jobs, and randomly pauses, resumes or deletes pools.
 
 use prism_spec::{NameFilter, PoolSpec, Work, parse_pool_file};
 use prism_state::{Command, JobCommand, PoolCommand, Submission};
@@ -8,27 +8,27 @@ use super::cloud::LISTING_DELAY;
 use super::{Event, FAULTS_END, PoolSim, SECOND, START, workers};
 use crate::rng::Rng;
 
-/// Each pool's name and maximum.
+/// Each pool's name and maximum number of nodes.
 pub(super) const POOLS: [(&str, u32); 2] = [("near", 2), ("far", 3)];
 
 fn pool_spec(index: usize, rng: &mut Rng) -> Box<PoolSpec> {
     let (name, max) = POOLS[index];
-    let (idle, life) = (rng.within(2, 40), rng.pick(&[200, 3_600]).unwrap_or(0));
+    let (idle, lifetime) = (rng.within(2, 40), rng.pick(&[200, 3_600]).unwrap_or(0));
     let text = format!(
         "{{pool: {name}, provider: slurm, machine: {{cpu: 2, memory: 2Gi}}, max: {max}, idle_timeout: {idle}s, \
-         max_lifetime: {life}s, join_timeout: 60s, listing_delay: {LISTING_DELAY}ms}}"
+         max_lifetime: {lifetime}s, join_timeout: 60s, listing_delay: {LISTING_DELAY}ms}}"
     );
     Box::new(parse_pool_file("pool.yaml", text.as_bytes()).expect("the spec is valid"))
 }
 
 pub(super) fn setup(rng: &mut Rng) -> Vec<Command> {
-    let home = workers::registration(
+    let register_home_node = workers::registration(
         NodeId::new(START.0, 0),
         "home".parse().expect("it is a name"),
     );
     let pools =
         (0..POOLS.len()).map(|index| Command::Pool(PoolCommand::Apply(pool_spec(index, rng))));
-    pools.chain([home]).collect()
+    pools.chain([register_home_node]).collect()
 }
 
 impl PoolSim {

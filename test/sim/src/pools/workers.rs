@@ -22,7 +22,7 @@ pub(super) fn registration(id: NodeId, name: Name) -> Command {
             labels: Default::default(),
             offers: Default::default(),
             capacity: crate::work::capacity(1),
-            allow_plain: false,
+            allow_unsandboxed: false,
             facts: NodeFacts {
                 isolation: true,
                 ..NodeFacts::default()

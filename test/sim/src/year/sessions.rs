@@ -1,4 +1,5 @@
-//! Nodes connect to the leader, receive tasks and finish some of them. Nodes that do not connect are treated as lost.
+//! Worker sessions in the year-long cluster simulation. Nodes connect to the leader, receive tasks
+//! and finish some of them. Nodes that do not connect are marked offline.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +98,7 @@ impl Year {
             labels: Labels::from([("zone".to_owned(), "own".to_owned())]),
             offers: Default::default(),
             capacity: crate::work::capacity(2),
-            allow_plain: false,
+            allow_unsandboxed: false,
             facts: NodeFacts {
                 isolation: true,
                 ..NodeFacts::default()

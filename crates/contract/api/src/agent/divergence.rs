@@ -1,7 +1,8 @@
-//! The view of a replay that left its recorded path.
+//! API types that describe a replay divergence: a restarted agent made a call that differs from the
+//! step recorded in its journal.
 
 wire! {
-    /// The point at which a replay left its recorded path.
+    /// The first mismatch between an agent's recorded steps and its calls during replay.
     pub struct DivergenceView {
         /// The recorded step that the program did not request.
         pub recorded: DivergentStep,
@@ -11,11 +12,11 @@ wire! {
         pub upgraded: bool,
     }
 
-    /// One side of a divergence.
+    /// The recorded step or the requested call in a replay mismatch.
     pub struct DivergentStep {
-        /// The step's kind, `stash`, `cancel_steps` or `complete`.
+        /// The step's kind. For a call that is not a step: `stash`, `cancel_steps` or `complete`.
         pub kind: String,
-        /// Name of the step, or of a stash's fiber.
+        /// Step name. For a `stash` call, the name of the fiber whose state is saved.
         pub name: String,
         /// Start of the input, with secrets masked.
         pub preview: Option<String>,
@@ -23,7 +24,7 @@ wire! {
 }
 
 impl DivergenceView {
-    /// The fix that repeats no effect.
+    /// Suggests how to fix the divergence without repeating any side effect.
     pub const fn advice(&self) -> &'static str {
         match self.upgraded {
             true => {

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use crate::{Definitions, Described};
 
-/// Leaves room for an enclosing response below `serde_json`'s limit of 128.
+/// Maximum nesting depth. Leaves room for an enclosing response below `serde_json`'s limit of 128.
 const DEPTH_MAX: usize = 100;
 
 /// The type name for which `serde_json` returns a value's text, as a map with one entry.
@@ -32,7 +32,7 @@ impl Json {
     pub fn new(text: String) -> Result<Self, serde_json::Error> {
         let raw = RawValue::from_string(text)?;
         match compact(raw.get())? {
-            Some(shorter) => RawValue::from_string(shorter).map(Self),
+            Some(compacted) => RawValue::from_string(compacted).map(Self),
             None => Ok(Self(raw)),
         }
     }
@@ -65,7 +65,7 @@ impl Json {
 
 /// Checks the depth of valid JSON. Returns the text without white space if it has any.
 fn compact(text: &str) -> Result<Option<String>, serde_json::Error> {
-    let (mut shorter, mut copied) = (String::new(), 0);
+    let (mut compacted, mut copied) = (String::new(), 0);
     let (mut depth, mut in_string) = (0, false);
     let mut bytes = text.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
@@ -81,13 +81,13 @@ fn compact(text: &str) -> Result<Option<String>, serde_json::Error> {
             b'[' | b'{' => depth += 1,
             b']' | b'}' => depth -= 1,
             b' ' | b'\t' | b'\r' | b'\n' => {
-                shorter.push_str(&text[copied..at]);
+                compacted.push_str(&text[copied..at]);
                 copied = at + 1;
             }
             _ => {}
         }
     }
-    Ok((copied > 0).then(|| shorter + &text[copied..]))
+    Ok((copied > 0).then(|| compacted + &text[copied..]))
 }
 
 fn write_canonical(text: &str, out: &mut String) {
@@ -120,14 +120,16 @@ fn write_canonical(text: &str, out: &mut String) {
     }
 }
 
-/// Reads an optional field for which `null` is a value.
-pub(super) fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Json>, D::Error> {
-    Json::deserialize(from).map(Some)
+/// Deserializes an optional field so that an explicit `null` becomes `Some`, unlike an absent field.
+pub(super) fn present<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Json>, D::Error> {
+    Json::deserialize(deserializer).map(Some)
 }
 
 impl<'de> Deserialize<'de> for Json {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_newtype_struct(RAW_VALUE, TextVisitor)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_newtype_struct(RAW_VALUE, TextVisitor)
     }
 }
 
@@ -140,8 +142,8 @@ impl<'de> Visitor<'de> for TextVisitor {
         f.write_str("a JSON value")
     }
 
-    fn visit_newtype_struct<D: Deserializer<'de>>(self, from: D) -> Result<Json, D::Error> {
-        from.deserialize_map(self)
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json, D::Error> {
+        deserializer.deserialize_map(self)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Json, A::Error> {

@@ -1,4 +1,7 @@
-//! Bodies and replies of the program's calls other than `step` and `finish`.
+//! Request and response bodies of the API that an agent's program calls, except for `step` and `finish`.
+//!
+//! A fiber is a named sequence of steps within an agent. A stash is a checkpoint of a fiber's
+//! state, which replaces the fiber's finished steps.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +12,14 @@ use super::{Json, Span, StepView};
 use crate::{Definitions, Described};
 
 wire! {
-    /// The start of a run.
+    /// Request that an agent's program sends when it starts.
     #[request]
     #[derive(Default)]
     pub struct StartBody {
         /// Methods that the agent accepts, by name.
         pub methods: Option<BTreeMap<String, MethodSchemas>>,
         /// Version of code that Prism does not pin, such as a commit ID. A change counts as an
-        /// upgrade. Without it, every start of an external agent does.
+        /// upgrade. If omitted, every start of an external agent counts as an upgrade.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub version: Option<String>,
     }
@@ -37,7 +40,7 @@ wire! {
         pub name: String,
         /// Owning namespace.
         pub namespace: String,
-        /// Number of this run. Calls with an older fence are refused.
+        /// Fencing token: the number of this run. Calls with an older number are rejected.
         pub fence: u64,
         /// Entry point that the parent chose.
         pub entry: Option<String>,
@@ -45,7 +48,7 @@ wire! {
         pub input: Json,
         /// Whether the agent is being cancelled.
         pub cancelled: bool,
-        /// The last stash of each fiber. The root fiber has the empty name.
+        /// The latest saved state of each fiber, by fiber name. The root fiber's name is empty.
         pub stashes: BTreeMap<String, StashView>,
         /// Steps that have not finished.
         pub open_steps: Vec<StepView>,
@@ -77,7 +80,7 @@ wire! {
         pub state: Json,
     }
 
-    /// A wait for the first of several steps to finish.
+    /// Request to wait until one of several steps finishes.
     #[request]
     pub struct WaitBody {
         /// Names of steps that have begun.
@@ -86,12 +89,12 @@ wire! {
         pub timeout: Option<Span>,
         /// Allow Prism to stop the process during the wait. Default: `true`.
         pub suspend: Option<bool>,
-        /// Only look: omit the result, leave it unread, and let no `receive` lose.
+        /// Only check for completion: omit the result, leave it unread, and keep competing `receive` steps open.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub peek: Option<bool>,
     }
 
-    /// State that replaces a fiber's finished steps.
+    /// Request to save a fiber's state, which replaces its finished steps.
     #[request]
     pub struct StashBody {
         /// Fiber name. Default: the root fiber, whose name is empty.
@@ -110,7 +113,7 @@ wire! {
         pub number: u64,
     }
 
-    /// The successful end of an agent.
+    /// Request to mark the agent as completed.
     #[request]
     #[derive(Default)]
     pub struct CompleteBody {
@@ -119,7 +122,7 @@ wire! {
         pub result: Option<Json>,
     }
 
-    /// The failure of an agent.
+    /// Request to mark the agent as failed.
     #[request]
     pub struct FailBody {
         /// What went wrong.

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     Access, Definitions, Described, ErrorBody, KEY_MAX, Method, Op, Param, ParamKind, Payload,
-    ROUTES, Reach, Route, submission,
+    ROUTES, Route, RouteScope, submission,
 };
 
 /// Builds the OpenAPI document.
@@ -100,11 +100,11 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             operation["security"] = json!([{"token": []}]);
             operation["x-role"] = json!(role.as_str());
             operation["x-verb"] = json!(route.verb.as_str());
-            operation["x-reach"] = json!(match route.reach {
-                Reach::Shared => "shared",
-                Reach::Namespaced => "namespaced",
-                Reach::Cluster => "cluster",
-                Reach::Caller => "caller",
+            operation["x-reach"] = json!(match route.scope {
+                RouteScope::Shared => "shared",
+                RouteScope::Namespaced => "namespaced",
+                RouteScope::Cluster => "cluster",
+                RouteScope::Caller => "caller",
             });
         }
     }
@@ -131,7 +131,7 @@ fn add_request_body(operation: &mut Value, route: &Route, defs: &mut Definitions
 fn tag(route: &Route) -> &'static str {
     match route.path.starts_with("/api/v1/stacks") {
         true => "stacks",
-        false => route.noun.as_str(),
+        false => route.resource_type.as_str(),
     }
 }
 

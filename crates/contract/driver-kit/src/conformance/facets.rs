@@ -1,4 +1,4 @@
-//! Cases for execs, files, pausing and snapshots.
+//! Conformance tests for a driver's optional interfaces (facets): exec, file access, pausing and snapshots.
 
 use prism_driver::{DiskSource, DriverError, DriverEvent, EntryKind, ExecCommand, ObservedRun};
 use prism_types::{ExitStatus, Name, RunReport};
@@ -7,9 +7,10 @@ use super::DriverFixture;
 use super::rig::{DriverRig, FIRST, SECOND, wait_for};
 use crate::TestProgram;
 
-const EXEC: &str = "1";
+const EXEC_ID: &str = "1";
 
-/// Starts an exec that waits for one line of input. It uses the logs of the silent main program.
+/// Starts an exec that waits for one line of input. The exec shares the log directory of the main
+/// program, which prints nothing.
 fn spawn_reader<F: DriverFixture>(rig: &DriverRig<F>) {
     let argv = [
         "/bin/sh",
@@ -19,13 +20,13 @@ fn spawn_reader<F: DriverFixture>(rig: &DriverRig<F>) {
     let command = ExecCommand {
         stdin: true,
         ..ExecCommand::new(
-            EXEC.to_owned(),
+            EXEC_ID.to_owned(),
             argv.map(str::to_owned).to_vec(),
             rig.logs(FIRST),
         )
     };
-    let facet = rig.driver.exec().expect("the exec facet");
-    facet
+    let execs = rig.driver.exec().expect("the exec facet");
+    execs
         .spawn(FIRST, &rig.fixture.spec(TestProgram::Idle), command)
         .expect("spawn");
     rig.expect_output(FIRST, "stdout", "ready\n");
@@ -39,7 +40,7 @@ fn wait_exec_exit<F: DriverFixture>(rig: &DriverRig<F>) -> RunReport {
                 exec,
                 run: ObservedRun::Exited(report),
                 ..
-            } if id == FIRST && exec == EXEC => Some(report),
+            } if id == FIRST && exec == EXEC_ID => Some(report),
             _ => None,
         })
     })
@@ -49,11 +50,11 @@ pub(super) fn an_exec_has_input_output_and_a_status<F: DriverFixture>() {
     let rig = DriverRig::<F>::new();
     rig.start(FIRST, TestProgram::Idle, DiskSource::Empty);
     spawn_reader(&rig);
-    let facet = rig.driver.exec().expect("the exec facet");
-    facet.input(FIRST, EXEC, b"text\n", true).expect("input");
+    let execs = rig.driver.exec().expect("the exec facet");
+    execs.input(FIRST, EXEC_ID, b"text\n", true).expect("input");
     assert_eq!(wait_exec_exit(&rig).exit, ExitStatus::Code(5));
     rig.expect_output(FIRST, "stdout", "ready\ngot text\n");
-    assert_eq!(facet.release_exec(FIRST, EXEC), Ok(()));
+    assert_eq!(execs.release_exec(FIRST, EXEC_ID), Ok(()));
 }
 
 pub(super) fn a_stop_ends_execs<F: DriverFixture>() {
@@ -102,39 +103,42 @@ pub(super) fn a_snapshot_copies_the_disk<F: DriverFixture>() {
 
 pub(super) fn a_paused_run_is_recovered_resumed_and_stopped<F: DriverFixture>() {
     let rig = DriverRig::<F>::new();
-    let Some(facet) = rig.driver.pausing() else {
+    let Some(pausing) = rig.driver.pausing() else {
         prism_test_kit::skip_optional!("the driver cannot pause");
     };
-    assert!(matches!(facet.pause(FIRST), Err(DriverError::NotFound(_))));
+    assert!(matches!(
+        pausing.pause(FIRST),
+        Err(DriverError::NotFound(_))
+    ));
     let since = rig.start(FIRST, TestProgram::Idle, DiskSource::Empty);
-    facet.pause(FIRST).expect("pause");
+    pausing.pause(FIRST).expect("pause");
     let rig = rig.reopen();
     assert_eq!(rig.recovered[&FIRST], ObservedRun::Running { since });
-    let facet = rig.driver.pausing().expect("the pause facet");
-    facet.pause(FIRST).expect("a repeated pause");
-    facet.resume(FIRST).expect("resume");
-    facet.resume(FIRST).expect("a repeated resume");
-    facet.pause(FIRST).expect("pause");
+    let pausing = rig.driver.pausing().expect("the pause facet");
+    pausing.pause(FIRST).expect("a repeated pause");
+    pausing.resume(FIRST).expect("resume");
+    pausing.resume(FIRST).expect("a repeated resume");
+    pausing.pause(FIRST).expect("pause");
     rig.stop(FIRST, since);
 }
 
 pub(super) fn a_disk_snapshot_is_restored_after_recovery<F: DriverFixture>() {
     let rig = DriverRig::<F>::new();
-    let Some(facet) = rig.driver.disk_snapshots() else {
+    let Some(snapshots) = rig.driver.disk_snapshots() else {
         prism_test_kit::skip_optional!("the driver has no disk snapshots");
     };
     let name: Name = "clean".parse().expect("a name");
     rig.count_run(FIRST, DiskSource::Empty, "run 1\n");
-    let snapshot = facet.create(FIRST, &name).expect("create");
+    let snapshot = snapshots.create(FIRST, &name).expect("create");
     rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\n");
     let rig = rig.reopen();
-    let facet = rig.driver.disk_snapshots().expect("the snapshot facet");
-    facet.restore(FIRST, &name).expect("restore");
+    let snapshots = rig.driver.disk_snapshots().expect("the snapshot facet");
+    snapshots.restore(FIRST, &name).expect("restore");
     rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\nrun 2\n");
-    assert_eq!(facet.list(FIRST), Ok(vec![snapshot]));
-    facet.remove(FIRST, &name).expect("remove");
+    assert_eq!(snapshots.list(FIRST), Ok(vec![snapshot]));
+    snapshots.remove(FIRST, &name).expect("remove");
     assert!(matches!(
-        facet.restore(FIRST, &name),
+        snapshots.restore(FIRST, &name),
         Err(DriverError::NotFound(_))
     ));
 }

@@ -98,10 +98,10 @@ pub(super) fn a_failed_program_can_restart<F: DriverFixture>() {
 pub(super) fn destroy_leaves_only_logs<F: DriverFixture>() {
     let rig = DriverRig::<F>::new();
     rig.count_run(FIRST, DiskSource::Empty, "run 1\n");
-    assert!(rig.fixture.has_traces(FIRST));
+    assert!(rig.fixture.has_leftovers(FIRST));
     rig.call(rig.driver.destroy(FIRST)).expect("destroy");
     wait_for("the removal", || {
-        (!rig.fixture.has_traces(FIRST)).then_some(())
+        (!rig.fixture.has_leftovers(FIRST)).then_some(())
     });
     // A driver may recycle the disk, but not its contents.
     rig.count_run(FIRST, DiskSource::Empty, "run 1\nrun 1\n");

@@ -36,13 +36,14 @@ pub trait DriverFixture {
     /// A spec that runs `program`.
     fn spec(&self, program: TestProgram) -> InstanceSpec;
 
-    /// Removes from a log what the program did not write, such as messages of firmware.
+    /// Strips output that the program did not write, such as firmware messages, from a log.
     fn program_output(log: String) -> String {
         log
     }
 
-    /// Whether the host stores anything of an instance besides logs. Must not ask the driver.
-    fn has_traces(&self, id: InstanceId) -> bool;
+    /// Whether any state of the instance other than logs remains on the host. Must inspect the host
+    /// directly, without calling the driver.
+    fn has_leftovers(&self, id: InstanceId) -> bool;
 }
 
 /// The name and body of a test.
@@ -54,7 +55,8 @@ macro_rules! cases {
     };
 }
 
-/// The cases for every driver. Those for pausing and disk snapshots apply if it has the facet.
+/// The test cases that every driver must pass. The pause and disk snapshot cases are skipped if the
+/// driver lacks that feature.
 pub fn required_cases<F: DriverFixture>() -> Vec<TestCase> {
     cases![F:
         lifecycle::the_fingerprint_offers_the_kind,

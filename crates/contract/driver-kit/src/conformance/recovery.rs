@@ -42,7 +42,7 @@ pub(super) fn leftover_disks_are_removed<F: DriverFixture>() {
     let rig = rig.reopen();
     rig.call(rig.driver.remove_leftovers(BTreeSet::from([FIRST])))
         .expect("remove leftovers");
-    assert!(!rig.fixture.has_traces(SECOND));
+    assert!(!rig.fixture.has_leftovers(SECOND));
     rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\n");
 }
 

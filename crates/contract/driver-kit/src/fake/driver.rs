@@ -24,7 +24,7 @@ const SIGTERM: ExitStatus = ExitStatus::Signal(15);
 pub struct FakeDriver {
     host: FakeHost,
     kinds: Vec<String>,
-    has_facets: bool,
+    has_optional_features: bool,
 }
 
 impl FakeDriver {
@@ -32,16 +32,16 @@ impl FakeDriver {
     pub fn new(host: &FakeHost, kinds: &[&str]) -> Self {
         Self {
             host: host.clone(),
-            has_facets: false,
+            has_optional_features: false,
             kinds: kinds.iter().map(|kind| (*kind).to_owned()).collect(),
         }
     }
 
-    /// Adds pausing, a console and both types of snapshots.
+    /// Enables the optional features: pausing, a console and both types of snapshots.
     #[must_use]
-    pub fn with_facets(self) -> Self {
+    pub fn with_optional_features(self) -> Self {
         Self {
-            has_facets: true,
+            has_optional_features: true,
             ..self
         }
     }
@@ -61,7 +61,7 @@ impl FakeDriver {
         })
     }
 
-    fn unless_failing<'a, T: 'a>(
+    fn with_fault_injection<'a, T: 'a>(
         &'a self,
         call: DriverCall,
         work: impl FnOnce(&mut HostState) -> DriverResult<T> + Send + 'a,
@@ -113,7 +113,7 @@ impl Driver for FakeDriver {
     }
 
     fn inventory(&self) -> DriverFuture<'_, Option<BTreeMap<InstanceId, InventoryEntry>>> {
-        self.unless_failing(DriverCall::Inventory, |host| {
+        self.with_fault_injection(DriverCall::Inventory, |host| {
             let entries = host.runs.iter().map(|(id, run)| {
                 let entry = InventoryEntry {
                     run: run.observed.clone(),
@@ -148,7 +148,7 @@ impl Driver for FakeDriver {
     }
 
     fn fetch_image<'a>(&'a self, spec: &'a InstanceSpec) -> DriverFuture<'a, ()> {
-        self.unless_failing(DriverCall::FetchImage, move |host| {
+        self.with_fault_injection(DriverCall::FetchImage, move |host| {
             if let Some(ImageRef::Named(image)) = &spec.resolved.image
                 && !host.images.contains(image)
             {
@@ -171,17 +171,17 @@ impl Driver for FakeDriver {
         spec: &'a InstanceSpec,
         staged: &'a StagedInstance,
     ) -> DriverFuture<'a, Option<ImageRef>> {
-        self.unless_failing(DriverCall::Prepare, move |host| {
+        self.with_fault_injection(DriverCall::Prepare, move |host| {
             host.prepare(id, spec, staged).map(|()| None)
         })
     }
 
     fn start(&self, id: InstanceId, generation: u64) -> DriverFuture<'_, ()> {
-        self.unless_failing(DriverCall::Start, move |host| host.start(id, generation))
+        self.with_fault_injection(DriverCall::Start, move |host| host.start(id, generation))
     }
 
     fn stop(&self, id: InstanceId, _grace: Millis) -> DriverFuture<'_, ()> {
-        self.unless_failing(DriverCall::Stop, move |host| {
+        self.with_fault_injection(DriverCall::Stop, move |host| {
             let exit = match host.running(id).map(|run| run.program) {
                 Some(TestProgram::IgnoreStop) => SIGKILL,
                 _ => SIGTERM,
@@ -192,11 +192,11 @@ impl Driver for FakeDriver {
     }
 
     fn release(&self, id: InstanceId) -> DriverFuture<'_, ()> {
-        self.unless_failing(DriverCall::Release, move |host| host.release(id))
+        self.with_fault_injection(DriverCall::Release, move |host| host.release(id))
     }
 
     fn destroy(&self, id: InstanceId) -> DriverFuture<'_, ()> {
-        self.unless_failing(DriverCall::Destroy, move |host| {
+        self.with_fault_injection(DriverCall::Destroy, move |host| {
             host.release(id)?;
             host.disks.remove(&id);
             Ok(())
@@ -204,19 +204,22 @@ impl Driver for FakeDriver {
     }
 
     fn pausing(&self) -> Option<&dyn PauseFacet> {
-        self.has_facets.then_some(&self.host as &dyn PauseFacet)
+        self.has_optional_features
+            .then_some(&self.host as &dyn PauseFacet)
     }
 
     fn console(&self) -> Option<&dyn ConsoleFacet> {
-        self.has_facets.then_some(&self.host as &dyn ConsoleFacet)
+        self.has_optional_features
+            .then_some(&self.host as &dyn ConsoleFacet)
     }
 
     fn snapshots(&self) -> Option<&dyn SnapshotFacet> {
-        self.has_facets.then_some(&self.host as &dyn SnapshotFacet)
+        self.has_optional_features
+            .then_some(&self.host as &dyn SnapshotFacet)
     }
 
     fn disk_snapshots(&self) -> Option<&dyn DiskSnapshotFacet> {
-        self.has_facets
+        self.has_optional_features
             .then_some(&self.host as &dyn DiskSnapshotFacet)
     }
 

@@ -1,4 +1,5 @@
-//! A driver without processes. It does I/O only for sockets, archives and programs that print.
+//! An in-memory fake driver for tests. It starts no processes, and performs real I/O only for
+//! sockets, snapshot archives and program output.
 
 mod driver;
 mod facets;

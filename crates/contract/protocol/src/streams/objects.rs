@@ -1,4 +1,4 @@
-//! Fetches objects from another node. Since protocol version 11.
+//! Types for streaming stored data (content, snapshots and agent blobs) from another node. Since protocol version 11.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -14,13 +14,14 @@ use tokio::sync::mpsc;
 
 use super::{DirectTarget, NodeStream, StreamItem, StreamRequest, StreamTicket};
 
-/// How long a source may send nothing.
+/// A fetch fails if the source sends nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The bytes that a node needs.
+/// The data that a node requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObjectSet {
-    /// Ranges in a content scope. An image digest selects a node that has that image.
+    /// A content scope, an optional image digest and the byte ranges to fetch. The digest selects a
+    /// source node that has that image.
     Content(String, Option<String>, Vec<ContentRange>),
     /// The archive of an instance's snapshot, from the given node and offset.
     Snapshot(InstanceId, NodeId, u64),
@@ -28,7 +29,7 @@ pub enum ObjectSet {
     Blobs(InstanceId, Vec<(prism_blobs::ObjectId, usize)>),
 }
 
-/// The failures of a fetch so far, which the leader avoids when it chooses a source.
+/// Earlier failures of a fetch. The leader uses them to choose a different source or route.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchHistory {
     /// Nodes that sent corrupt or incomplete data.
@@ -37,7 +38,7 @@ pub struct FetchHistory {
     pub needs_relay: bool,
 }
 
-/// Where a node collects a stream.
+/// Where the requesting node reads the stream from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamRoute {
     /// From the node that has the objects.
@@ -51,11 +52,11 @@ pub enum StreamRoute {
 
 /// A node's stream connections during one session.
 pub trait PeerLinks: Send + Sync {
-    /// Redeems a ticket at a node, by default the leader. If that is not possible, reading fails
-    /// with [`ErrorKind::Unsupported`].
+    /// Opens the stream for `ticket` at the node with this address, by default the leader. If that
+    /// is not possible, reading fails with [`ErrorKind::Unsupported`].
     fn collect(self: Arc<Self>, address: Option<String>, ticket: StreamTicket) -> ObjectReader;
 
-    /// Lets another node collect a stream from this one. Returns `None` without a listener.
+    /// Makes a stream available for another node to read directly. Returns `None` if this node has no listener.
     fn offer(&self, request: StreamRequest) -> Option<DirectTarget>;
 }
 
@@ -92,8 +93,8 @@ async fn next_chunk(items: &mut NodeStream) -> io::Result<Option<Bytes>> {
         Ok(Some(StreamItem::Data(data))) => Ok(Some(data)),
         Ok(Some(_)) => Err(ErrorKind::InvalidData.into()),
         Ok(None) => Ok(None),
-        Err(why) if why.reason == Reason::Unsupported => Err(ErrorKind::Unsupported.into()),
-        Err(why) => Err(io::Error::new(ErrorKind::UnexpectedEof, why.message)),
+        Err(error) if error.reason == Reason::Unsupported => Err(ErrorKind::Unsupported.into()),
+        Err(error) => Err(io::Error::new(ErrorKind::UnexpectedEof, error.message)),
     }
 }
 

@@ -148,20 +148,20 @@ pub(super) async fn random_histories_read_back(store: TestedStore) {
     let mut rng = TestRng(0x5eed_cafe);
     let mut model: Vec<BTreeMap<String, String>> = vec![BTreeMap::new()];
     for n in 1..=300_u64 {
-        let mut now = model[model.len() - 1].clone();
+        let mut contents = model[model.len() - 1].clone();
         let mut batch = Batch::new();
         for _ in 0..rng.below(4) {
             let key = format!("k{}", rng.below(12));
-            now.remove(&key);
+            contents.remove(&key);
             batch = batch.delete(key);
         }
         for _ in 0..rng.below(4) {
             let key = format!("k{}", rng.below(12));
-            now.insert(key.clone(), n.to_string());
+            contents.insert(key.clone(), n.to_string());
             batch = batch.put(key, n.to_string());
         }
         store.commit(fence, batch).await.expect("the batch commits");
-        model.push(now);
+        model.push(contents);
         if n % 50 == 0 {
             let to = Revision(n - rng.below(30));
             store.compact(to).await.expect("the store compacts");

@@ -113,7 +113,7 @@ impl Draft<'_> {
                 );
             }
         }
-        Ok(StepResult::small(&value))
+        Ok(StepResult::inline(&value))
     }
 
     pub fn start_wait(&self, step: &mut StepRecord, wait: StepWait, timeout: Option<Millis>) {

@@ -1,4 +1,4 @@
-//! Decides what follows a failed or overdue attempt of a local step.
+//! Retry and timeout handling for local steps, which run inside the agent's own process.
 
 use prism_types::Reason;
 
@@ -9,7 +9,7 @@ impl Draft<'_> {
     /// Handles an attempt that has stopped with an error. The caller stores the step.
     pub fn retry_later(&mut self, step: &mut StepRecord, error: StepError) {
         let policy = step.policy();
-        // Like a crash, a timeout can hide a success.
+        // As after a crash, a timed-out attempt may have succeeded, so the `on_crash` policy applies.
         let may_repeat = error.code != Reason::Timeout || step.on_crash == OnCrash::Retry;
         if may_repeat {
             let due = self.now.after(policy.backoff.delay(step.used_attempts));
@@ -23,8 +23,9 @@ impl Draft<'_> {
         }
     }
 
-    /// Ends the run, which is the only way to stop the program's own code. Until then the attempt
-    /// stays open, so that it can still succeed and no other starts beside it.
+    /// Stops the agent's run after a step exceeds its deadline, because nothing else can interrupt
+    /// the program's code. The attempt stays open until then, so that it can still succeed and no
+    /// concurrent attempt starts.
     pub fn stop_overdue(&mut self, mut step: StepRecord) {
         if step.state != StepState::Running {
             return;

@@ -43,7 +43,7 @@ impl Draft<'_> {
             let mut step = self.new_step(id, begin, stash)?;
             if let Some(patched) = begin.replay.patch {
                 step.attempt = 1;
-                self.conclude(&mut step, Ok(StepResult::small(&patched.into())));
+                self.conclude(&mut step, Ok(StepResult::inline(&patched.into())));
                 return Ok(self.deliver(step));
             }
             if begin.replay.inserted {
@@ -80,7 +80,7 @@ impl Draft<'_> {
             return Ok(self.answer_begin(step, begin));
         }
         self.check_not_cancelled(id, begin.cleanup && step.blocked.is_none())?;
-        if step.state == StepState::Waiting || step.backs_off(self.now) {
+        if step.state == StepState::Waiting || step.is_backing_off(self.now) {
             self.track_receiver(&mut step, begin);
             return Ok(self.answer_begin(step, begin));
         }

@@ -1,7 +1,8 @@
-//! Spreads a pause, cancellation, finish or deletion to the records that depend on an agent.
+//! Propagates an agent's pause, cancellation, completion or deletion to its children and other dependent records.
 //!
-//! A tree can be too large for one commit. An agent keeps its stored `cascade` flag until its part
-//! is done, and ticks continue the work, also under a new leader.
+//! A tree of agents can be too large for one commit. Each agent's persisted `cascade` flag stays
+//! set until its dependents are updated, so later ticks continue the work, even after a leader
+//! change.
 
 use prism_types::{AgentId, Id, Reason};
 
@@ -53,8 +54,9 @@ impl Draft<'_> {
         }
     }
 
-    /// A job's step stays open until the job has stopped. A failed agent keeps its other waits for a
-    /// resume, except approvals, which nobody should be asked for meanwhile.
+    /// Cancels the waiting steps of an agent that is ending. A step that runs a job stays open
+    /// until the job has stopped. A failed agent keeps its waiting steps in case it is resumed,
+    /// except approvals, which users should not be asked for in the meantime.
     fn cancel_waits(&mut self, id: AgentId) {
         let (phase, abandoned) = (self.agent(id).phase, self.agent(id).abandoned);
         for step in self.open_steps(id) {
@@ -80,7 +82,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Ends the joins of and calls to a finished agent. Returns whether none is left.
+    /// Resolves the pending joins and calls that wait for a finished agent. Returns false if the
+    /// batch filled up first.
     fn release_waiters(&mut self, id: AgentId) -> bool {
         let (table, agent) = (self.table, self.agent(id));
         let message = format!(
@@ -88,7 +91,7 @@ impl Draft<'_> {
             agent.name,
             agent.state()
         );
-        let unanswered = Err(StepError::new(Reason::WrongState, &message));
+        let no_reply_error = Err(StepError::new(Reason::WrongState, &message));
         for step in table.waiting_for(WaitKey::Join(id)) {
             if self.is_full() {
                 return false;
@@ -97,22 +100,24 @@ impl Draft<'_> {
                 self.end_wait(step, self.join_outcome(id));
             }
         }
-        let inside = table.waiting_between(WaitKey::Call(id, Id(0)), WaitKey::Call(id, LAST_ID));
-        let outside = table.open_requests.range((id, Id(0))..=(id, LAST_ID));
-        for call in inside
+        let agent_calls =
+            table.waiting_between(WaitKey::Call(id, Id(0)), WaitKey::Call(id, LAST_ID));
+        let client_calls = table.open_requests.range((id, Id(0))..=(id, LAST_ID));
+        for call in agent_calls
             .map(|step| step.effect_key)
-            .chain(outside.map(|(_, call)| *call))
+            .chain(client_calls.map(|(_, call)| *call))
         {
             if self.is_full() {
                 return false;
             }
-            self.reply(id, call, &unanswered);
+            self.reply(id, call, &no_reply_error);
         }
         true
     }
 
-    /// Deletes a batch of a deleted agent's records, and finally the agent. Returns false if another
-    /// batch is needed. The end of the last run, child or job schedules a new cascade.
+    /// Deletes one batch of a deleted agent's records, and finally the agent itself. Returns false
+    /// if another batch is needed. Does nothing while a run, child or job remains; the last of
+    /// these to end schedules a new cascade.
     fn purge(&mut self, id: AgentId) -> bool {
         let (table, agent) = (self.table, self.agent(id));
         if !agent.deleting

@@ -177,7 +177,7 @@ impl Draft<'_> {
         let agent = self.agent(id);
         let idle = agent.phase == AgentPhase::Active && agent.counts.running_steps == 0;
         let blocks =
-            |step: &StepRecord| step.state == StepState::Waiting || step.backs_off(self.now);
+            |step: &StepRecord| step.state == StepState::Waiting || step.is_backing_off(self.now);
         if agent.external || !idle || !steps.iter().all(blocks) {
             return Ok(false);
         }

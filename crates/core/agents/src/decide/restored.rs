@@ -1,7 +1,8 @@
-//! Keeps an agent from repeating what the old cluster may have done after a backup.
+//! Prevents an agent restored from a backup from repeating side effects.
 //!
-//! The journal cannot show how far the old cluster got. Until an operator releases the agent, each
-//! step that can have an effect outside the cluster state therefore needs a decision.
+//! The original cluster may have run more steps after the backup was taken, and the restored
+//! journal does not show which. Until an operator releases the agent, each step that can have an
+//! effect outside the cluster state therefore waits for the operator's decision.
 
 use prism_types::{AgentId, Reason};
 
@@ -15,15 +16,16 @@ use crate::{
 const CLEANUP_SKIPPED: &str =
     "cancelled without cleanup, which may already have run after the restored backup was taken";
 
-/// The restore has undone the effects of all other kinds.
-fn has_outside_effect(step: &StepRecord) -> bool {
+/// Whether the step can have effects outside the cluster state. The restore has rolled back the
+/// effects of all other kinds of step.
+fn has_external_effect(step: &StepRecord) -> bool {
     step.kind.is_local() || matches!(step.kind, StepKind::Job | StepKind::Sweep)
 }
 
 impl Draft<'_> {
     pub fn mark_restored(&mut self, id: AgentId) {
         if self.agent(id).external {
-            // The age of the backup is not wall time.
+            // Do not count the time since the backup towards the agent's wall time.
             self.update_run(id, |run| run.metered = None);
             self.end_run(id, &RunEnd::Lost);
         }
@@ -35,7 +37,7 @@ impl Draft<'_> {
         }
         self.update(id, |agent| agent.restored = true);
         for step in self.open_steps(id) {
-            if has_outside_effect(&step)
+            if has_external_effect(&step)
                 && matches!(step.state, StepState::Retrying | StepState::Waiting)
             {
                 self.block_restored(step);
@@ -43,9 +45,9 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether a step that is about to start needs a decision first.
+    /// Whether the original cluster may have run this new step, so that it needs an operator's decision first.
     pub fn may_have_run(&self, step: &StepRecord) -> bool {
-        step.attempt == 0 && has_outside_effect(step) && self.agent(step.agent).restored
+        step.attempt == 0 && has_external_effect(step) && self.agent(step.agent).restored
     }
 
     /// Records a new step as if its first attempt had been interrupted.
@@ -59,7 +61,7 @@ impl Draft<'_> {
         CommandReply::Held
     }
 
-    /// A step keeps its job, which is paused until the decision.
+    /// Blocks a step until an operator decides. If the step has a job, the job is retained and paused until then.
     fn block_restored(&mut self, mut step: StepRecord) {
         if step.job().is_none() {
             step.enter(StepState::Unknown);
@@ -70,8 +72,8 @@ impl Draft<'_> {
         self.put_step(step);
     }
 
-    /// Lets a held job continue, so that its finished tasks do not run again. Returns false for
-    /// other steps and decisions.
+    /// Unblocks a restored job step when the operator chooses to retry, so that its finished tasks
+    /// do not run again. Returns false for other steps and decisions.
     pub fn continue_restored_job(
         &mut self,
         step: &StepRecord,
@@ -90,7 +92,8 @@ impl Draft<'_> {
         continues
     }
 
-    /// Leaves a pause, a failure and other reasons for parking in place.
+    /// Clears the agent's restored flag and retries the steps that it blocked. An agent that is
+    /// paused, failed or parked for another reason stays so.
     pub fn release_restored(&mut self, id: AgentId) -> Result<()> {
         self.update(id, |agent| agent.restored = false);
         if !self.agent(id).can_continue() {

@@ -1,4 +1,6 @@
-//! Selects the recorded steps that a run is expected to request.
+//! Selects the journal steps that a restarted agent is expected to request again during replay.
+//!
+//! Step names are paths. The part before the last `/` names the step's fiber, a branch of the program.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use crate::{AgentRecord, AgentTable, StepKind, StepRecord, StepState};
 #[derive(Debug)]
 pub(super) struct ExpectedStep {
     pub step: Arc<StepRecord>,
-    /// Whether the same program recorded it, so that every new step must wait for it.
+    /// Whether the current program version recorded the step. If so, no new step may start until this one is replayed.
     pub strict: bool,
     /// Whether it marks the end of the history.
     pub last: bool,
@@ -25,7 +27,8 @@ pub(super) fn split(name: &str) -> (&str, &str) {
     name.rsplit_once('/').unwrap_or(("", name))
 }
 
-/// The body of a local step may take another path on each attempt, and a replay skips it.
+/// Returns the local steps whose bodies contain the named step. Such a body may take a different
+/// path on each attempt, and a replay skips it.
 pub(crate) fn enclosing_steps<'a>(
     table: &'a AgentTable,
     agent: &'a AgentRecord,
@@ -56,7 +59,7 @@ fn is_expected(table: &AgentTable, agent: &AgentRecord, step: &StepRecord) -> bo
         && !table.is_below_withdrawn(agent.id, &step.name)
 }
 
-/// Returns the steps in the order in which they began.
+/// Returns the steps that the replay should request, ordered by start time.
 pub(super) fn expected_steps(table: &AgentTable, agent: &AgentRecord) -> Vec<ExpectedStep> {
     let epochs = agent.epochs;
     // The code of an external agent can change without an upgrade.

@@ -1,17 +1,17 @@
-//! The parts of records and calls that divergence checks use.
+//! Types for detecting replay divergence: a restarted agent requesting steps that differ from those in its journal.
 
 use prism_types::is_default;
 use serde::{Deserialize, Serialize};
 
 use crate::Text;
 
-/// Numbers the versions of an agent's program.
+/// Version counters (epochs) of an agent's program.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramEpochs {
     /// Rises with each upgrade and accepted divergence. 0 if the program predates the checks.
     #[serde(rename = "c", default, skip_serializing_if = "is_default")]
     pub current: u32,
-    /// An operator has waived the steps of earlier epochs.
+    /// An operator has accepted a divergence, so steps from epochs below this one need not be replayed.
     #[serde(rename = "a", default, skip_serializing_if = "is_default")]
     pub accepted: u32,
     /// The short digest of the version that the program gave to `start`, or 0.
@@ -22,14 +22,14 @@ pub struct ProgramEpochs {
 /// Whether a replay must request a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplayRule {
-    /// The server or host was too old for the program to declare it.
+    /// No rule was declared, because the server or host predates replay rules.
     #[default]
     #[serde(rename = "u")]
     Undeclared,
     /// A replay must request the step.
     #[serde(rename = "r")]
     Required,
-    /// The program keeps its own progress.
+    /// A replay may skip the step, because the program tracks its own progress.
     #[serde(rename = "s")]
     Skippable,
     /// Not required until a run requests the step again.
@@ -37,11 +37,11 @@ pub enum ReplayRule {
     Waived,
 }
 
-/// A step's rule, and the program that recorded it.
+/// A step's replay rule, and the program epoch that recorded the step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "(ReplayRule, u32)", into = "(ReplayRule, u32)")]
 pub struct ReplayMark {
-    /// The rule.
+    /// Whether a replay must request the step.
     pub rule: ReplayRule,
     /// See [`ProgramEpochs::current`].
     pub epoch: u32,
@@ -74,27 +74,28 @@ impl ReplayMark {
 pub struct ReplayOptions {
     /// The rule to record.
     pub rule: ReplayRule,
-    /// The result of a patch marker, which the tracker sets to false within older history.
+    /// Set if the step is a patch marker (`prism.patched`), and holds its result. The tracker sets
+    /// it to false while replaying steps of an older program version.
     pub patch: Option<bool>,
     /// The labels of the program's local steps, if known.
     pub defined: Option<Vec<Text>>,
-    /// Whether steps of an earlier program lie ahead. Set by the tracker.
+    /// Whether steps recorded by an earlier program version remain to be replayed. Set by the tracker.
     pub inserted: bool,
 }
 
-/// How far a run's replay is, for the next leader.
+/// Progress of a run's replay, persisted for use after a leader change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ReplayStage {
     /// The run has requested no step.
     Fresh,
-    /// Only the leader that served the run knows which steps it has requested.
+    /// The replay is in progress. Only the leader that served the run knows which steps it has requested.
     Begun,
     /// The run has reached the end of its journal.
     #[default]
     Done,
 }
 
-/// A fact about a run's replay to commit.
+/// A change to a run's replay state that must be committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplayUpdate {
     /// Sets [`ProgramEpochs::version`].
@@ -103,11 +104,11 @@ pub enum ReplayUpdate {
     Stage(ReplayStage),
     /// Replaces a run whose replay cannot be checked after a leader change.
     Restart,
-    /// Parks the agent.
+    /// The replay diverged. Parks the agent until an operator resumes it.
     Diverged(Box<Divergence>),
 }
 
-/// The point at which a run left its recorded path.
+/// The first mismatch between a run's calls and the recorded steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Divergence {
     /// The step that the run did not request.
@@ -118,12 +119,12 @@ pub struct Divergence {
     pub upgraded: bool,
 }
 
-/// One side of a [`Divergence`].
+/// The recorded step or the requested call in a [`Divergence`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepSummary {
     /// The step's kind, `stash` or `complete`.
     pub kind: Text,
-    /// The name of the step, or of a stash's fiber.
+    /// The step's name. For a `stash` (checkpoint) call, the name of the fiber being saved.
     pub name: Text,
     /// The start of the input.
     pub preview: Option<Text>,

@@ -1,4 +1,7 @@
-//! Follows one run through its journal, and decides which of its calls must wait.
+//! Detects divergence while a restarted agent replays its journal.
+//!
+//! A call that conflicts with a recorded step is held, because a parallel branch may still request
+//! that step. If the replay then stalls, the tracker reports a divergence.
 
 use prism_types::{AgentId, Millis, TimeMs};
 
@@ -8,17 +11,17 @@ use super::unvisited::UnvisitedSteps;
 use super::{Divergence, ReplayRule, ReplayStage, ReplayUpdate, StepSummary};
 use crate::{AgentRecord, AgentTable, ProgramCall, StepKind, StepRecord, StepState, Text};
 
-/// The least time that an idle program has to request another recorded step.
-const PATIENCE_MIN: Millis = Millis(5_000);
-/// Bounds the addition for a branch that was slow when it was recorded.
+/// Minimum time that an idle program gets to request another recorded step.
+const STALL_TIMEOUT_MIN: Millis = Millis(5_000);
+/// Maximum extension of the stall timeout for a branch that was slow when it was recorded.
 const LEAD_TIME_MAX: Millis = Millis(120_000);
-/// The time that a program has while it computes or runs steps.
-const PATIENCE_MAX: Millis = Millis(600_000);
+/// Stall timeout for a program that is still computing or running steps.
+const STALL_TIMEOUT_MAX: Millis = Millis(600_000);
 
 /// The decision about a call that [`ReplayTracker::admit`] did not admit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplayVerdict {
-    /// Propose the call.
+    /// Let the call proceed.
     Proceed,
     /// Check the call again soon.
     Hold,
@@ -30,17 +33,17 @@ pub enum ReplayVerdict {
 #[derive(Clone, Copy, Debug)]
 struct Stall {
     unvisited: usize,
-    began: TimeMs,
+    started: TimeMs,
     cpu_time: Millis,
     idle_since: TimeMs,
 }
 
-/// The leader's knowledge of one run's replay.
+/// The leader's in-memory state for one run's replay.
 #[derive(Debug)]
 pub struct ReplayTracker {
     agent: AgentId,
     fence: u64,
-    accepted: u32,
+    accepted_epoch: u32,
     /// Whether an earlier leader served part of the replay.
     partial: bool,
     unvisited: UnvisitedSteps,
@@ -55,7 +58,7 @@ impl ReplayTracker {
         Self {
             agent: agent.id,
             fence: agent.fence,
-            accepted: agent.epochs.accepted,
+            accepted_epoch: agent.epochs.accepted,
             partial: stage == ReplayStage::Begun,
             unvisited: match checks && stage != ReplayStage::Done {
                 true => UnvisitedSteps::new(expected_steps(table, agent)),
@@ -74,8 +77,8 @@ impl ReplayTracker {
         }
     }
 
-    /// Notes the steps that a call names, and sets the result of a patch marker. Returns false if
-    /// the call needs [`Self::judge`].
+    /// Marks the steps that a call names as replayed, and sets the result of a patch marker.
+    /// Returns false if the call may diverge and needs [`Self::check_divergence`].
     pub fn admit(&mut self, call: &mut ProgramCall) -> bool {
         self.receives.observe(call);
         if self.unvisited.count() == 0 {
@@ -132,11 +135,12 @@ impl ReplayTracker {
         match call {
             ProgramCall::Begin(begin) => match (begin.replay.rule, begin.action.kind()) {
                 (ReplayRule::Skippable, StepKind::Sleep) => None,
-                // A marker has no effect, but its value must come from the whole replay.
+                // A patch marker has no side effect, but its value is only correct if this leader
+                // saw the whole replay.
                 _ if begin.replay.patch.is_some() => steps.earliest().filter(|_| self.partial),
                 _ => steps.conflict(begin),
             },
-            // The steps that the stash drops would run again.
+            // A stash (checkpoint) deletes its fiber's steps, so those not yet replayed would run again.
             ProgramCall::Stash(stash) if !steps.is_caught_up() => steps.below(&stash.fiber).next(),
             ProgramCall::CancelSteps(_) => steps.ahead(),
             ProgramCall::Complete { .. } => steps.first_strict(),
@@ -154,15 +158,21 @@ impl ReplayTracker {
         (!open).then_some(skipped)
     }
 
-    /// Decides about a call that was not admitted. `now` must not jump.
-    pub fn judge(&mut self, table: &AgentTable, call: &ProgramCall, now: TimeMs) -> ReplayVerdict {
+    /// Decides whether a call that was not admitted proceeds, waits or has diverged. `now` must
+    /// come from a clock that does not jump.
+    pub fn check_divergence(
+        &mut self,
+        table: &AgentTable,
+        call: &ProgramCall,
+        now: TimeMs,
+    ) -> ReplayVerdict {
         let current = table
             .agent(self.agent)
             .filter(|agent| agent.fence == self.fence);
         let Some(agent) = current.filter(|agent| !is_exempt(table, agent, call)) else {
             return ReplayVerdict::Proceed;
         };
-        if agent.epochs.accepted != self.accepted {
+        if agent.epochs.accepted != self.accepted_epoch {
             self.unvisited = UnvisitedSteps::default();
         }
         let Some(expected) = self.conflict(call).or_else(|| self.replaced(table, call)) else {
@@ -208,7 +218,7 @@ impl ReplayTracker {
         self.stall.take_if(|stall| stall.unvisited != unvisited);
         let stall = self.stall.get_or_insert(Stall {
             unvisited,
-            began: now,
+            started: now,
             cpu_time,
             idle_since: now,
         });
@@ -221,8 +231,8 @@ impl ReplayTracker {
             .earliest()
             .map_or(lead_time, |next| next.lead_time);
         let extra = next.max(lead_time).0.saturating_mul(2).min(LEAD_TIME_MAX.0);
-        now.since(stall.idle_since).0 >= PATIENCE_MIN.0 + extra
-            || now.since(stall.began) >= PATIENCE_MAX
+        now.since(stall.idle_since).0 >= STALL_TIMEOUT_MIN.0 + extra
+            || now.since(stall.started) >= STALL_TIMEOUT_MAX
     }
 }
 

@@ -1,4 +1,9 @@
-//! Indexes the expected steps that a run has yet to request, to find conflicts without a scan.
+//! Indexes the journal steps that a replaying agent has not requested yet, so that a conflict with
+//! a new step is found without a scan.
+//!
+//! Step names are paths, and the part before the last `/` is the step's *fiber*. A *label* is a
+//! path segment without its generated suffixes. A step is *strict* if the current program version
+//! recorded it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +12,9 @@ use super::history::{ExpectedStep, split};
 use crate::{BeginStep, StepKind, StepState, Text};
 
 /// The fewest hexadecimal digits after a colon that count as a digest.
-const DIGEST_MIN: usize = 8;
+const DIGEST_DIGITS_MIN: usize = 8;
 
-/// A property that steps share.
+/// An index key: a property by which steps are looked up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Group {
     Strict,
@@ -26,7 +31,8 @@ enum Group {
     Fiber(String),
 }
 
-/// A step that ran where an older step was next, and so either precedes or replaces it.
+/// A new step that ran where a step of an older program version was expected. It either precedes or
+/// replaces that step.
 #[derive(Debug)]
 struct Insertion {
     name: Text,
@@ -36,7 +42,7 @@ struct Insertion {
 
 #[derive(Debug, Default)]
 pub(super) struct UnvisitedSteps {
-    /// By position in the history.
+    /// The steps, keyed by position in the history.
     steps: BTreeMap<usize, ExpectedStep>,
     names: BTreeMap<Text, usize>,
     groups: BTreeSet<(Group, usize)>,
@@ -44,13 +50,13 @@ pub(super) struct UnvisitedSteps {
     fiber_ends: BTreeMap<String, usize>,
     /// The furthest position that each fiber has replayed.
     cursors: BTreeMap<String, usize>,
-    /// By the shapes of the inserted step and the older one.
+    /// Insertions, keyed by the [`Group::Shape`] of the inserted step and of the older step.
     insertions: BTreeMap<(Group, Group), Insertion>,
 }
 
 /// Returns the label of `LABEL:DIGEST@STASH#REPEAT`, whose other parts are optional.
 pub(crate) fn label(mut segment: &str) -> &str {
-    for (separator, radix, min) in [('#', 10, 1), ('@', 10, 1), (':', 16, DIGEST_MIN)] {
+    for (separator, radix, min) in [('#', 10, 1), ('@', 10, 1), (':', 16, DIGEST_DIGITS_MIN)] {
         if let Some((rest, suffix)) = segment.rsplit_once(separator)
             && suffix.len() >= min
             && suffix.chars().all(|c| c.is_digit(radix))
@@ -113,15 +119,15 @@ impl UnvisitedSteps {
     }
 
     fn first(&self, group: Group) -> Option<&ExpectedStep> {
-        let mut members = self.groups.range((group.clone(), 0)..=(group, usize::MAX));
-        self.steps.get(&members.next()?.1)
+        let mut entries = self.groups.range((group.clone(), 0)..=(group, usize::MAX));
+        self.steps.get(&entries.next()?.1)
     }
 
     pub fn first_strict(&self) -> Option<&ExpectedStep> {
         self.first(Group::Strict)
     }
 
-    /// A step at the end of the history, or else another that the run must still request.
+    /// Returns a step that the replay must still reach: one at the end of the history, or else the first strict step.
     pub fn ahead(&self) -> Option<&ExpectedStep> {
         self.first(Group::Last).or_else(|| self.first_strict())
     }
@@ -131,7 +137,7 @@ impl UnvisitedSteps {
         self.ahead().is_none()
     }
 
-    /// Whether steps of an earlier program lie ahead of code in this fiber.
+    /// Whether code in this fiber has yet to replay steps recorded by an earlier program version.
     pub fn has_older_history(&self, fiber: &str) -> bool {
         let last = self
             .groups
@@ -163,7 +169,7 @@ impl UnvisitedSteps {
         Some(())
     }
 
-    /// Returns whether the step was expected.
+    /// Marks a step as replayed. Returns whether it was expected.
     pub fn visit(&mut self, name: &str) -> bool {
         self.advance_cursor(name);
         let found = self.remove(name).is_some();
@@ -189,10 +195,10 @@ impl UnvisitedSteps {
         let fiber = split(name).0;
         let from = self.cursors.get(fiber).copied().unwrap_or(0);
         let group = Group::Fiber(fiber.to_owned());
-        let mut members = self
+        let mut entries = self
             .groups
             .range((group.clone(), from)..=(group, usize::MAX));
-        let at = members.next()?.1;
+        let at = entries.next()?.1;
         Some((at, self.steps.get(&at).filter(|next| !next.strict)?))
     }
 
@@ -201,7 +207,8 @@ impl UnvisitedSteps {
             return;
         };
         let epoch = self.steps[&at].step.replay.epoch;
-        // A step that an earlier run added to an old turn was recorded after all old turns.
+        // A step that an earlier run inserted into an old loop iteration was recorded after all the
+        // old iterations, so it must not move the cursor.
         if self
             .next_older(name)
             .is_some_and(|(_, next)| next.step.replay.epoch < epoch)
@@ -254,13 +261,15 @@ impl UnvisitedSteps {
         let strict = self
             .first_strict()
             .filter(|_| rule != ReplayRule::Undeclared);
-        // An added receive would take a live message into an old turn.
-        let steals = kind == StepKind::Receive && !self.is_caught_up();
+        // A newly added `receive` would consume a new message while the program is still replaying
+        // an old loop iteration.
+        let takes_new_message = kind == StepKind::Receive && !self.is_caught_up();
         self.first(shape(&begin.name))
             .or_else(|| self.first(call(&begin.name, begin.input.short())))
-            .or_else(|| self.first(Group::Receive).filter(|_| steals))
+            .or_else(|| self.first(Group::Receive).filter(|_| takes_new_message))
             .or_else(|| self.renamed(begin))
-            // An undeclared step that resembles a skippable one was skippable too.
+            // If the new step is skippable, assume that a matching old step without a declared rule
+            // was skippable too.
             .filter(|old| {
                 rule != ReplayRule::Skippable || old.step.replay.rule == ReplayRule::Required
             })
@@ -282,7 +291,8 @@ impl UnvisitedSteps {
         self.first_undefined(&defined, Group::Function)
     }
 
-    /// Searches the groups that `group_of` makes from labels, with one lookup for each label.
+    /// Finds a step whose label is not in `defined`. Searches the groups that `group_of` builds,
+    /// with one lookup per label.
     fn first_undefined(
         &self,
         defined: &BTreeSet<&str>,

@@ -1,13 +1,14 @@
-//! Packs waiting tasks onto free capacity, then onto machines on their way, then onto new machines.
+//! Estimates how many machines each pool must request from its provider. Waiting tasks are
+//! bin-packed onto existing nodes, then onto machines that are starting, then onto new machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_state::{
-    Job, Node, PoolRecord, QuotaHeadroom, State, infeasible_reason, outlasts, pool_misfit,
+    Job, Node, PoolRecord, QuotaHeadroom, State, infeasible_reason, may_outlive_node, pool_mismatch,
 };
 use prism_types::{Name, Resources, TimeMs};
 
-/// One survey considers this many waiting jobs that have opted in, most urgent first.
+/// Maximum number of waiting jobs in one estimate, most urgent first. Only jobs that opted in to a pool count.
 const JOBS_MAX: usize = 1_024;
 
 /// The machines that waiting work needs from one pool.
@@ -15,9 +16,9 @@ const JOBS_MAX: usize = 1_024;
 pub(super) struct PoolDemand<'a> {
     /// The waiting jobs that the pool's machines can run, most urgent first.
     pub jobs: Vec<&'a Job>,
-    /// Their tasks that no present node has room for.
+    /// The number of those jobs' tasks that fit on no existing node.
     pub tasks: u32,
-    /// The machines on their way that those tasks need.
+    /// The machines that are still starting and that those tasks need.
     pub needed: BTreeSet<&'a Name>,
     /// The additional machines that those tasks need, within the pool's maximum.
     pub new_machines: u32,
@@ -31,21 +32,21 @@ struct FutureCapacity<'a> {
     starting: Vec<(&'a Name, Resources)>,
     new: Vec<Resources>,
     /// The number of new machines that the pool may request.
-    room: u32,
+    new_machines_max: u32,
     demand: PoolDemand<'a>,
 }
 
 /// The demand on each pool, in the order of [`State::pools`].
-pub(super) fn survey(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
+pub(super) fn estimate(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
     let mut pools: Vec<_> = state
         .pools()
         .map(|pool| FutureCapacity::of(state, pool, now))
         .collect();
     let jobs = waiting_jobs(state);
-    let open = state.nodes().filter(|node| node.is_schedulable());
+    let schedulable = state.nodes().filter(|node| node.is_schedulable());
     let mut free: Vec<(&Node, Resources)> = match jobs.is_empty() {
         true => Vec::new(),
-        false => open.map(|node| (node, node.free())).collect(),
+        false => schedulable.map(|node| (node, node.free())).collect(),
     };
     let mut quotas: BTreeMap<&Name, Option<QuotaHeadroom>> = BTreeMap::new();
     for job in jobs {
@@ -58,9 +59,9 @@ pub(super) fn survey(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
             tasks = quota.slots(job.task_resources(), tasks);
             quota.take(job.task_resources(), tasks);
         }
-        let left = fill_nodes(&mut free, job, tasks, now);
+        let remaining = fill_nodes(&mut free, job, tasks, now);
         if tasks > 0 {
-            fill_pools(&mut pools, job, left);
+            fill_pools(&mut pools, job, remaining);
         }
     }
     pools.into_iter().map(|pool| pool.demand).collect()
@@ -68,15 +69,15 @@ pub(super) fn survey(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
 
 fn waiting_jobs(state: &State) -> Vec<&Job> {
     let mut keys = Vec::new();
-    // Jobs of one shape have the same `pools`, so other jobs cost nothing here.
-    for alike in state.queue_by_shape() {
-        let first = alike.first().and_then(|(_, id)| state.job(*id));
+    // Jobs with the same scheduling shape have the same `pools`, so checking one job covers the whole group.
+    for same_shape in state.queue_by_shape() {
+        let first = same_shape.first().and_then(|(_, id)| state.job(*id));
         if first.is_some_and(|job| {
             state
                 .pools()
-                .any(|pool| pool_misfit(pool, job.spec()).is_none())
+                .any(|pool| pool_mismatch(pool, job.spec()).is_none())
         }) {
-            keys.extend(alike.iter().take(JOBS_MAX));
+            keys.extend(same_shape.iter().take(JOBS_MAX));
         }
     }
     keys.sort_unstable();
@@ -100,33 +101,34 @@ pub(super) fn waiting_tasks(job: &Job) -> u32 {
     (job.startable_len() + queued_on_nodes).min(job.slots_left())
 }
 
-/// Takes up to `tasks` of the job out of `free`, and returns their number.
+/// Subtracts the resources of up to `tasks` tasks from `free`, and returns how many fit.
 fn take(free: &mut Resources, job: &Job, tasks: u32) -> u32 {
     let count = job.task_resources().times_in(free, tasks);
     *free = free.minus(job.task_resources(), count);
     count
 }
 
-/// Returns the number of tasks that do not fit.
+/// Packs tasks onto existing nodes. Returns the number of tasks that do not fit.
 fn fill_nodes(nodes: &mut [(&Node, Resources)], job: &Job, tasks: u32, now: TimeMs) -> u32 {
-    let mut left = tasks;
+    let mut remaining = tasks;
     for (node, free) in nodes {
         let (record, spec) = (node.record(), job.spec());
-        if left > 0
+        if remaining > 0
             && job.task_resources().fits(free)
             && infeasible_reason(record, spec).is_none()
-            && !outlasts(record, spec, now)
+            && !may_outlive_node(record, spec, now)
         {
             let allowed = tasks.saturating_sub(job.awaiting_second_run(record));
-            left -= take(free, job, left.min(allowed));
+            remaining -= take(free, job, remaining.min(allowed));
         }
     }
-    left
+    remaining
 }
 
 fn fill_pools<'a>(pools: &mut [FutureCapacity<'a>], job: &'a Job, tasks: u32) {
     let can_run = |pool: &PoolRecord| {
-        pool_misfit(pool, job.spec()).is_none() && job.task_resources().fits(&pool.offered())
+        pool_mismatch(pool, job.spec()).is_none()
+            && job.task_resources().fits(&pool.expected_capacity())
     };
     let mut usable: Vec<_> = pools
         .iter_mut()
@@ -134,32 +136,36 @@ fn fill_pools<'a>(pools: &mut [FutureCapacity<'a>], job: &'a Job, tasks: u32) {
         .collect();
     let listed = &job.spec().attached.offload.pools;
     usable.sort_by_key(|capacity| listed.rank(&capacity.pool.spec.name));
-    let mut left = tasks;
+    let mut remaining = tasks;
     for capacity in &mut usable {
         capacity.demand.jobs.push(job);
         capacity.demand.tasks = capacity.demand.tasks.saturating_add(tasks);
-        left -= capacity.fill_starting(job, left);
+        remaining -= capacity.fill_starting(job, remaining);
     }
     for capacity in &mut usable {
-        left -= capacity.fill_new(job, left);
+        remaining -= capacity.fill_new(job, remaining);
     }
     for capacity in usable {
-        capacity.demand.unserved = capacity.demand.unserved.saturating_add(left);
+        capacity.demand.unserved = capacity.demand.unserved.saturating_add(remaining);
     }
 }
 
 impl<'a> FutureCapacity<'a> {
     fn of(state: &'a State, pool: &'a PoolRecord, now: TimeMs) -> Self {
         let name = &pool.spec.name;
-        let starting = state.machines(name).filter(|m| m.phase.is_on_its_way());
-        let room = pool.spec.max.saturating_sub(state.machine_count(name));
+        let starting = state.machines(name).filter(|m| m.phase.is_provisioning());
+        let new_machines_max = pool.spec.max.saturating_sub(state.machine_count(name));
         Self {
             pool,
             starting: starting
-                .map(|m| (&m.name, prism_state::with_any_disk(m.shape)))
+                .map(|m| (&m.name, prism_state::with_unlimited_disk(m.shape)))
                 .collect(),
             new: Vec::new(),
-            room: if pool.can_grow(now) { room } else { 0 },
+            new_machines_max: if pool.can_grow(now) {
+                new_machines_max
+            } else {
+                0
+            },
             demand: PoolDemand::default(),
         }
     }
@@ -181,8 +187,8 @@ impl<'a> FutureCapacity<'a> {
         for free in &mut self.new {
             taken += take(free, job, tasks - taken);
         }
-        while taken < tasks && self.demand.new_machines < self.room {
-            let mut free = self.pool.offered();
+        while taken < tasks && self.demand.new_machines < self.new_machines_max {
+            let mut free = self.pool.expected_capacity();
             taken += take(&mut free, job, tasks - taken);
             self.new.push(free);
             self.demand.new_machines += 1;

@@ -1,6 +1,6 @@
 //! Explains why a pool does or does not request a machine.
 
-use prism_state::{Job, MachinePhase, PoolRecord, State, pool_misfit};
+use prism_state::{Job, MachinePhase, PoolRecord, State, pool_mismatch};
 use prism_types::TimeMs;
 
 use super::demand::{self, PoolDemand};
@@ -18,7 +18,7 @@ pub enum PoolReason {
     NoDemand,
     /// The pool waits after a failed attempt.
     BackingOff,
-    /// Machines are being requested, or are on their way.
+    /// Machines are being requested or are starting.
     Starting,
     /// The pool has its maximum number of machines.
     AtMaximum,
@@ -49,13 +49,13 @@ pub struct PoolExplanation {
     pub reason: PoolReason,
     /// The explanation, with the provider's own message if there is one.
     pub message: String,
-    /// Waiting tasks that the pool could run and that no present node has room for.
+    /// Waiting tasks that the pool could run and that fit on no existing node.
     pub waiting_tasks: u32,
 }
 
 /// Explains a pool with regard to all waiting work.
 pub fn explain_pool(state: &State, pool: &PoolRecord, now: TimeMs) -> PoolExplanation {
-    let mut demands = state.pools().zip(demand::survey(state, now));
+    let mut demands = state.pools().zip(demand::estimate(state, now));
     let own = demands.find(|(other, _)| other.spec.name == pool.spec.name);
     explain(
         state,
@@ -67,9 +67,9 @@ pub fn explain_pool(state: &State, pool: &PoolRecord, now: TimeMs) -> PoolExplan
 
 /// Explains every pool with regard to all waiting work.
 pub fn explain_pools(state: &State, now: TimeMs) -> Vec<(&PoolRecord, PoolExplanation)> {
-    let demands = state.pools().zip(demand::survey(state, now));
-    let each = demands.map(|(pool, demand)| (pool, explain(state, pool, &demand, now)));
-    each.collect()
+    let demands = state.pools().zip(demand::estimate(state, now));
+    let explanations = demands.map(|(pool, demand)| (pool, explain(state, pool, &demand, now)));
+    explanations.collect()
 }
 
 /// Explains every pool with regard to one job, including the pools that it cannot use.
@@ -78,14 +78,14 @@ pub fn explain_pools_for_job<'a>(
     job: &Job,
     now: TimeMs,
 ) -> Vec<(&'a PoolRecord, PoolExplanation)> {
-    let demands = state.pools().zip(demand::survey(state, now));
-    let each = demands.map(|(pool, demand)| {
+    let demands = state.pools().zip(demand::estimate(state, now));
+    let explanations = demands.map(|(pool, demand)| {
         let simple = |reason, message| PoolExplanation {
             reason,
             message,
             waiting_tasks: 0,
         };
-        let explanation = match pool_misfit(pool, job.spec()) {
+        let explanation = match pool_mismatch(pool, job.spec()) {
             Some(why) => simple(
                 PoolReason::Unsuitable,
                 format!("no machine is requested: the pool {why}"),
@@ -103,7 +103,7 @@ pub fn explain_pools_for_job<'a>(
         };
         (pool, explanation)
     });
-    each.collect()
+    explanations.collect()
 }
 
 fn why_not_waiting(state: &State, pool: &PoolRecord, job: &Job) -> &'static str {
@@ -114,7 +114,7 @@ fn why_not_waiting(state: &State, pool: &PoolRecord, job: &Job) -> &'static str 
         "the job has no task that is waiting for capacity"
     } else if quota.is_some_and(|quota| quota.slots(job.task_resources(), 1) == 0) {
         "the namespace's quota allows no more tasks"
-    } else if !job.task_resources().fits(&pool.offered()) {
+    } else if !job.task_resources().fits(&pool.expected_capacity()) {
         "the pool's machines are too small for the aggregate"
     } else {
         "more urgent jobs come first"
@@ -149,7 +149,8 @@ fn cause(
 ) -> (PoolReason, String) {
     let (name, max) = (&pool.spec.name, pool.spec.max);
     let not_requested = |reason, why: &str| (reason, format!("no machine is requested: {why}"));
-    let coming = super::starting_count(state, pool) + super::machines_to_plan(state, pool, demand);
+    let starting =
+        super::starting_count(state, pool) + super::machines_to_plan(state, pool, demand);
     if pool.deleting {
         let why = format!(
             "the pool is being removed; machines left: {}",
@@ -179,7 +180,7 @@ fn cause(
     }
     if !demand.needed.is_empty() || demand.new_machines > 0 {
         let mut message = format!(
-            "machines on their way: {coming}; waiting tasks: {}",
+            "machines on their way: {starting}; waiting tasks: {}",
             demand.tasks
         );
         if demand.unserved > 0 {

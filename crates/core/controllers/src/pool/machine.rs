@@ -1,67 +1,67 @@
-//! Decides when each machine is drained or retired.
+//! Decides when each machine of a pool is drained or retired (returned to its provider).
 
 use prism_state::{
     Job, MachinePhase, MachineRecord, Node, PoolCommand, PoolRecord, State, infeasible_reason,
-    outlasts,
+    may_outlive_node,
 };
 use prism_types::{Millis, NodeState};
 
-use super::Visit;
+use super::ReconcilePass;
 use super::demand::PoolDemand;
 
-/// Time for a worker to leave by itself at the end of its life, and to save its logs.
+/// Time after `max_lifetime` for a worker to save its logs and leave the cluster by itself.
 const LEAVE_GRACE: Millis = Millis(120_000);
 
-struct Review<'a> {
+struct MachineReconciler<'a> {
     pool: &'a PoolRecord,
     demand: &'a PoolDemand<'a>,
-    visit: &'a mut Visit,
+    pass: &'a mut ReconcilePass,
     /// The number of machines above a lowered maximum.
     excess: u32,
 }
 
-pub(super) fn review_all(
+pub(super) fn reconcile_machines(
     state: &State,
     pool: &PoolRecord,
     demand: &PoolDemand<'_>,
-    visit: &mut Visit,
+    pass: &mut ReconcilePass,
 ) {
     let mut machines: Vec<_> = state
         .machines(&pool.spec.name)
         .map(|machine| (machine, machine.node.and_then(|id| state.node(id))))
         .collect();
-    // Machines without work are the first to go.
+    // Remove idle machines first.
     machines
         .sort_by_key(|(machine, node)| (node.is_some_and(|node| !node.is_idle()), machine.phase));
-    let staying: u32 = machines
+    let active: u32 = machines
         .iter()
         .map(|(m, _)| u32::from(m.phase < MachinePhase::Draining))
         .sum();
     let max = if pool.deleting { 0 } else { pool.spec.max };
-    let mut review = Review {
+    let mut reconciler = MachineReconciler {
         pool,
         demand,
-        visit,
-        excess: staying.saturating_sub(max),
+        pass,
+        excess: active.saturating_sub(max),
     };
     for (machine, node) in machines {
         match (machine.phase, node) {
             (MachinePhase::Removing, _) if machine.node.is_none() => {}
-            (MachinePhase::Removing, _) => review.retire(machine, &machine.message, false),
+            (MachinePhase::Removing, _) => reconciler.retire(machine, &machine.message, false),
             (MachinePhase::Ready | MachinePhase::Draining, Some(node)) => {
-                review.joined(machine, node)
+                reconciler.reconcile_joined(machine, node)
             }
             (MachinePhase::Ready | MachinePhase::Draining, None) => {
-                review.retire(machine, "its node was removed", false)
+                reconciler.retire(machine, "its node was removed", false)
             }
-            _ => review.on_its_way(machine),
+            _ => reconciler.reconcile_starting(machine),
         }
     }
 }
 
-impl Review<'_> {
+impl MachineReconciler<'_> {
     fn retire(&mut self, machine: &MachineRecord, message: &str, failed: bool) {
-        self.visit.push(PoolCommand::Retire {
+        self.pass.push(PoolCommand::Retire {
             pool: machine.pool.clone(),
             machine: machine.name.clone(),
             message: message.to_owned(),
@@ -69,7 +69,7 @@ impl Review<'_> {
         });
     }
 
-    /// The reason why this machine must go, if the pool has too many.
+    /// If the pool has too many machines, decrements the excess and returns the reason for removing one.
     fn take_excess(&mut self) -> Option<&'static str> {
         self.excess = self.excess.checked_sub(1)?;
         Some(match self.pool.deleting {
@@ -78,17 +78,17 @@ impl Review<'_> {
         })
     }
 
-    fn on_its_way(&mut self, machine: &MachineRecord) {
+    fn reconcile_starting(&mut self, machine: &MachineRecord) {
         let spec = &self.pool.spec;
         let is_needed = self.demand.needed.contains(&machine.name);
         if let Some(why) = self.take_excess() {
             self.retire(machine, why, false);
         } else if machine.phase == MachinePhase::Planned {
-            if !is_needed || !self.pool.can_grow(self.visit.now) {
+            if !is_needed || !self.pool.can_grow(self.pass.now) {
                 self.retire(machine, "it is no longer needed", false);
             }
         } else if self
-            .visit
+            .pass
             .has_passed(machine.requested.after(spec.join_timeout))
         {
             let mut why = format!("it did not join within {}", spec.join_timeout);
@@ -99,37 +99,37 @@ impl Review<'_> {
             self.retire(machine, &why, true);
         } else if !is_needed
             && self
-                .visit
+                .pass
                 .has_passed(machine.requested.after(spec.idle_timeout))
         {
             self.retire(machine, "it is no longer needed", false);
         }
     }
 
-    fn joined(&mut self, machine: &MachineRecord, node: &Node) {
+    fn reconcile_joined(&mut self, machine: &MachineRecord, node: &Node) {
         let (pool, name) = (machine.pool.clone(), machine.name.clone());
-        let surplus = match machine.phase {
+        let removal_reason = match machine.phase {
             MachinePhase::Draining => Some(machine.message.as_str()),
             _ => self
                 .take_excess()
                 .or_else(|| self.blocks_replacement(machine, node)),
         };
-        let leaves = node.record().leaves;
-        if leaves.is_some_and(|at| self.visit.has_passed(at.after(LEAVE_GRACE))) {
+        let leaves_at = node.record().leaves;
+        if leaves_at.is_some_and(|at| self.pass.has_passed(at.after(LEAVE_GRACE))) {
             return self.retire(machine, "it reached its max_lifetime", false);
         }
-        match (surplus, node.is_idle(), machine.idle_since) {
+        match (removal_reason, node.is_idle(), machine.idle_since) {
             (Some(why), true, _) => self.retire(machine, why, false),
             (Some(why), false, _) if machine.phase == MachinePhase::Ready => {
                 let message = why.to_owned();
-                self.visit.push(PoolCommand::Drain {
+                self.pass.push(PoolCommand::Drain {
                     pool,
                     machine: name,
                     message,
                 });
             }
             (_, idle, since) if idle != since.is_some() => {
-                self.visit.push(PoolCommand::SetIdle {
+                self.pass.push(PoolCommand::SetIdle {
                     pool,
                     machine: name,
                     idle,
@@ -137,7 +137,7 @@ impl Review<'_> {
             }
             (_, _, Some(since))
                 if self
-                    .visit
+                    .pass
                     .has_passed(since.after(self.pool.spec.idle_timeout)) =>
             {
                 match self.why_unusable(machine, node) {
@@ -157,7 +157,7 @@ impl Review<'_> {
 
     /// The reason to replace an idle machine early: work waits for a new one, and the pool is full.
     fn blocks_replacement(&self, machine: &MachineRecord, node: &Node) -> Option<&'static str> {
-        let now = self.visit.now;
+        let now = self.pass.now;
         if self.demand.unserved == 0 || !node.is_idle() || !self.pool.can_grow(now) {
             return None;
         }
@@ -172,10 +172,10 @@ impl Review<'_> {
         {
             return Some("a verified task needs another machine for its second run");
         }
-        // A new machine that is already too short-lived counts as a failure instead.
+        // If the lifetime was already too short when the machine joined, `why_unusable` reports a failure instead.
         let is_too_old = |job: &&Job| {
-            outlasts(node.record(), job.spec(), now)
-                && !outlasts(node.record(), job.spec(), machine.since)
+            may_outlive_node(node.record(), job.spec(), now)
+                && !may_outlive_node(node.record(), job.spec(), machine.since)
         };
         (machine.has_worked && self.demand.jobs.iter().any(is_too_old))
             .then_some("waiting work needs a machine that stays longer")
@@ -188,13 +188,13 @@ impl Review<'_> {
         let job = jobs.find(|job| job.record().created <= machine.since)?;
         let (record, spec) = (node.record(), job.spec());
         let why = match infeasible_reason(record, spec) {
-            Some(misfit) => misfit.message,
+            Some(mismatch) => mismatch.message,
             None if record.state != NodeState::Healthy => "went offline".to_owned(),
             None if !job.task_resources().fits(&record.capacity) => format!(
                 "offers only {} cpu, {} of memory and {} gpu",
                 record.capacity.cpu, record.capacity.memory, record.capacity.gpu
             ),
-            None if outlasts(record, spec, machine.since) => {
+            None if may_outlive_node(record, spec, machine.since) => {
                 "would leave before a task's timeout".to_owned()
             }
             None => return None,

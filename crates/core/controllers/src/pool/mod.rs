@@ -1,5 +1,6 @@
-//! The pool controller: plans machines for waiting work, and retires those that are not needed.
-//! One visit covers all pools, because a job that may use several must be counted only once.
+//! The pool controller: plans new machines for waiting work, and retires those that are not needed.
+//! One reconcile pass covers all pools, because a job that may use several must be counted only
+//! once.
 
 mod calls;
 mod demand;
@@ -20,23 +21,24 @@ pub use explain::{
 use crate::Reconciled;
 use demand::PoolDemand;
 
-/// Delay between a change and the visit. Placement runs first, and a burst causes one visit.
-pub(crate) const VISIT_DELAY: Millis = Millis(200);
-/// Maximum number of a pool's machines that are on their way at once.
+/// Delay between a change and reconciliation. It lets placement run first, and merges a burst of
+/// changes into one pass.
+pub(crate) const RECONCILE_DELAY: Millis = Millis(200);
+/// Maximum number of a pool's machines that may be starting at once.
 const STARTING_MAX: u32 = 50;
 
-/// Collects a visit's commands and its earliest timer.
-struct Visit {
+/// Collects the commands and the earliest wake-up time of one reconcile pass.
+struct ReconcilePass {
     now: TimeMs,
     reconciled: Reconciled,
 }
 
-impl Visit {
+impl ReconcilePass {
     fn push(&mut self, command: PoolCommand) {
         self.reconciled.commands.push(Command::Pool(command));
     }
 
-    /// Whether `time` has come. If not, the pools are visited again then.
+    /// Whether `time` has been reached. If not, schedules another pass for that time.
     fn has_passed(&mut self, time: TimeMs) -> bool {
         if time > self.now {
             let wake_at = self.reconciled.wake_at.get_or_insert(time);
@@ -47,30 +49,30 @@ impl Visit {
 }
 
 pub(crate) fn reconcile(state: &State, now: TimeMs) -> Reconciled {
-    let mut visit = Visit {
+    let mut pass = ReconcilePass {
         now,
         reconciled: Reconciled::default(),
     };
-    let demands = demand::survey(state, now);
+    let demands = demand::estimate(state, now);
     for (pool, demand) in state.pools().zip(&demands) {
         let name = &pool.spec.name;
-        // First, because retiring a failed machine can start a delay that forbids planning.
+        // Plan before retiring, because retiring a failed machine can start a backoff that forbids planning.
         let count = machines_to_plan(state, pool, demand);
         if count > 0 {
-            visit.push(PoolCommand::Plan(name.clone(), count));
+            pass.push(PoolCommand::Plan(name.clone(), count));
         }
         if let Some(until) = pool.backoff_until(now) {
-            visit.has_passed(until);
+            pass.has_passed(until);
         }
-        machine::review_all(state, pool, demand, &mut visit);
+        machine::reconcile_machines(state, pool, demand, &mut pass);
         if pool.deleting && state.machine_count(name) == 0 {
-            visit.push(PoolCommand::Delete {
+            pass.push(PoolCommand::Delete {
                 pool: name.clone(),
                 force: false,
             });
         }
     }
-    visit.reconciled
+    pass.reconciled
 }
 
 fn starting_count(state: &State, pool: &PoolRecord) -> u32 {

@@ -5,12 +5,12 @@ use prism_state::{
 };
 use prism_types::{DesiredState, InstanceRole, Reason};
 
-use super::WorkloadVisit;
+use super::WorkloadReconciler;
 
 /// Maximum number of instances in one `CreateInstances` command.
 const CREATE_BATCH: usize = 256;
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     pub(super) fn create(&mut self, slot: u32, role: InstanceRole, affinity: Option<NodeAffinity>) {
         if role == InstanceRole::Hook && self.awaits_lost_data(slot) {
             return;

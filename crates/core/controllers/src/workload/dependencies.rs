@@ -4,7 +4,7 @@ use prism_spec::{DependencyCondition, WorkloadDependency};
 use prism_state::{RolloutStep, WorkloadRecord};
 use prism_types::{RolloutPhase, WorkloadReason};
 
-use super::{WorkloadVisit, was_interrupted};
+use super::{WorkloadReconciler, was_interrupted};
 
 /// The most severe status sorts last.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ pub(super) fn goal(condition: DependencyCondition) -> &'static str {
     }
 }
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     /// Whether the rollout may continue. If not, records the wait or fails the rollout.
     pub(super) fn pass_dependencies(&mut self) -> bool {
         match self.worst_status() {

@@ -2,16 +2,16 @@
 
 use prism_types::{InstanceRole, WorkloadReason};
 
-use super::WorkloadVisit;
+use super::WorkloadReconciler;
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     /// Deletes the unfinished instances whose data is gone. Returns whether there were any.
     pub(super) fn stop_users_of_lost_data(&mut self) -> bool {
         let (state, workload) = (self.state, self.workload);
         let group = state.lost_data_of_group(workload);
         self.group_lost_data = group.is_some();
         if let Some(lost) = state.lost_data_of_workload(workload).or(group) {
-            self.report_obstacle(self.failure(
+            self.report_blocker(self.failure(
                 WorkloadReason::WaitingForNode,
                 lost.to_string(),
                 None,

@@ -2,9 +2,9 @@
 
 use prism_state::RolloutStep;
 
-use super::WorkloadVisit;
+use super::WorkloadReconciler;
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     /// Whether the update or removal may continue. If not, records the wait.
     pub(super) fn pass_migrations(&mut self) -> bool {
         let Some(why) = self.state.migration_wait(self.workload) else {

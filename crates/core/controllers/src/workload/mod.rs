@@ -1,5 +1,6 @@
-//! The workload controller keeps one instance in each slot. A visit sorts the instances into
-//! slots, takes the steps that the rollout's phase allows, and records the rollout's outcome.
+//! The workload controller keeps one instance in each slot (numbered replica position). Each
+//! reconcile pass assigns the instances to slots, takes the steps that the rollout's phase allows,
+//! and records the rollout's outcome.
 
 mod capacity;
 mod commands;
@@ -32,12 +33,13 @@ use survey::InstanceSurvey;
 
 pub use preview::{RolloutPreview, preview};
 
-/// How long a new instance stays pending before an old one makes way for it. Also the interval
-/// between checks, because other work releases capacity without changing the workload.
+/// How long a new instance stays pending before an old one is stopped to free capacity. Also the
+/// poll interval, because other work can release capacity without triggering a pass for this
+/// workload.
 const PENDING_WAIT: Millis = Millis(2_000);
 
-/// The inputs and decisions of one visit.
-struct WorkloadVisit<'a> {
+/// The inputs and decisions of one reconcile pass over a workload.
+struct WorkloadReconciler<'a> {
     state: &'a State,
     workload: &'a WorkloadRecord,
     /// The spec of the target revision.
@@ -47,8 +49,8 @@ struct WorkloadVisit<'a> {
     result: Reconciled,
     changes_left: usize,
     stop_waits: stop_order::StopWaits,
-    /// Why the rollout cannot take its next step. The rollout fails with it if it lasts.
-    obstacle: Option<RolloutFailure>,
+    /// Why the rollout cannot take its next step. Becomes the rollout's failure if it persists.
+    blocker: Option<RolloutFailure>,
     /// Whether the workload's `colocate` group has no node, because its data is lost.
     group_lost_data: bool,
 }
@@ -56,7 +58,7 @@ struct WorkloadVisit<'a> {
 pub(crate) fn reconcile(state: &State, id: WorkloadId, now: TimeMs) -> Option<Reconciled> {
     let workload = state.workload(id)?;
     let spec = state.workload_spec(id)?.as_ref();
-    let mut visit = WorkloadVisit {
+    let mut reconciler = WorkloadReconciler {
         state,
         workload,
         spec,
@@ -65,17 +67,17 @@ pub(crate) fn reconcile(state: &State, id: WorkloadId, now: TimeMs) -> Option<Re
         result: Reconciled::default(),
         changes_left: MAX_CHANGES,
         stop_waits: stop_order::StopWaits::default(),
-        obstacle: None,
+        blocker: None,
         group_lost_data: false,
     };
     if workload.deleting {
-        visit.remove();
+        reconciler.remove();
     } else if workload.stopped {
-        visit.stop_all();
+        reconciler.stop_all();
     } else {
-        visit.converge();
+        reconciler.converge();
     }
-    Some(visit.result)
+    Some(reconciler.result)
 }
 
 /// Whether a rollout is in progress and can still fail. An automatic rollback cannot.
@@ -113,12 +115,13 @@ fn was_interrupted(instance: &InstanceRecord) -> bool {
     instance.desired == DesiredState::Stopped || instance.is_evicted()
 }
 
-impl<'a> WorkloadVisit<'a> {
+impl<'a> WorkloadReconciler<'a> {
     fn remove(&mut self) {
         if !self.pass_migrations() {
             return;
         }
-        // Even a finished one-shot stays, because it links its dependents to its dependencies.
+        // Wait for dependents even if this is a finished one-shot workload, because it links them
+        // to its own dependencies.
         if self.awaits_dependents() {
             return;
         }
@@ -164,7 +167,7 @@ impl<'a> WorkloadVisit<'a> {
             return self.fail(failure);
         }
         if self.awaits_removed_service() {
-            // The removed service may be a migration, and that wait needs an explanation.
+            // The removed service may be a migration. Check migrations so that the wait is reported with a reason.
             if self.workload.rollout.phase == RolloutPhase::Fetching && !self.pass_migrations() {
                 return;
             }
@@ -207,16 +210,16 @@ impl<'a> WorkloadVisit<'a> {
                 WorkloadReason::NoCapacity | WorkloadReason::WaitingForNode
             )
         });
-        let is_proven = self.workload.stable_revision == Some(self.workload.revision);
+        let is_stable_revision = self.workload.stable_revision == Some(self.workload.revision);
         match rollout.phase {
             RolloutPhase::Fetching | RolloutPhase::Hook => false,
             RolloutPhase::Failed if rollout.awaits_dependencies => false,
-            RolloutPhase::Failed => rollout.hook_done && (lacked_nodes || is_proven),
+            RolloutPhase::Failed => rollout.hook_done && (lacked_nodes || is_stable_revision),
             _ => true,
         }
     }
 
-    /// Whether `time` has been reached. If not, requests a visit at that time.
+    /// Whether `time` has been reached. If not, schedules another pass for that time.
     fn wait_until(&mut self, time: TimeMs) -> bool {
         if time > self.now {
             self.result.wake_at = Some(self.result.wake_at.map_or(time, |set| set.min(time)));

@@ -4,7 +4,7 @@ use prism_state::{InstanceRecord, RolloutFailure, RolloutStep};
 use prism_types::{Health, InstanceState, Millis, NodeId, NodeState, RolloutPhase, WorkloadReason};
 
 use super::strategy::accepts;
-use super::{InstanceSurvey, ReplicaSlot, WorkloadVisit, is_rolling_out, was_interrupted};
+use super::{InstanceSurvey, ReplicaSlot, WorkloadReconciler, is_rolling_out, was_interrupted};
 
 /// The number of exits or failed starts of one new instance that fails a rollout.
 const CRASH_LIMIT: u32 = 3;
@@ -12,21 +12,25 @@ const CRASH_LIMIT: u32 = 3;
 /// How long a rollout that lacks capacity waits for other work to release some.
 const CAPACITY_WAIT: Millis = Millis(30_000);
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     /// The first prefetch, hook or replica that shows the target revision to be broken.
     pub(super) fn find_failure(&self, survey: &InstanceSurvey<'_>) -> Option<RolloutFailure> {
         let has_failed =
             |i: &InstanceRecord| i.state.is_final() && !i.has_succeeded() && !was_interrupted(i);
         if let Some(fetch) = survey.prefetches.values().find(|i| has_failed(i)) {
             let reason = fetch.cause.unwrap_or(WorkloadReason::ImagePullFailed);
-            return Some(self.blame(fetch, reason, "the download failed"));
+            return Some(self.instance_failure(fetch, reason, "the download failed"));
         }
-        // A lost hook may have run in part, so it is not repeated.
+        // A hook whose instance was lost may have partly run, so the rollout fails instead of repeating it.
         if let Some(hook) = survey
             .hook
             .filter(|i| i.state.is_final() && !i.has_succeeded())
         {
-            return Some(self.blame(hook, WorkloadReason::HookFailed, "update.before failed"));
+            return Some(self.instance_failure(
+                hook,
+                WorkloadReason::HookFailed,
+                "update.before failed",
+            ));
         }
         let since = self.workload.rollout.started;
         let was_resumed = |i: &InstanceRecord| {
@@ -45,15 +49,15 @@ impl WorkloadVisit<'_> {
                 if self.state.is_migrating(new) {
                     None
                 } else if new.health == Health::Unhealthy || reason == WorkloadReason::Unhealthy {
-                    Some(self.blame(
+                    Some(self.instance_failure(
                         new,
                         WorkloadReason::Unhealthy,
                         "a new instance is unhealthy",
                     ))
                 } else if has_failed(new) {
-                    Some(self.blame(new, reason, "a new instance failed"))
+                    Some(self.instance_failure(new, reason, "a new instance failed"))
                 } else if new.restarts >= CRASH_LIMIT && !new.is_ready() {
-                    Some(self.blame(
+                    Some(self.instance_failure(
                         new,
                         reason,
                         &format!("a new instance failed {} times", new.restarts),
@@ -86,7 +90,7 @@ impl WorkloadVisit<'_> {
         if milestones.any(|time| progressed < time && time <= self.now) {
             return self.advance(RolloutStep::Progress);
         }
-        // The changes of this visit cause another one.
+        // The commands of this pass trigger another pass, which checks the deadline.
         if !is_idle {
             return;
         }
@@ -100,19 +104,19 @@ impl WorkloadVisit<'_> {
         let is_starting = survey.open_slots().any(|slot| {
             slot.stable_since.is_none() && slot.current.is_some_and(|i| i.node.is_some())
         });
-        let obstacle = self
-            .obstacle
+        let blocker = self
+            .blocker
             .take()
             .filter(|_| !is_starting && !survey.is_any_stopping);
         let mut deadline = self.deadline_start().after(self.progress_deadline());
-        if obstacle
+        if blocker
             .as_ref()
             .is_some_and(|o| o.reason == WorkloadReason::NoCapacity)
         {
             deadline = deadline.min(progressed.max(survey.last_change).after(CAPACITY_WAIT));
         }
         if self.wait_until(deadline) {
-            self.fail(obstacle.unwrap_or_else(|| self.explain_deadline(survey)));
+            self.fail(blocker.unwrap_or_else(|| self.explain_deadline(survey)));
         }
     }
 
@@ -142,7 +146,7 @@ impl WorkloadVisit<'_> {
             && survey.open_slots().all(is_updated)
     }
 
-    /// A VM's boot has its own limit, which comes on top.
+    /// How long the rollout may go without progress: `update.deadline`, plus the boot timeout for a VM.
     fn progress_deadline(&self) -> Millis {
         let boot = self.spec.vm().map_or(0, |vm| vm.ready_timeout.0);
         Millis(self.workload.policy.update.deadline.0.saturating_add(boot))
@@ -150,18 +154,18 @@ impl WorkloadVisit<'_> {
 
     fn explain_deadline(&self, survey: &InstanceSurvey<'_>) -> RolloutFailure {
         let deadline = self.progress_deadline();
-        let late = |instance: &InstanceRecord, reason, what: &str| {
-            self.blame(instance, reason, &format!("{what} within {deadline}"))
+        let timed_out = |instance: &InstanceRecord, reason, what: &str| {
+            self.instance_failure(instance, reason, &format!("{what} within {deadline}"))
         };
         if let Some(hook) = survey.hook {
-            return late(
+            return timed_out(
                 hook,
                 WorkloadReason::HookFailed,
                 "update.before did not finish",
             );
         }
         if let Some(fetch) = survey.prefetches.values().find(|i| !i.state.is_final()) {
-            return late(
+            return timed_out(
                 fetch,
                 WorkloadReason::DeadlineExceeded,
                 "the download did not finish",
@@ -177,7 +181,7 @@ impl WorkloadVisit<'_> {
             .filter_map(|slot| slot.current)
             .min_by_key(|new| new.state == InstanceState::Pending);
         if let Some(new) = new.filter(|new| new.state != InstanceState::Pending) {
-            return late(
+            return timed_out(
                 new,
                 WorkloadReason::DeadlineExceeded,
                 match self.workload.policy.one_shot {
@@ -193,7 +197,7 @@ impl WorkloadVisit<'_> {
             .filter(|slot| !slot.is_frozen || new.is_none())
             .find_map(|slot| self.unavailable_node(slot))
             .or_else(|| {
-                Some(late(
+                Some(timed_out(
                     new?,
                     WorkloadReason::NoCapacity,
                     "a new instance was not scheduled",
@@ -231,7 +235,7 @@ impl WorkloadVisit<'_> {
         )
     }
 
-    fn blame(
+    fn instance_failure(
         &self,
         instance: &InstanceRecord,
         reason: WorkloadReason,
@@ -264,8 +268,8 @@ impl WorkloadVisit<'_> {
         }
     }
 
-    pub(super) fn report_obstacle(&mut self, obstacle: RolloutFailure) {
-        self.obstacle.get_or_insert(obstacle);
+    pub(super) fn report_blocker(&mut self, blocker: RolloutFailure) {
+        self.blocker.get_or_insert(blocker);
         self.check_again();
     }
 

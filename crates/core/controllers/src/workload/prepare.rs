@@ -7,12 +7,12 @@ use prism_types::{InstanceRole, InstanceState, Millis, NodeId, RolloutPhase};
 
 use super::capacity::PlacementNeed;
 use super::slot::MIN_EVICTED_AGE;
-use super::{InstanceSurvey, WorkloadVisit, is_rolling_out, slot_of, was_interrupted};
+use super::{InstanceSurvey, WorkloadReconciler, is_rolling_out, slot_of, was_interrupted};
 
 /// Interval between attempts at a download whose failure can no longer fail the rollout.
 const FETCH_RETRY: Millis = Millis(30_000);
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     pub(super) fn run_fetch_phase(&mut self, survey: &InstanceSurvey<'_>) {
         let olds: Vec<&InstanceRecord> = survey
             .outgoing()

@@ -4,9 +4,9 @@ use prism_state::{Command, InstanceRecord, WorkloadCommand};
 use prism_types::{DesiredState, RolloutPhase};
 
 use super::slot::MIN_EVICTED_AGE;
-use super::{InstanceSurvey, ReplicaSlot, VolumeOverlap, WorkloadVisit, revision_of};
+use super::{InstanceSurvey, ReplicaSlot, VolumeOverlap, WorkloadReconciler, revision_of};
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     pub(super) fn repair_stable(&mut self, survey: &InstanceSurvey<'_>) {
         if !self.is_preparing() {
             return;

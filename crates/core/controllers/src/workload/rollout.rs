@@ -5,12 +5,12 @@ use prism_state::InstanceRecord;
 use prism_types::{InstanceState, WorkloadReason};
 
 use super::capacity::{PlacementNeed, is_contested};
-use super::{InstanceSurvey, PENDING_WAIT, ReplicaSlot, VolumeOverlap, WorkloadVisit};
+use super::{InstanceSurvey, PENDING_WAIT, ReplicaSlot, VolumeOverlap, WorkloadReconciler};
 
 /// A slot and its outgoing instance.
 pub(super) type Replacement<'s> = (&'s ReplicaSlot<'s>, &'s InstanceRecord);
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     pub(super) fn replace_outgoing(&mut self, survey: &InstanceSurvey<'_>) {
         let may_update = self.may_update();
         if !survey.volume_users.is_empty() {
@@ -36,7 +36,7 @@ impl WorkloadVisit<'_> {
                 surge -= 1;
             }
         }
-        // The survey is out of date once this visit has changed something.
+        // The instance survey is stale once this pass has issued a command.
         if may_update && self.result.commands.is_empty() && !survey.is_any_stopping {
             self.free_capacity(survey);
         }
@@ -57,20 +57,21 @@ impl WorkloadVisit<'_> {
         self.stop_after_fetch(survey, &chosen);
     }
 
-    /// Stops all old instances that share volumes with every slot or with `hook_slot`, or none.
+    /// Stops the old instances whose volumes the new revision needs, in every slot or in
+    /// `hook_slot`. Stops either all of them or none.
     pub(super) fn stop_volume_users(
         &mut self,
         survey: &InstanceSurvey<'_>,
         hook_slot: Option<u32>,
     ) {
-        // Stopping the others would only lengthen the outage.
+        // One volume user is on a disconnected node. Stopping the others now would only lengthen the outage.
         if let Some(node) = survey
             .volume_users
             .iter()
             .find(|i| i.disconnected)
             .and_then(|i| i.node)
         {
-            return self.report_obstacle(self.waiting_for_node(node));
+            return self.report_blocker(self.waiting_for_node(node));
         }
         let users: Vec<Replacement<'_>> = survey
             .outgoing()
@@ -97,8 +98,8 @@ impl WorkloadVisit<'_> {
             .iter()
             .all(|(slot, old)| !old.is_ready() || self.replacement_fits(&need, slot, old))
         {
-            let olds: Vec<&InstanceRecord> = users.iter().map(|(_, old)| *old).collect();
-            self.stop_after_fetch(survey, &olds);
+            let old_instances: Vec<&InstanceRecord> = users.iter().map(|(_, old)| *old).collect();
+            self.stop_after_fetch(survey, &old_instances);
         }
     }
 
@@ -132,19 +133,20 @@ impl WorkloadVisit<'_> {
                 return self.stop_after_fetch(survey, &[old]);
             };
             let message = format!("no capacity or quota for one more instance; {detail}");
-            return self.report_obstacle(self.failure(WorkloadReason::NoCapacity, message, None));
+            return self.report_blocker(self.failure(WorkloadReason::NoCapacity, message, None));
         }
     }
 
-    fn stop_after_fetch(&mut self, survey: &InstanceSurvey<'_>, olds: &[&InstanceRecord]) {
-        if self.prefetch(survey, olds) {
-            for old in olds {
+    fn stop_after_fetch(&mut self, survey: &InstanceSurvey<'_>, old_instances: &[&InstanceRecord]) {
+        if self.prefetch(survey, old_instances) {
+            for old in old_instances {
                 self.retire_as_replaced(old);
             }
         }
     }
 
-    /// Whether a new instance could be scheduled once `old` has stopped. Reports why not.
+    /// Whether a new instance could be scheduled once `old` has stopped. If not, records the reason
+    /// as the rollout's blocker.
     fn replacement_fits(
         &mut self,
         need: &PlacementNeed<'_>,
@@ -152,12 +154,12 @@ impl WorkloadVisit<'_> {
         old: &InstanceRecord,
     ) -> bool {
         let fits = need.fits_without(slot.node, old);
-        if !fits && self.obstacle.is_none() {
-            let obstacle = self.unavailable_node(slot).unwrap_or_else(|| {
+        if !fits && self.blocker.is_none() {
+            let blocker = self.unavailable_node(slot).unwrap_or_else(|| {
                 let message = format!("the new instance of slot {} would fit no eligible node or exceed the quota, even with the old one stopped", slot.number);
                 self.failure(WorkloadReason::NoCapacity, message, None)
             });
-            self.report_obstacle(obstacle);
+            self.report_blocker(blocker);
         }
         fits
     }
@@ -166,6 +168,6 @@ impl WorkloadVisit<'_> {
         let message = format!(
             "old instances must stop first, which would leave {needed} unavailable, but the limit is {limit}; raise update.max_unavailable"
         );
-        self.report_obstacle(self.failure(WorkloadReason::NoCapacity, message, None));
+        self.report_blocker(self.failure(WorkloadReason::NoCapacity, message, None));
     }
 }

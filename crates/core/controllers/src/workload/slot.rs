@@ -1,4 +1,5 @@
-//! Determines the role of each replica in its slot, retires those without one, and fills the slot.
+//! Reconciles one slot (numbered replica position) of a workload: classifies its instances as
+//! current or outgoing, retires the surplus, and starts an instance if the slot is empty.
 
 use prism_state::{InstanceRecord, Node, NodeAffinity};
 use prism_types::{
@@ -6,7 +7,7 @@ use prism_types::{
 };
 
 use super::capacity::PlacementNeed;
-use super::{InstanceSurvey, PENDING_WAIT, WorkloadVisit, bound_node, was_interrupted};
+use super::{InstanceSurvey, PENDING_WAIT, WorkloadReconciler, bound_node, was_interrupted};
 
 /// Minimum age at which an evicted instance is replaced. It limits the churn on a node that loses
 /// every instance at once.
@@ -27,7 +28,7 @@ pub(super) struct ReplicaSlot<'a> {
     pub(super) outgoing: Option<&'a InstanceRecord>,
     /// The latest evicted replica of the stable revision, kept until it has been recreated.
     pub(super) lost: Option<&'a InstanceRecord>,
-    /// Instances on offline nodes. They stay wanted until a replacement is stable.
+    /// Instances on offline nodes. They are not retired until a replacement is stable.
     pub(super) disconnected: Vec<&'a InstanceRecord>,
     /// The number of unfinished replicas that are not disconnected, including stopping ones.
     pub(super) active: usize,
@@ -51,7 +52,7 @@ impl ReplicaSlot<'_> {
     }
 }
 
-impl<'a> WorkloadVisit<'a> {
+impl<'a> WorkloadReconciler<'a> {
     pub(super) fn classify(&mut self, slot: &mut ReplicaSlot<'a>, instance: &'a InstanceRecord) {
         if instance.disconnected && !instance.state.is_final() {
             return slot.disconnected.push(instance);
@@ -104,7 +105,7 @@ impl<'a> WorkloadVisit<'a> {
             return self.wait_until(instance.created.after(MIN_EVICTED_AGE));
         }
         let node = bound_node(instance);
-        // The node of a group can change without a change to this workload.
+        // Poll, because the node of a `colocate` group can change without a change to this workload.
         if instance.state == InstanceState::Pending && self.workload.colocation_group().is_some() {
             self.check_again();
         }
@@ -118,7 +119,7 @@ impl<'a> WorkloadVisit<'a> {
         is_misplaced && self.wait_until(instance.created.after(PENDING_WAIT))
     }
 
-    /// When the instance became stable. Requests a visit if that time is still to come.
+    /// When the instance became stable. Schedules another pass if that time is in the future.
     pub(super) fn stable_since(&mut self, instance: &InstanceRecord) -> Option<TimeMs> {
         if instance.has_succeeded() {
             return instance.finished;
@@ -132,20 +133,21 @@ impl<'a> WorkloadVisit<'a> {
         (is_reporting && instance.is_ready() && self.wait_until(time)).then_some(time)
     }
 
-    /// An older worker does not wait for ports, so an update watches its instances for longer.
+    /// How long the instance must stay ready to count as stable. Longer on an older worker, which
+    /// reports readiness without waiting for ports to open.
     fn min_healthy(&self, instance: &InstanceRecord) -> Millis {
-        let stated = self.workload.policy.update.min_healthy;
+        let configured = self.workload.policy.update.min_healthy;
         if instance.health == Health::Unchecked
             && self.state.is_on_older_worker(instance)
             && let Some(check) = self.state.port_check(instance)
             && check.strict
         {
-            return stated.max(check.brief_wait);
+            return configured.max(check.brief_wait);
         }
-        stated
+        configured
     }
 
-    /// Ends a replacement that has succeeded or that cannot succeed.
+    /// Retires the old instances once their replacement is stable, or the replacement if it cannot succeed.
     pub(super) fn retire_replaced(&mut self, slot: &ReplicaSlot<'_>) {
         let Some(new) = slot.current else {
             return;
@@ -197,7 +199,8 @@ impl<'a> WorkloadVisit<'a> {
         }
     }
 
-    /// Every start of a replica passes this check, which keeps two revisions off one volume.
+    /// Whether a replica may start in this slot. Every start is checked here, which prevents two
+    /// revisions from using the same volume.
     pub(super) fn may_start(&self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) -> bool {
         self.workload.rollout.hook_done
             && !self.workload.rollout.awaits_dependencies
@@ -235,7 +238,7 @@ impl<'a> WorkloadVisit<'a> {
         }
     }
 
-    /// A colocated instance follows its group once that has moved to another node.
+    /// Whether the instance may move to another node: its slot is not pinned, or its `colocate` group has moved.
     fn may_leave_node(&self, slot: &ReplicaSlot<'_>, instance: &InstanceRecord) -> bool {
         slot.node.is_none()
             || (self.workload.colocation_group().is_some() && slot.node != bound_node(instance))

@@ -8,7 +8,7 @@ use prism_types::{
 };
 
 use super::strategy::share_writable_mount;
-use super::{PENDING_WAIT, WorkloadVisit, is_rolling_out, revision_of, slot_of};
+use super::{PENDING_WAIT, WorkloadReconciler, is_rolling_out, revision_of, slot_of};
 
 /// Interval between checks, because the exit of another workload's instance causes no visit.
 const EXIT_POLL: Millis = Millis(250);
@@ -22,7 +22,7 @@ pub(super) struct StopWaits {
     pub(super) is_waiting: bool,
 }
 
-impl WorkloadVisit<'_> {
+impl WorkloadReconciler<'_> {
     /// Whether `instance` must keep running for now. If so, requests another visit.
     pub(super) fn must_outlast_dependents(&mut self, instance: &InstanceRecord) -> bool {
         instance.role == InstanceRole::Replica

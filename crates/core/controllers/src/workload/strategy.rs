@@ -1,10 +1,10 @@
-//! The rules for replacing an instance, which the controller and the preview share.
+//! The rules for replacing a workload's instances during an update, shared by the controller and the rollout preview.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use prism_spec::{InstanceSpec, UpdateOrder, WorkloadPolicy};
-use prism_state::{InstanceRecord, Node, State, instance_misfit, unmet_constraint};
+use prism_state::{InstanceRecord, Node, State, instance_mismatch, unmet_constraint};
 use prism_types::NodeId;
 
 /// Which new instances would share a writable volume with an old one.
@@ -57,7 +57,7 @@ impl<'a> UpdateStrategy<'a> {
     /// How many slots may be out of service when old instances stop first.
     pub(super) fn stop_limit(&self, overlap: VolumeOverlap) -> usize {
         match (self.policy.update.max_unavailable, overlap) {
-            (Some(stated), _) => stated as usize,
+            (Some(configured), _) => configured as usize,
             (None, VolumeOverlap::AllSlots) => usize::MAX,
             (None, _) => 1,
         }
@@ -65,8 +65,8 @@ impl<'a> UpdateStrategy<'a> {
 
     /// How many of `slots` may be out of service when there is no capacity for a surge.
     pub(super) fn no_surge_limit(&self, slots: usize) -> usize {
-        let stated = self.policy.update.max_unavailable;
-        stated.map_or(usize::from(slots > 1), |stated| stated as usize)
+        let configured = self.policy.update.max_unavailable;
+        configured.map_or(usize::from(slots > 1), |configured| configured as usize)
     }
 
     /// The node of `old`, if it must download the new image or files before `old` stops.
@@ -84,7 +84,7 @@ impl<'a> UpdateStrategy<'a> {
 
 /// Whether the node could start the spec now, given enough capacity.
 pub(super) fn accepts(node: &Node, spec: &InstanceSpec) -> bool {
-    node.is_schedulable() && instance_misfit(node.record(), spec).is_none()
+    node.is_schedulable() && instance_mismatch(node.record(), spec).is_none()
 }
 
 pub(super) fn meets_constraints(node: &Node, spec: &InstanceSpec) -> bool {

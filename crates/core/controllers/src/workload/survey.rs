@@ -1,4 +1,5 @@
-//! Determines a workload's slots and sorts its instances into them, in one pass.
+//! Builds the controller's view of a workload: determines its slots (numbered replica positions)
+//! and assigns each instance to one.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +7,9 @@ use prism_state::{InstanceRecord, Node};
 use prism_types::{InstanceRole, InstanceState, NodeId, RolloutPhase, TimeMs};
 
 use super::strategy::{accepts, meets_constraints};
-use super::{ReplicaSlot, VolumeOverlap, WorkloadVisit, revision_of, slot_of};
+use super::{ReplicaSlot, VolumeOverlap, WorkloadReconciler, revision_of, slot_of};
 
-/// A workload's instances at the start of a visit.
+/// A workload's instances, grouped by slot and role at the start of a reconcile pass.
 #[derive(Default)]
 pub(super) struct InstanceSurvey<'a> {
     pub(super) slots: BTreeMap<u32, ReplicaSlot<'a>>,
@@ -44,8 +45,8 @@ impl<'a> InstanceSurvey<'a> {
     }
 }
 
-impl<'a> WorkloadVisit<'a> {
-    /// Also retires the instances that have no place.
+impl<'a> WorkloadReconciler<'a> {
+    /// Groups the workload's instances by slot and role, and retires those that belong to no slot.
     pub(super) fn survey(&mut self) -> InstanceSurvey<'a> {
         let state = self.state;
         let mut survey = InstanceSurvey {
@@ -63,7 +64,7 @@ impl<'a> WorkloadVisit<'a> {
                 Some(slot_of(instance))
             };
             if instance.role != InstanceRole::Prefetch {
-                self.count(&mut survey, number, instance);
+                self.record_occupancy(&mut survey, number, instance);
             }
             if instance.is_deleted() {
                 continue;
@@ -74,9 +75,9 @@ impl<'a> WorkloadVisit<'a> {
                 survey.kept.push(instance);
             }
             match instance.role {
-                InstanceRole::Replica => self.sort_replica(&mut survey, number, instance),
-                InstanceRole::Hook => self.sort_hook(&mut survey, instance),
-                InstanceRole::Prefetch => self.sort_prefetch(&mut survey, instance),
+                InstanceRole::Replica => self.classify_replica(&mut survey, number, instance),
+                InstanceRole::Hook => self.classify_hook(&mut survey, instance),
+                InstanceRole::Prefetch => self.classify_prefetch(&mut survey, instance),
             }
         }
         for slot in survey.slots.values_mut() {
@@ -110,8 +111,8 @@ impl<'a> WorkloadVisit<'a> {
             .collect()
     }
 
-    /// Records what a replica or hook occupies, whether or not it is still wanted.
-    fn count(
+    /// Records the slot and volumes that a replica or hook occupies, even if it is being deleted.
+    fn record_occupancy(
         &self,
         survey: &mut InstanceSurvey<'a>,
         number: Option<u32>,
@@ -120,7 +121,8 @@ impl<'a> WorkloadVisit<'a> {
         let is_active = !instance.state.is_final();
         let is_connected = is_active && !instance.disconnected;
         let is_hook = instance.role == InstanceRole::Hook;
-        // Constraints that exclude an offline node abandon the data on it.
+        // If the new constraints exclude an offline node, its data is abandoned and its volumes no
+        // longer count as in use.
         let holds_volumes = is_connected
             || (is_active
                 && self
@@ -146,7 +148,7 @@ impl<'a> WorkloadVisit<'a> {
         }
     }
 
-    fn sort_replica(
+    fn classify_replica(
         &mut self,
         survey: &mut InstanceSurvey<'a>,
         number: Option<u32>,
@@ -189,12 +191,13 @@ impl<'a> WorkloadVisit<'a> {
             .is_some_and(|d| d.error.is_some());
         let may_reopen =
             (!node.is_schedulable() || has_driver_error) && meets_constraints(node, self.spec);
-        // A revision that excludes the node removes nothing until it has worked elsewhere.
-        let is_proven = self.workload.stable_revision == Some(self.workload.revision);
-        (may_reopen || !is_proven) && !self.failed_rollout(instance)
+        // If the new revision excludes this node, keep the old instance until that revision has
+        // become stable elsewhere.
+        let is_stable_revision = self.workload.stable_revision == Some(self.workload.revision);
+        (may_reopen || !is_stable_revision) && !self.failed_rollout(instance)
     }
 
-    fn sort_hook(&mut self, survey: &mut InstanceSurvey<'a>, hook: &'a InstanceRecord) {
+    fn classify_hook(&mut self, survey: &mut InstanceSurvey<'a>, hook: &'a InstanceRecord) {
         let is_awaited = self.workload.rollout.phase == RolloutPhase::Hook;
         if is_awaited && !self.is_outdated(hook) {
             survey.hook = Some(hook);
@@ -207,7 +210,7 @@ impl<'a> WorkloadVisit<'a> {
         }
     }
 
-    fn sort_prefetch(&mut self, survey: &mut InstanceSurvey<'a>, instance: &'a InstanceRecord) {
+    fn classify_prefetch(&mut self, survey: &mut InstanceSurvey<'a>, instance: &'a InstanceRecord) {
         let node = self
             .node_of(instance)
             .filter(|node| accepts(node, self.spec));

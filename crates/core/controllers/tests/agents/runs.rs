@@ -1,4 +1,4 @@
-//! Starting, moving and ending an agent's process.
+//! Tests how the agent controller starts, moves and stops an agent's process.
 
 use prism_agents::AgentState;
 use prism_state::{AgentStateCommand, ClusterCommand, NodeAffinity, PENDING_RUNS_MAX};
@@ -7,7 +7,7 @@ use super::*;
 use crate::cluster::node;
 
 #[test]
-fn a_step_causes_no_event_and_no_visit() {
+fn a_step_triggers_no_event_or_reconciliation() {
     let mut c = TestCluster::with_agent("");
     c.reconcile();
     assert!(c.events(c.begin(StepAction::Local)).is_empty());

@@ -2,7 +2,7 @@
 
 use prism_controllers::{PoolReason, explain_pools_for_job};
 use prism_state::{
-    AccessCommand, Command, MachinePhase, PoolCommand, Quota, infeasible_reason, instance_misfit,
+    AccessCommand, Command, MachinePhase, PoolCommand, Quota, infeasible_reason, instance_mismatch,
 };
 
 use super::{apply, name, with_busy_machine, with_pool};
@@ -127,7 +127,7 @@ fn a_borrowed_node_runs_only_jobs_that_opted_in() {
     assert_eq!(infeasible_reason(record, &job), None);
     job.attached.0.offload.pools.0.clear();
     assert!(infeasible_reason(record, &job).is_some());
-    assert!(instance_misfit(record, &spec("ok", 1).instance).is_some());
+    assert!(instance_mismatch(record, &spec("ok", 1).instance).is_some());
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn database(path: &str) -> Vec<StackService> {
 
 fn running_on(path: &str) -> TestCluster {
     let mut cluster = TestCluster::new(&[8]);
-    cluster.register_with(0, 8, |node| node.allow_plain = true);
+    cluster.register_with(0, 8, |node| node.allow_unsandboxed = true);
     cluster.up(database(path));
     cluster
 }
@@ -73,11 +73,11 @@ fn a_host_path_can_be_lost_while_the_stack_is_down() {
 /// A stack that is down and has its data on node 1, although node 0 is filled first.
 fn down_on_second_node() -> TestCluster {
     let mut cluster = TestCluster::new(&[8, 8]);
-    cluster.register_with(1, 8, |node| node.allow_plain = true);
+    cluster.register_with(1, 8, |node| node.allow_unsandboxed = true);
     cluster.up(database_on("n1"));
     assert_eq!(ready_nodes(&cluster), [node(1)]);
     down(&mut cluster);
-    cluster.register_with(0, 8, |node| node.allow_plain = true);
+    cluster.register_with(0, 8, |node| node.allow_unsandboxed = true);
     cluster
 }
 
@@ -178,7 +178,7 @@ fn a_global_service_is_compared_after_down() {
         services
     };
     let mut cluster = TestCluster::new(&[8]);
-    cluster.register_with(0, 8, |node| node.allow_plain = true);
+    cluster.register_with(0, 8, |node| node.allow_unsandboxed = true);
     cluster.up(global());
     down(&mut cluster);
     assert!(effects_of(&cluster, global()).is_empty());
@@ -198,7 +198,7 @@ fn standalone(path: &str) -> prism_spec::WorkloadSpec {
 
 fn after_rm(volumes: bool) -> TestCluster {
     let mut cluster = TestCluster::new(&[8]);
-    cluster.register_with(0, 8, |node| node.allow_plain = true);
+    cluster.register_with(0, 8, |node| node.allow_unsandboxed = true);
     cluster.apply(standalone("/srv/a"));
     cluster.steps(40);
     cluster.run(Command::Workload(WorkloadCommand::Delete {

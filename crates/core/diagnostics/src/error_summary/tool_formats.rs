@@ -1,4 +1,5 @@
-//! Locates the error in the output of well-known tools.
+//! Picks the line that best explains a failure from a program's output. Each function below
+//! recognises the error format of one well-known tool.
 
 use super::error_keywords;
 use super::noise_lines::{is_bare_stop, is_noise, is_usage};

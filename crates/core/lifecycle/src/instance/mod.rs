@@ -31,8 +31,8 @@ enum RunState {
 #[derive(Debug)]
 pub(crate) struct ManagedInstance {
     pub(crate) record: SavedInstance,
-    /// Whether the current session has sent an order for the instance.
-    pub(crate) ordered: bool,
+    /// Whether the leader has sent the instance's desired state in the current session.
+    pub(crate) has_desired_state: bool,
     /// The last status sent in the current session.
     pub(crate) reported: Option<InstanceStatus>,
     /// When `advance` must run again without any input.
@@ -41,11 +41,11 @@ pub(crate) struct ManagedInstance {
     pub(crate) destroyed: bool,
     /// The driver has been unreachable since startup, so the state of the run is unknown.
     pub(crate) awaits_driver: bool,
-    /// Recovery has just found the instance active, but without a run to keep.
+    /// Set by recovery if the saved record is active but there is no run to adopt.
     pub(crate) interrupted: bool,
     /// The next start waits for a dependency, or for a volume or port of a stopping instance.
     pub(crate) start_blocked: bool,
-    /// The last inventory differed, and no operation or event has happened since.
+    /// The driver's last inventory differed from the record, and no operation or event has happened since.
     pub(crate) drift_suspected: bool,
     run: RunState,
     /// Start time of the current run, once the driver has reported it.
@@ -67,7 +67,7 @@ impl ManagedInstance {
     pub(crate) fn new(record: SavedInstance) -> Self {
         Self {
             record,
-            ordered: false,
+            has_desired_state: false,
             reported: None,
             wake: None,
             destroyed: false,
@@ -164,8 +164,9 @@ impl ManagedInstance {
         if session == SessionState::Closed || is_stopping || self.awaits_first_release() {
             return None;
         }
-        // The leader could mistake a repeated unversioned exit for the exit of a later start. After
-        // a stop order, absence from the greeting is confirmation enough.
+        // An exit without a generation is not repeated, because the leader could mistake it for the
+        // exit of a later start. If the leader requested the stop, the instance's absence from the
+        // next handshake confirms it.
         let repeat_exit =
             self.record.generation != 0 && self.record.desired == DesiredState::Running;
         if session == SessionState::Open && !repeat_exit {
@@ -188,7 +189,7 @@ impl ManagedInstance {
     }
 
     /// Whether a run that is no longer wanted may still use its volumes and ports.
-    pub(crate) fn is_vacating(&self) -> bool {
+    pub(crate) fn is_releasing_resources(&self) -> bool {
         let is_unwanted = self.record.desired != DesiredState::Running || self.record.run_abandoned;
         is_unwanted && (self.has_run() || self.awaits_first_release())
     }

@@ -31,7 +31,7 @@ impl ManagedInstance {
         }
         self.record.generation = order.generation;
         self.record.desired = order.desired;
-        self.ordered = true;
+        self.has_desired_state = true;
         self.reported = None;
     }
 

@@ -1,6 +1,6 @@
-//! Finds drift in the drivers' inventories.
+//! Detects drift: differences between the node's instance records and a driver's inventory (its list of actual runs).
 //!
-//! An inventory may be older than an operation, or newer than an event that is still on its way. A
+//! An inventory may predate an operation, or reflect an event that has not been delivered yet. A
 //! difference therefore counts only if the next inventory also shows one, and the instance had no
 //! operation or event in between.
 
@@ -16,7 +16,7 @@ use crate::{Effect, InventoryEntry, NodeTime, ObservedRun};
 pub(super) struct InventoryFindings {
     /// Runs without a record, and whether each has been reported.
     pub(super) orphans: BTreeMap<InstanceId, bool>,
-    has_suspects: bool,
+    has_unconfirmed_drift: bool,
 }
 
 impl InstanceManager {
@@ -24,7 +24,7 @@ impl InstanceManager {
     pub fn suspects_drift(&self, kinds: &[String]) -> bool {
         self.findings
             .get(kinds)
-            .is_some_and(|found| found.has_suspects)
+            .is_some_and(|found| found.has_unconfirmed_drift)
     }
 
     pub(super) fn on_inventory(
@@ -39,7 +39,7 @@ impl InstanceManager {
             let reported = previous.orphans.get(id).copied();
             findings.orphans.insert(*id, reported.is_some());
             match reported {
-                None => findings.has_suspects = true,
+                None => findings.has_unconfirmed_drift = true,
                 Some(false) => self
                     .effects
                     .extend([orphan_report(*id), Effect::RemoveOrphan(*id)]),
@@ -55,7 +55,7 @@ impl InstanceManager {
                 }
                 Some(_) => {
                     instance.drift_suspected = true;
-                    findings.has_suspects = true;
+                    findings.has_unconfirmed_drift = true;
                 }
                 None => {}
             }

@@ -168,7 +168,7 @@ impl InstanceManager {
         }
         let saved = instance.record.clone();
         change(instance);
-        let unblocked = if instance.is_vacating() {
+        let unblocked = if instance.is_releasing_resources() {
             self.claims.hold(&instance.record);
             Vec::new()
         } else {
@@ -184,7 +184,7 @@ impl InstanceManager {
             &mut self.effects,
         );
         if instance.destroyed {
-            if instance.ordered {
+            if instance.has_desired_state {
                 self.session.add_tombstone(id, instance.record.generation);
             }
             self.instances.remove(&id);

@@ -47,7 +47,7 @@ impl InstanceManager {
             ..LeaderSession::default()
         };
         for instance in self.instances.values_mut() {
-            instance.ordered = false;
+            instance.has_desired_state = false;
             // The handshake's digest leaves out guests and ports, so their status is sent again.
             instance.reported = instance
                 .record
@@ -62,7 +62,7 @@ impl InstanceManager {
         let mut unclaimed = BTreeSet::new();
         for id in ids {
             self.update(id, now, |instance| {
-                if !instance.ordered && !wanted.contains(&id) {
+                if !instance.has_desired_state && !wanted.contains(&id) {
                     instance.on_unwanted();
                     unclaimed.insert(id);
                 }
@@ -115,7 +115,7 @@ impl InstanceManager {
     /// Generation of this session's last accepted order for an instance, or 0.
     fn ordered_generation(&self, id: InstanceId) -> u64 {
         match self.instances.get(&id) {
-            Some(instance) if instance.ordered => instance.record.generation,
+            Some(instance) if instance.has_desired_state => instance.record.generation,
             _ => self.session.tombstones.get(&id).copied().unwrap_or(0),
         }
     }

@@ -1,4 +1,5 @@
-//! Read access for the session greeting, exec admission, heartbeats and journal compaction.
+//! Read-only queries of the instance manager, used for the handshake with the leader, exec
+//! admission, heartbeats and journal compaction.
 
 use prism_types::{InstanceId, InstancePhase, InstanceStatus};
 
@@ -34,8 +35,8 @@ impl InstanceManager {
         self.records().filter(|record| record.is_active())
     }
 
-    /// The contents of the session greeting: active instances, and exits that the leader may have
-    /// missed. The status is `None` while the first run is starting.
+    /// The instances to report in the handshake with the leader: active ones, and exits that the
+    /// leader may have missed. The status is `None` while the first run is starting.
     pub fn holdings(&self) -> Vec<(InstanceId, Option<InstanceStatus>)> {
         self.records()
             .filter(|record| record.is_active() || record.exit_unconfirmed)

@@ -10,7 +10,7 @@ use crate::Config;
 use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
 use crate::colocation::group_node;
 use crate::node_search::{NodeSearch, Spread, required_node};
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::preemption::{Preemptor, preempt};
 use crate::quota::Quotas;
 use crate::workload_share::WorkloadShare;
@@ -34,7 +34,7 @@ pub(super) struct PendingGroup<'a> {
 }
 
 impl<'a> PendingGroup<'a> {
-    pub fn all(pool: &Pool<'a>, config: &Config) -> Vec<Self> {
+    pub fn all(pool: &CandidatePool<'a>, config: &Config) -> Vec<Self> {
         let mut groups = Vec::new();
         for revision in pool.state.pending_groups() {
             let mut pending: Vec<_> = revision.take_while(|i| !i.is_sandbox()).collect();
@@ -51,7 +51,11 @@ impl<'a> PendingGroup<'a> {
         groups
     }
 
-    fn new(pool: &Pool<'a>, config: &Config, instances: &[&'a InstanceRecord]) -> Option<Self> {
+    fn new(
+        pool: &CandidatePool<'a>,
+        config: &Config,
+        instances: &[&'a InstanceRecord],
+    ) -> Option<Self> {
         let (state, first) = (pool.state, *instances.first()?);
         let namespace = &first.spec.namespace;
         let (workload, priority, is_first) = match first.parent {
@@ -92,7 +96,11 @@ impl<'a> PendingGroup<'a> {
 
     /// Moves the replicas that replace ones at least as large to a group without a share limit. Otherwise a rollout
     /// would lose the capacity of each stopped replica to the waiting jobs.
-    pub fn split_replacements(&mut self, pool: &Pool<'a>, config: &Config) -> Option<Self> {
+    pub fn split_replacements(
+        &mut self,
+        pool: &CandidatePool<'a>,
+        config: &Config,
+    ) -> Option<Self> {
         let workload = self.workload?;
         let rollout = &workload.rollout;
         if self.share.is_none() || !rollout.is_active() {
@@ -140,7 +148,7 @@ impl<'a> PendingGroup<'a> {
     pub fn take_turn(
         &mut self,
         allowed: u32,
-        pool: &mut Pool<'a>,
+        pool: &mut CandidatePool<'a>,
         quotas: &Quotas<'_>,
         plan: &mut Plan,
     ) -> Option<u32> {
@@ -183,7 +191,7 @@ impl<'a> PendingGroup<'a> {
 
     fn claim(
         &self,
-        pool: &mut Pool<'a>,
+        pool: &mut CandidatePool<'a>,
         slots: Range<usize>,
         count: u32,
         since: TimeMs,

@@ -18,7 +18,7 @@ pub(super) fn program(owner: &Cursor<'_>, own_files: bool) -> Result<Program, Sp
     })
 }
 
-/// A list of arguments, or a line for the shell.
+/// Decodes a command, given as a list of arguments or as a shell command line.
 pub(super) fn command(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
     if !c.is_list() {
         let line = c.text(
@@ -64,7 +64,7 @@ pub(super) fn files(owner: &Cursor<'_>) -> Result<Vec<FileDraft>, SpecError> {
     }
 }
 
-/// A path, or `{path, mode, content | content_base64}`.
+/// Decodes a file entry, given as a path or as `{path, mode, content | content_base64}`.
 pub(super) fn file(c: &Cursor<'_>) -> Result<FileDraft, SpecError> {
     if let Some(path) = c.as_text() {
         if c.request {

@@ -91,23 +91,23 @@ impl MetricScanner {
     /// start with a closing bracket.
     fn complete_object(&mut self, line: &str) -> Option<(String, Object)> {
         let count = |brace| line.matches(brace).count().cast_signed();
-        let opens = count('{') - count('}');
+        let depth_change = count('{') - count('}');
         let continues = |(text, _): &(String, isize)| {
             line.starts_with([' ', '\t', '}', ']']) && text.len() + line.len() <= LINE_MAX
         };
-        let (text, open) = match self.partial_object.take().filter(continues) {
-            Some((text, open)) => (text + "\n" + line.trim_end(), open + opens),
+        let (text, depth) = match self.partial_object.take().filter(continues) {
+            Some((text, depth)) => (text + "\n" + line.trim_end(), depth + depth_change),
             None => {
                 let line = line.trim();
                 let line = &line[super::find::object_offset(line.as_bytes())?..];
                 if let Ok(parsed) = object::parse(line) {
                     return Some((line.to_owned(), parsed));
                 }
-                (line.to_owned(), opens)
+                (line.to_owned(), depth_change)
             }
         };
-        if open > 0 {
-            self.partial_object = Some((text, open));
+        if depth > 0 {
+            self.partial_object = Some((text, depth));
             return None;
         }
         let parsed = object::parse(&text).ok()?;

@@ -1,4 +1,5 @@
-//! Tracks the shell's parsing context to decide how to quote a value.
+//! Substitutes values into a shell script safely. Tracks the shell's parsing context (quotes,
+//! here-documents, nested shells) to decide how each value must be quoted.
 
 use super::document::{DelimiterChar, HereDocument};
 use super::nested::{NestedShell, OuterPosition};
@@ -46,17 +47,17 @@ pub(super) struct ShellWriter {
     value_end: usize,
     /// One entry for each [`ShellContext::Words`] in `contexts`.
     roles: Vec<WordRole>,
-    /// Set if the current word is a script for a nested shell. `shells` is this script's own nesting level.
+    /// Set if the current word is a script for a nested shell. `nesting_level` is this script's own level.
     inner: Option<Box<NestedShell>>,
-    shells: u8,
+    nesting_level: u8,
 }
 
 impl ShellWriter {
-    /// Creates a writer for a script that is nested in `shells` other shells.
-    pub fn at_level(shells: u8) -> Self {
+    /// Creates a writer for a script that is nested in `nesting_level` other shells.
+    pub fn at_level(nesting_level: u8) -> Self {
         Self {
             inner: None,
-            shells,
+            nesting_level,
             out: String::new(),
             contexts: vec![ShellContext::Words(0)],
             pending_documents: Vec::new(),
@@ -76,7 +77,7 @@ impl ShellWriter {
                 matches!((at.context, c), (ShellContext::Words(_), '"' | '\'')) && !at.is_escaped;
             let starts_script = |role: &WordRole| role.starts_nested_script(&self.out);
             if is_quote && self.inner.is_none() && self.roles.last().is_some_and(starts_script) {
-                self.inner = NestedShell::start(at.depth, self.shells);
+                self.inner = NestedShell::start(at.depth, self.nesting_level);
             }
             self.feed(c);
             let depth = self.contexts.len();
@@ -281,7 +282,7 @@ impl ShellWriter {
 
     /// Whether a parenthesis closes what `$(` opened.
     fn is_substitution(&self) -> bool {
-        matches!(self.contexts[..], [.., around, _] if around != ShellContext::Backticks)
+        matches!(self.contexts[..], [.., outer, _] if outer != ShellContext::Backticks)
             && !self.roles.last().is_some_and(WordRole::is_in_case)
     }
 

@@ -1,4 +1,4 @@
-//! The request form of a workload and its instance spec.
+//! Serializes a workload spec and its instance spec back into an API request body.
 
 use prism_types::Millis;
 use serde_json::{Map, Value, json};
@@ -45,7 +45,7 @@ pub(crate) fn policy_fields(policy: &WorkloadPolicy) -> Map<String, Value> {
 /// The fields of a request that belong to the revision.
 pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
     let mut resources = without_nulls(json!(spec.resources));
-    // A stated CPU limit would also be reserved.
+    // Omit the CPU limit if no CPU is reserved, because an explicit limit would be parsed as a reservation too.
     if spec.requests.cpu.0 == 0 {
         resources.retain(|key, _| key != "cpu");
     }

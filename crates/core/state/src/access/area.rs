@@ -80,7 +80,7 @@ impl Area for Access {
                 .map(Change::Access)
                 .collect(),
         );
-        builder.apply(builder.state.stray_owners().collect());
+        builder.apply(builder.state.orphaned_owners().collect());
         Ok(())
     }
 

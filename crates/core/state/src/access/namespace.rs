@@ -61,7 +61,7 @@ pub struct QuotaHeadroom {
     pub instances: u32,
 }
 
-/// `namespaces/NAME`.
+/// A namespace, stored under `namespaces/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamespaceRecord {
     /// The namespace's name.

@@ -11,7 +11,7 @@ use crate::{
     AccessChange, Change, InstanceChange, JobChange, Role, State, TokenRecord, WorkloadRecordChange,
 };
 
-/// `owners/ID`: the token that created a resource.
+/// The token that created a resource, stored under `owners/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerRecord {
     /// The token's ID.
@@ -36,7 +36,7 @@ impl State {
     /// Whether a token may run work with direct host access. No role implies this permission. It
     /// belongs to a server's own token, tokens that were granted it, and tokens that predate the
     /// permission.
-    pub fn may_run_plain(&self, token: &TokenRecord) -> bool {
+    pub fn may_run_unsandboxed(&self, token: &TokenRecord) -> bool {
         token.plain || self.owner(token.id.0).is_none()
     }
 
@@ -72,7 +72,7 @@ impl State {
 
     /// Returns changes that delete the owner records of missing resources. Older leaders leave such
     /// records behind, as do backups for tokens.
-    pub(crate) fn stray_owners(&self) -> impl Iterator<Item = Change> {
+    pub(crate) fn orphaned_owners(&self) -> impl Iterator<Item = Change> {
         let exists = |id: Id| {
             self.jobs.contains_key(&JobId(id))
                 || self.instances.contains_key(&InstanceId(id))
@@ -81,8 +81,8 @@ impl State {
                 || self.tokens.contains_key(&TokenId(id))
                 || self.join_tokens.contains_key(&TokenId(id))
         };
-        let stray = self.owners.keys().filter(move |id| !exists(**id));
-        stray.map(|id| Change::Access(AccessChange::OwnerRemoved(*id)))
+        let orphaned = self.owners.keys().filter(move |id| !exists(**id));
+        orphaned.map(|id| Change::Access(AccessChange::OwnerRemoved(*id)))
     }
 
     /// Returns the owner records to add or remove for the changes that `actor` requested.

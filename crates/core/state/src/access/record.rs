@@ -1,5 +1,4 @@
-//! The stored records of namespaces, tokens, secrets and webhooks.
-//! Field names and order are part of the stored formats; see ADR 24.
+//! The stored records of API tokens and join tokens. Field names and order are part of the stored formats; see ADR 24.
 
 use prism_types::{IpRange, Labels, Name, Scope, TimeMs, TokenId};
 use serde::{Deserialize, Serialize};
@@ -20,7 +19,7 @@ pub enum Role {
     Admin,
 }
 
-/// `tokens/ID`.
+/// An API token, stored under `tokens/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRecord {
     /// The public part of the token.
@@ -41,13 +40,13 @@ pub struct TokenRecord {
     /// Dashboard sessions and login links, oldest first.
     #[serde(default, with = "prism_types::named::only")]
     pub logins: Vec<crate::LoginRecord>,
-    /// Whether the token may use unsandboxed tasks and volumes; see [`crate::State::may_run_plain`].
+    /// Whether the token may use unsandboxed tasks and host volumes; see [`crate::State::may_run_unsandboxed`].
     #[serde(default)]
     pub plain: bool,
 }
 
-/// `joins/ID`: a join token. It is retained until it expires, even with no uses left, so that a
-/// node that missed the join response can retry.
+/// A token that lets nodes join the cluster, stored under `joins/ID`. It is retained until it
+/// expires, even with no uses left, so that a node that missed the join response can retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTokenRecord {
     /// The public part of the token.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::State;
 
-/// `secrets/NAMESPACE/NAME`.
+/// An encrypted secret, stored under `secrets/NAMESPACE/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretRecord {
     /// Owning namespace.

@@ -1,4 +1,4 @@
-//! Read-only queries on namespaces, tokens, secrets and webhooks.
+//! Read-only queries on API tokens and join tokens.
 
 use prism_types::{TimeMs, TokenId};
 

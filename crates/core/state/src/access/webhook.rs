@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::State;
 
-/// `webhooks/NAMESPACE/NAME`.
+/// A webhook subscription, stored under `webhooks/NAMESPACE/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookRecord {
     /// The namespace whose events are delivered.

@@ -57,7 +57,7 @@ pub struct Registration {
     /// The total capacity.
     pub capacity: Resources,
     /// Whether the node allows unsandboxed tasks.
-    pub allow_plain: bool,
+    pub allow_unsandboxed: bool,
     /// The facts that the node reports.
     pub facts: NodeFacts,
 }
@@ -65,7 +65,7 @@ pub struct Registration {
 /// Inputs to [`crate::ClusterCommand::Expire`] that only the leader knows.
 #[derive(Clone, Debug)]
 pub struct Expiry {
-    /// The budget for finished jobs across all namespaces.
+    /// The size limit for retained finished jobs across all namespaces.
     pub budget: prism_types::Bytes,
     /// Jobs that a client is reading or following.
     pub in_use: std::collections::BTreeSet<JobId>,

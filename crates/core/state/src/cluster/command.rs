@@ -180,7 +180,7 @@ impl AreaCommand for ClusterCommand {
                 clock::bound_waits(d);
                 crate::agents::decide::runs::restart_lease_waits(d);
                 crate::workloads::decide::assign_missing_addresses(d);
-                d.changes.extend(d.state.stray_owners());
+                d.changes.extend(d.state.orphaned_owners());
                 Ok(single::take_over(d))
             }
             Self::UpgradeFormat => Ok(data_format::upgrade(d)),

@@ -10,21 +10,21 @@ use prism_spec::{
 };
 use prism_types::{FailureCause, VolumeAccess};
 
-use super::guest_fit::{guest_misfit, lacks_host_image, lacks_shared_volumes};
+use super::guest_fit::{guest_mismatch, lacks_host_image, lacks_shared_volumes};
 use crate::NodeRecord;
-use crate::pools::borrowed_node_misfit;
+use crate::pools::pool_node_mismatch;
 
 /// Why a node cannot run some work.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeMisfit {
+pub struct NodeMismatch {
     /// The cause, if clients can act on it.
     pub cause: Option<FailureCause>,
     /// A phrase that follows the node's name.
     pub message: String,
 }
 
-impl NodeMisfit {
-    /// A misfit with a cause.
+impl NodeMismatch {
+    /// Creates a mismatch with a machine-readable cause.
     pub fn new(cause: FailureCause, message: impl Into<String>) -> Self {
         Self {
             cause: Some(cause),
@@ -32,7 +32,7 @@ impl NodeMisfit {
         }
     }
 
-    /// The node has a replaced copy of a volume that the work would create there.
+    /// The node still has an outdated copy of a volume that the work would create there.
     pub fn old_copy(node: &NodeRecord, volume: &str) -> Self {
         let message = format!(
             "has an old copy of the volume {volume} (delete it with prismctl volume rm {volume} --node {})",
@@ -41,7 +41,7 @@ impl NodeMisfit {
         Self::new(FailureCause::VolumeMissing, message)
     }
 
-    /// A misfit with only a message.
+    /// Creates a mismatch with only a message.
     pub fn other(message: impl Into<String>) -> Self {
         Self {
             cause: None,
@@ -50,28 +50,28 @@ impl NodeMisfit {
     }
 }
 
-impl fmt::Display for NodeMisfit {
+impl fmt::Display for NodeMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
 /// Why `node` can never run a task of this job; `None` if it can.
-pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit> {
-    if let Some(misfit) = borrowed_node_misfit(node, &spec.namespace, &spec.attached) {
-        return Some(misfit);
+pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMismatch> {
+    if let Some(mismatch) = pool_node_mismatch(node, &spec.namespace, &spec.attached) {
+        return Some(mismatch);
     }
     if !spec.volumes.is_empty() && !node.allow_plain {
-        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_HOST_DIRS));
+        return Some(NodeMismatch::new(FailureCause::NodePolicy, NO_HOST_DIRS));
     }
     if spec.has_gpus()
-        && let Some(piece) = node.offers.gpu_piece
-        && spec.resources.gpu > piece
+        && let Some(gpu_max) = node.offers.gpu_piece
+        && spec.resources.gpu > gpu_max
     {
         let message = format!(
-            "has at most {piece} gpu available to one task: the rest is held by sandboxes, or by another `prismctl run` or prismd of the same user"
+            "has at most {gpu_max} gpu available to one task: the rest is held by sandboxes, or by another `prismctl run` or prismd of the same user"
         );
-        return Some(NodeMisfit::other(message));
+        return Some(NodeMismatch::other(message));
     }
     lacks_isolation_or_image(node, &spec.image, spec.isolation)
         .or_else(|| lacks_attached(node, &spec.attached))
@@ -82,13 +82,13 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit
 }
 
 /// Why `node` can never run an instance; `None` if it can.
-pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
     if let Some(pool) = &node.pool {
         let message = format!("belongs to pool {pool}, which runs only jobs");
-        return Some(NodeMisfit::other(message));
+        return Some(NodeMismatch::other(message));
     }
     if spec.needs_isolation() && !node.facts.isolation {
-        return Some(NodeMisfit::new(
+        return Some(NodeMismatch::new(
             FailureCause::SandboxUnavailable,
             NO_SANDBOXES,
         ));
@@ -97,22 +97,22 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
         && !node.allow_plain
     {
         let message = format!("does not allow {setting}; start it with --allow-plain");
-        return Some(NodeMisfit::new(FailureCause::NodePolicy, message));
+        return Some(NodeMismatch::new(FailureCause::NodePolicy, message));
     }
-    driver_misfit(node, spec)
+    driver_mismatch(node, spec)
         .or_else(|| lacks_monitor(node, spec))
-        .or_else(|| guest_misfit(node, spec))
-        .or_else(|| lacks_pool(node, spec))
+        .or_else(|| guest_mismatch(node, spec))
+        .or_else(|| lacks_storage_pool(node, spec))
         .or_else(|| has_old_image_volume(node, spec))
         .or_else(|| lacks_image(node, spec.image()))
         .or_else(|| lacks_attached(node, &spec.attached))
 }
 
 /// Checks that the node has a working driver for `kind`. `required` is the driver's name in the node's offers.
-fn lacks_driver(node: &NodeRecord, kind: &str, required: &str) -> Option<NodeMisfit> {
+fn lacks_driver(node: &NodeRecord, kind: &str, required: &str) -> Option<NodeMismatch> {
     let driver = node.offers.drivers.get(required);
     if let Some(error) = driver.and_then(|driver| driver.error.as_ref()) {
-        return Some(NodeMisfit::other(format!(
+        return Some(NodeMismatch::other(format!(
             "cannot use its {kind} driver: {error}"
         )));
     }
@@ -121,23 +121,23 @@ fn lacks_driver(node: &NodeRecord, kind: &str, required: &str) -> Option<NodeMis
             VmSpec::KIND | MicroVmSpec::KIND => NO_GUESTS,
             _ => "",
         };
-        return Some(NodeMisfit::other(format!(
+        return Some(NodeMismatch::other(format!(
             "has no driver for the kind {kind}{hint}"
         )));
     }
     None
 }
 
-fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+fn driver_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
     let (kind, required) = (spec.kind.name(), spec.required_kind());
     let driver = node.offers.drivers.get(required);
-    if let Some(misfit) = lacks_driver(node, kind, required) {
-        return Some(misfit);
+    if let Some(mismatch) = lacks_driver(node, kind, required) {
+        return Some(mismatch);
     }
     if let Some(setting) = spec.privileged_setting()
         && driver.is_none_or(|driver| !driver.privileged)
     {
-        return Some(NodeMisfit::new(
+        return Some(NodeMismatch::new(
             FailureCause::NodePolicy,
             format!("does not allow privileged containers, which {setting} needs"),
         ));
@@ -151,7 +151,7 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
     {
         let message =
             format!("lacks the loaded image {name} (load it there, or push it to a registry)");
-        return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
+        return Some(NodeMismatch::new(FailureCause::ImageMissing, message));
     }
     if spec.kind.has_own_image_store()
         && spec.resolved.local_image
@@ -162,12 +162,12 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
         let message = format!(
             "lacks the local Docker image {name} (load it there, or push it to a registry)"
         );
-        return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
+        return Some(NodeMismatch::new(FailureCause::ImageMissing, message));
     }
     None
 }
 
-fn lacks_monitor(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+fn lacks_monitor(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
     let KindSpec::MicroVm(microvm) = &spec.kind else {
         return None;
     };
@@ -175,27 +175,28 @@ fn lacks_monitor(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
     driver
         .is_none_or(|driver| !driver.monitors.contains_key(monitor.as_str()))
         .then(|| {
-            NodeMisfit::other(format!(
+            NodeMismatch::other(format!(
                 "cannot run {monitor} (run `prismctl doctor` on the node)"
             ))
         })
 }
 
-/// A worker finds image volumes by name, so it would mount the old copy.
-fn has_old_image_volume(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+/// Rejects a node that has an outdated copy of one of the workload's image volumes. Workers find
+/// these volumes by name, so the old copy would be mounted.
+fn has_old_image_volume(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
     let workload = spec.name.as_ref()?;
     node.offers.replaced_volumes.iter().find_map(|key| {
         let (namespace, name) = key.split_once('.')?;
         let is_own =
             namespace == spec.namespace.as_str() && prism_spec::is_image_volume_of(workload, name);
-        is_own.then(|| NodeMisfit::old_copy(node, name))
+        is_own.then(|| NodeMismatch::old_copy(node, name))
     })
 }
 
-fn lacks_pool(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+fn lacks_storage_pool(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
     let mut pools = spec.pool_disks().map(|disk| disk.pool);
     let pool = pools.find(|pool| !node.offers.storage.pools.contains_key(*pool))?;
-    Some(NodeMisfit::other(format!(
+    Some(NodeMismatch::other(format!(
         "lacks the storage pool {pool} (add it with prismd --storage-pool {pool}=DIR)"
     )))
 }
@@ -225,17 +226,17 @@ const NO_GUESTS: &str =
 const NO_HOST_DIRS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
 
 /// The first constraint, volume or device that rules out `node`.
-pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMisfit> {
+pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMismatch> {
     if let Some(constraint) = unmet_constraint(node, attached) {
-        return Some(NodeMisfit::other(format!(
+        return Some(NodeMismatch::other(format!(
             "does not meet the constraint {constraint}"
         )));
     }
     if !attached.paths.is_empty() && !node.allow_plain {
-        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_HOST_DIRS));
+        return Some(NodeMismatch::new(FailureCause::NodePolicy, NO_HOST_DIRS));
     }
     if !attached.inputs.is_empty() && node.offers.bucket.is_none() {
-        return Some(NodeMisfit::other(
+        return Some(NodeMismatch::other(
             "has no bucket to read `inputs` from (prismd --bucket)",
         ));
     }
@@ -254,17 +255,17 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
                 let message = format!(
                     "lacks the managed volume {name} (prismctl volume ls shows its node and whether it is lost; if it is not listed, submit or apply again)"
                 );
-                return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
+                return Some(NodeMismatch::new(FailureCause::VolumeMissing, message));
             }
             None => {
                 let message = format!(
                     "lacks the volume {name} (`volumes`: list them with prismctl volume ls; add one with prismd --volume {name}=DIR or prismctl volume create)"
                 );
-                return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
+                return Some(NodeMismatch::new(FailureCause::VolumeMissing, message));
             }
             Some(VolumeAccess::ReadOnly) if volume.read_only == Some(false) => {
                 let message = format!("does not allow writing to the volume {name} (`volumes`)");
-                return Some(NodeMisfit::new(FailureCause::NodePolicy, message));
+                return Some(NodeMismatch::new(FailureCause::NodePolicy, message));
             }
             Some(_) => {}
         }
@@ -276,7 +277,7 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
     let message = format!(
         "lacks the device {name} (`devices`: add it with prismd --device {name}=/dev/FILE)"
     );
-    Some(NodeMisfit::new(FailureCause::DeviceMissing, message))
+    Some(NodeMismatch::new(FailureCause::DeviceMissing, message))
 }
 
 /// Why `node` can never run work with this image and isolation; `None` if it can.
@@ -284,16 +285,16 @@ pub fn lacks_isolation_or_image(
     node: &NodeRecord,
     image: &ImageRef,
     isolation: IsolationSpec,
-) -> Option<NodeMisfit> {
+) -> Option<NodeMismatch> {
     match isolation {
         IsolationSpec::None if !node.allow_plain => {
-            return Some(NodeMisfit::new(
+            return Some(NodeMismatch::new(
                 FailureCause::NodePolicy,
                 "does not allow unsandboxed processes (prismd --allow-plain)",
             ));
         }
         IsolationSpec::Sandbox | IsolationSpec::MicroVm if !node.facts.isolation => {
-            return Some(NodeMisfit::new(
+            return Some(NodeMismatch::new(
                 FailureCause::SandboxUnavailable,
                 NO_SANDBOXES,
             ));
@@ -308,7 +309,7 @@ pub fn lacks_isolation_or_image(
     lacks_image(node, image)
 }
 
-fn lacks_image(node: &NodeRecord, image: &ImageRef) -> Option<NodeMisfit> {
+fn lacks_image(node: &NodeRecord, image: &ImageRef) -> Option<NodeMismatch> {
     match image {
         ImageRef::Named(name)
             if image.digest().is_none() && !has_image(&node.facts.images, name) =>
@@ -319,7 +320,7 @@ fn lacks_image(node: &NodeRecord, image: &ImageRef) -> Option<NodeMisfit> {
                 ),
                 false => format!("lacks the image {name}"),
             };
-            Some(NodeMisfit::new(FailureCause::ImageMissing, message))
+            Some(NodeMismatch::new(FailureCause::ImageMissing, message))
         }
         _ => None,
     }

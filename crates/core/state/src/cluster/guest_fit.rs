@@ -1,28 +1,28 @@
-//! Rules out nodes whose monitors lack a feature that a guest needs.
+//! Rules out nodes whose virtual machine monitors lack a feature that a guest (a VM or microVM) needs.
 
 use prism_spec::{Attachments, ContentSource, ImageRef, InstanceSpec, MicroVmSpec, VolumeSpec};
 use prism_types::driver_feature::{
     FRACTIONAL_CPUS, NAMED_NETWORKS, NETWORK_RULES, SERVICE_NETWORK, SHARED_DIRECTORIES,
 };
 
-use crate::{NodeMisfit, NodeRecord};
+use crate::{NodeMismatch, NodeRecord};
 
 fn lacks_feature(
     node: &NodeRecord,
     kind: &str,
     feature: &str,
     setting: &str,
-) -> Option<NodeMisfit> {
+) -> Option<NodeMismatch> {
     let driver = node.offers.drivers.get(kind)?;
     driver.missing_features.contains(feature).then(|| {
         let monitors = Vec::from_iter(driver.monitors.keys().map(String::as_str)).join(" or ");
-        NodeMisfit::other(format!(
+        NodeMismatch::other(format!(
             "does not support {setting}, because its {kind} driver uses {monitors}"
         ))
     })
 }
 
-pub(crate) fn guest_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+pub(crate) fn guest_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
     if !spec.is_guest() {
         return None;
     }
@@ -63,7 +63,7 @@ pub(crate) fn lacks_host_image(
     node: &NodeRecord,
     kind: &str,
     image: &ImageRef,
-) -> Option<NodeMisfit> {
+) -> Option<NodeMismatch> {
     if kind != MicroVmSpec::KIND || *image != ImageRef::Host {
         return None;
     }
@@ -77,7 +77,7 @@ pub fn lacks_shared_volumes(
     kind: &str,
     paths: &[VolumeSpec],
     attached: &Attachments,
-) -> Option<NodeMisfit> {
+) -> Option<NodeMismatch> {
     let shares_path = paths
         .iter()
         .chain(&attached.paths)

@@ -1,4 +1,5 @@
-//! Cluster membership records: members and the deny list.
+//! Cluster membership records: members, servers, gossip keys and the deny list. A member is a node,
+//! either a server or a worker, that has joined the cluster.
 
 use std::fmt;
 
@@ -24,7 +25,7 @@ impl fmt::Display for MemberRole {
     }
 }
 
-/// `members/ID`: a node that has joined.
+/// A node that has joined the cluster, stored under `members/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRecord {
     /// The node's ID.
@@ -44,8 +45,8 @@ pub struct MemberRecord {
     pub joined: TimeMs,
 }
 
-/// `servers/ID`: a server's replica number and address. The record outlives the server, so that the
-/// number is never reused.
+/// A server's replica number and address, stored under `servers/ID`. The record outlives the
+/// server, so that the number is never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerRecord {
     /// The node's ID.
@@ -92,7 +93,7 @@ impl fmt::Display for DenyTarget {
     }
 }
 
-/// `denied/TARGET`: an entry in the deny list.
+/// An entry in the deny list, stored under `denied/TARGET`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeniedRecord {
     /// The blocked node or certificate.

@@ -1,4 +1,5 @@
-//! The stored records of nodes, members and the whole cluster. Field names and order are part of the stored formats; see ADR 24.
+//! The stored records of cluster metadata, nodes, idempotency keys and events. Field names and
+//! order are part of the stored formats; see ADR 24.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use prism_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// `meta`: cluster-wide metadata.
+/// Cluster-wide metadata, stored under `meta`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaRecord {
     /// The cluster's ID, once it is initialised.
@@ -60,7 +61,7 @@ pub struct NodeFacts {
     pub data_format: u32,
 }
 
-/// `nodes/ID`.
+/// A registered node, stored under `nodes/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
     /// The node's ID.
@@ -88,7 +89,7 @@ pub struct NodeRecord {
     pub cordoned: bool,
     /// Time of the first registration.
     pub registered: TimeMs,
-    /// The pool that borrowed this node. Only jobs that opt in run here.
+    /// The pool that provisioned this node, if any. Only jobs that opt in to the pool run here.
     #[serde(default, with = "prism_types::named::only")]
     pub pool: Option<Name>,
     /// The namespaces that the pool accepts. Empty: all.
@@ -124,7 +125,7 @@ pub enum DrainStage {
     Done,
 }
 
-/// `keys/KEY`: the cached response for an idempotency key.
+/// The cached response for an idempotency key, stored under `keys/KEY`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
     /// Digest of the request.
@@ -161,7 +162,7 @@ pub enum Subject {
     Agent(prism_types::AgentId),
 }
 
-/// `events/SEQ`: an entry in the event log.
+/// An entry in the event log, stored under `events/SEQ`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
     /// The sequence number.

@@ -1,4 +1,4 @@
-//! Read-only queries on nodes, members and the whole cluster.
+//! Read-only queries on nodes, cluster membership and cluster-wide records.
 
 use prism_types::{Id, NodeId, NodeNo, Rejection};
 
@@ -67,7 +67,7 @@ impl State {
         self.keys.contains_key(key)
     }
 
-    /// Every member, oldest first.
+    /// The membership records of all servers and workers that have joined, oldest first.
     pub fn members(&self) -> impl DoubleEndedIterator<Item = &MemberRecord> {
         self.members.values()
     }
@@ -87,7 +87,7 @@ impl State {
         self.servers.get(&id)
     }
 
-    /// A member by id.
+    /// A node's membership record.
     pub fn member(&self, id: NodeId) -> Option<&MemberRecord> {
         self.members.get(&id)
     }

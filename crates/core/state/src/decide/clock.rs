@@ -31,10 +31,10 @@ pub(crate) fn bound_waits(d: &mut ChangeBuilder<'_>) {
 
 pub(crate) fn step(d: &mut ChangeBuilder<'_>, by: i64) -> Reply {
     areas(CLOCK_ORDER).for_each(|area| area.step_clock(d, ClockStep::By(by)));
-    let way = if by < 0 { "back" } else { "forward" };
-    let far = Millis((by.unsigned_abs() + 500) / 1_000 * 1_000);
+    let direction = if by < 0 { "back" } else { "forward" };
+    let amount = Millis((by.unsigned_abs() + 500) / 1_000 * 1_000);
     let message = format!(
-        "the system clock jumped {way} by {far}; deadlines were adjusted to keep their remaining time"
+        "the system clock jumped {direction} by {amount}; deadlines were adjusted to keep their remaining time"
     );
     d.event("cluster.clock_stepped", Subject::Cluster, None, message);
     Reply::Ok

@@ -266,7 +266,7 @@ impl<'a> ChangeBuilder<'a> {
         changes.extend(crate::agents::decide::programs::unused(
             self.state, &changes,
         ));
-        changes.extend(crate::volumes::decide::of_removed_owners(
+        changes.extend(crate::volumes::decide::orphan_removals(
             self.state, &changes,
         ));
         changes.extend(self.state.obsolete_mounts(&changes));

@@ -1,7 +1,8 @@
-//! Other clusters, and the jobs that run on them.
+//! Federation state: remote clusters, and the jobs that were sent to run on them.
 //!
-//! A job moves whole. Its record stays here and holds a [`RemoteRun`], which keeps it from being
-//! scheduled. A [`CopyRecord`] tracks what must eventually be deleted on the other cluster.
+//! A job is always sent with all of its tasks. Its local record remains and holds a [`RemoteRun`],
+//! which prevents local scheduling. A [`CopyRecord`] tracks what must eventually be deleted on the
+//! remote cluster.
 
 pub(crate) mod area;
 pub(crate) mod change;
@@ -40,20 +41,20 @@ impl FederationTable {
 }
 
 impl State {
-    /// The other clusters, by name.
+    /// The remote clusters, sorted by name.
     pub fn clusters(&self) -> impl Iterator<Item = &ClusterRecord> {
         self.federation.clusters.values()
     }
 
-    /// Another cluster.
+    /// Looks up a remote cluster by name.
     pub fn remote_cluster(&self, name: &Name) -> Option<&ClusterRecord> {
         self.federation.clusters.get(name)
     }
 
-    /// Looks up another cluster by a name that a user gave.
+    /// Looks up a remote cluster by a user-supplied name.
     ///
     /// # Errors
-    /// If there is none.
+    /// Fails if no cluster has that name.
     pub fn find_cluster(&self, text: &str) -> Result<&ClusterRecord, Rejection> {
         let found = text
             .parse()
@@ -63,12 +64,12 @@ impl State {
         found.ok_or_else(|| crate::view::not_found("cluster", text, known))
     }
 
-    /// The copies that may exist on other clusters.
+    /// The records of job copies that may exist on remote clusters.
     pub fn copies(&self) -> impl Iterator<Item = &CopyRecord> {
         self.federation.copies.values()
     }
 
-    /// One of them.
+    /// Looks up the record of one remote job copy.
     pub fn copy(&self, key: CopyKey) -> Option<&CopyRecord> {
         self.federation.copies.get(&key)
     }

@@ -1,4 +1,5 @@
-//! Compares a spec's mounts with earlier ones, of a running or a removed workload.
+//! Detects mount changes that would make a workload's existing data inaccessible. Compares a new
+//! spec's mounts with those of the running or removed workload.
 
 use prism_spec::InstanceSpec;
 
@@ -6,7 +7,7 @@ use super::DataEffect;
 use super::DataEffect::{Abandon, Keep};
 use super::mounts::{DataMount, MountSource, ROOT_DISK};
 
-/// An effect and its cause.
+/// The effect on existing data, and an explanation for the user.
 pub(super) type Finding = (DataEffect, String);
 
 pub(super) struct MountChange<'a> {
@@ -24,7 +25,8 @@ impl<'a> MountChange<'a> {
         }
     }
 
-    /// A mount that moves to a parent or subdirectory shows other files at the paths in both.
+    /// Detects a source that is now mounted at a parent or subdirectory of its old mount point,
+    /// which changes the paths of its files.
     pub(super) fn shifted(&self, old: &DataMount<'_>) -> Option<Finding> {
         if old.is_among(&self.new_mounts) {
             return None;
@@ -41,7 +43,8 @@ impl<'a> MountChange<'a> {
         Some((Abandon, detail))
     }
 
-    /// Needs no consent, because the directory is usually new.
+    /// Detects a new mount that hides a subdirectory of an old one. This needs no user
+    /// confirmation, because the subdirectory is usually new.
     pub(super) fn partly_hidden(&self, old: &DataMount<'_>) -> Option<Finding> {
         let new = self.new_mounts.iter().find(|new| {
             new.is_writable
@@ -57,8 +60,7 @@ impl<'a> MountChange<'a> {
         Some((Keep, detail))
     }
 
-    /// Checks what the program finds where this mount was. `was_declared` is [`image_declares`]
-    /// for the old spec.
+    /// Detects an old mount that was replaced or removed. `was_declared` is [`image_declares`] for the old spec.
     pub(super) fn remounted(&self, old: &DataMount<'_>, was_declared: bool) -> Option<Finding> {
         let at = old.at;
         let covering = self.new_mounts.iter().filter(|new| new.covers(at));
@@ -68,7 +70,8 @@ impl<'a> MountChange<'a> {
         }
         let is_mounted = self.new_mounts.iter().any(|new| new.source == old.source);
         let replacement = next.filter(|next| {
-            // Mounting old and new side by side is how data is migrated. Nobody chose an image volume.
+            // Mounting the old and new sources together indicates a deliberate migration, unless
+            // the new one is an implicit image volume.
             let is_migration = is_mounted && !matches!(next.source, MountSource::Image(_));
             next.is_writable && !next.is_among(&self.old_mounts) && !is_migration
         });

@@ -1,4 +1,4 @@
-//! Commands on instances.
+//! State machine commands that manage sandboxes and record workers' reports about instances.
 
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ pub enum InstanceCommand {
     ExtendSandbox {
         /// The sandbox.
         id: InstanceId,
-        /// The least time that remains, from now or from the end of a pause.
+        /// Minimum remaining lifetime, counted from now or from the end of a pause.
         lifetime: Millis,
         /// Discards the time that was left when a pause began, but not a lifetime requested since.
         renew: bool,
@@ -77,7 +77,7 @@ pub enum InstanceCommand {
     UpdateSandbox {
         /// The sandbox.
         id: InstanceId,
-        /// Replaces the egress rules. The proposer passes them to a running sandbox's node.
+        /// Replaces the egress rules. The caller must forward them to the node of a running sandbox.
         network: Option<Vec<prism_types::EgressRule>>,
         /// Replaces the pause retention. Zero keeps a paused sandbox.
         pause_retention: Option<Millis>,
@@ -91,7 +91,7 @@ pub enum InstanceCommand {
         /// The status.
         status: InstanceStatus,
     },
-    /// Records an event for a difference that a worker found between its orders and its runtime.
+    /// Records an event for drift: a difference that a worker found between an instance's desired and actual state.
     RecordDrift {
         /// The reporting node.
         node: NodeId,

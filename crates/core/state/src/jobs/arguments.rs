@@ -27,7 +27,7 @@ pub struct Submission {
     pub seed: u64,
 }
 
-/// How an extension treats the beams that did not complete.
+/// How extending a sweep treats its beams (trials) that did not complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncompleteBeams {
     /// Whether to retry failed beams.
@@ -57,7 +57,7 @@ pub struct TaskResult {
     pub digests: Option<prism_types::OutputDigests>,
 }
 
-/// A metric that a beam printed.
+/// A metric that a beam (sweep trial) printed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metric {
     /// The beam's task attempt.

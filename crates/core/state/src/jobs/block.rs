@@ -1,4 +1,5 @@
-//! Stores tasks in blocks of 512, which are replaced whole. A missing block means untouched tasks. Finished blocks are
+//! Stores a job's task states in blocks of 512 cells, one cell per task. A block is always replaced
+//! whole, and a missing block means that its tasks are in their initial state. Finished blocks are
 //! run-length encoded, so a finished job with a million tasks takes kilobytes.
 
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub enum Cells {
     Packed(Arc<[Run]>),
 }
 
-/// The tasks `number * 512 ..` of a job, at most 512.
+/// The states of up to 512 consecutive tasks of a job. Block `n` starts at task `n * 512`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
     #[doc(hidden)]
@@ -49,7 +50,7 @@ impl Block {
     #[doc(hidden)]
     pub fn new(cells: &[Cell], results: u32) -> Self {
         let finished = cells.iter().all(|c| c.state.is_final());
-        let packed = finished.then(|| runs_of(cells, PACKED_MAX)).flatten();
+        let packed = finished.then(|| encode_runs(cells, PACKED_MAX)).flatten();
         Self {
             cells: packed.map_or_else(
                 || Cells::Plain(cells.into()),
@@ -94,7 +95,7 @@ impl Block {
     pub fn to_vec(&self) -> Vec<Cell> {
         match &self.cells {
             Cells::Plain(cells) => cells.to_vec(),
-            Cells::Packed(runs) => unroll(runs),
+            Cells::Packed(runs) => decode_runs(runs),
         }
     }
 
@@ -102,7 +103,7 @@ impl Block {
     pub fn to_stored(&self) -> StoredBlock {
         let runs = match &self.cells {
             Cells::Packed(runs) => runs.to_vec(),
-            Cells::Plain(cells) => runs_of(cells, usize::MAX).unwrap_or_default(),
+            Cells::Plain(cells) => encode_runs(cells, usize::MAX).unwrap_or_default(),
         };
         StoredBlock {
             results: self.results,
@@ -112,7 +113,7 @@ impl Block {
 
     #[doc(hidden)]
     pub fn from_stored(stored: &StoredBlock) -> Self {
-        Self::new(&unroll(&stored.runs), stored.results)
+        Self::new(&decode_runs(&stored.runs), stored.results)
     }
 }
 
@@ -123,7 +124,7 @@ impl StoredBlock {
     }
 }
 
-fn unroll(runs: &[Run]) -> Vec<Cell> {
+fn decode_runs(runs: &[Run]) -> Vec<Cell> {
     let mut cells = Vec::with_capacity(BLOCK as usize);
     for run in runs {
         cells.resize(cells.len() + usize::from(run.len), run.cell);
@@ -132,7 +133,7 @@ fn unroll(runs: &[Run]) -> Vec<Cell> {
 }
 
 /// The cells as runs, or `None` if there are more than `max`.
-fn runs_of(cells: &[Cell], max: usize) -> Option<Vec<Run>> {
+fn encode_runs(cells: &[Cell], max: usize) -> Option<Vec<Run>> {
     let mut runs: Vec<Run> = Vec::new();
     for cell in cells {
         let full = runs.len() == max;

@@ -1,4 +1,4 @@
-//! Changes to the records of jobs, and their encoding.
+//! Changes to job records: how each one is applied to the in-memory state and encoded as store writes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{
     BeamRecord, Block, EarlyFinish, Job, JobRecord, KeyValue, ResultRecord, State, SweepRecord,
 };
 
-/// A change to the records of jobs.
+/// A change to a job's records. Each variant's comment starts with the store key that it writes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JobChange {
     /// `verifications/JOB/TASK`: the first run of a verified task. `None` removes it.
@@ -24,11 +24,11 @@ pub enum JobChange {
     /// `specs/ID`: a sweep was extended, or a sweep's best point was substituted into a job. Added
     /// tasks are queued. Changes to the job record and the enlarged block follow.
     Spec(JobId, Arc<JobSpec>),
-    /// `jobs/ID`.
+    /// `jobs/ID`: replaces the job's record.
     Put(JobRecord),
-    /// All keys of a finished job removed.
+    /// Deletes all keys of a finished job.
     Removed(StoredJob),
-    /// `tasks/JOB/BLOCK`.
+    /// `tasks/JOB/BLOCK`: replaces a block, which holds the states of a range of consecutive tasks.
     Block {
         /// The job.
         job: JobId,
@@ -46,7 +46,7 @@ pub enum JobChange {
         /// Tasks of the job that the node may run at once.
         slots: u32,
     },
-    /// `results/JOB/BLOCK/SEQ`; not kept in memory.
+    /// `results/JOB/BLOCK/SEQ`: appends a batch of task results, which are not kept in memory.
     Results {
         /// The job.
         job: JobId,
@@ -57,15 +57,15 @@ pub enum JobChange {
         /// The results.
         records: Vec<ResultRecord>,
     },
-    /// `attempts/JOB/TASK`.
+    /// `attempts/JOB/TASK`: replaces a task's history of unsuccessful attempts.
     Attempts(JobId, u32, Vec<crate::AttemptRecord>),
-    /// `sweeps/ID`.
+    /// `sweeps/ID`: replaces a sweep's record.
     Sweep(JobId, SweepRecord),
-    /// `sweeps/ID/BEAM`.
+    /// `sweeps/ID/BEAM`: replaces the progress record of a beam (one trial of a sweep).
     Beam(JobId, u32, BeamRecord),
-    /// `blobs/SHA`; the content is not kept in memory.
+    /// `blobs/SHA`: stores an uploaded file. The content is not kept in memory.
     Blob(Arc<str>, Arc<[u8]>),
-    /// `blobs/SHA` removed.
+    /// Deletes `blobs/SHA`.
     BlobRemoved(Arc<str>),
 }
 

@@ -1,4 +1,4 @@
-//! Commands on jobs.
+//! State machine commands for jobs, sent by users, the scheduler and nodes, and their dispatch to handlers.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub enum JobCommand {
         /// Task indices.
         tasks: Vec<u32>,
     },
-    /// Stops a sweep's unfinished beams and proceeds to its aggregate.
+    /// Stops a sweep's unfinished beams (trials) and runs its aggregate task, which combines their results.
     FinishSweep {
         /// The sweep.
         id: JobId,
@@ -101,7 +101,7 @@ pub enum JobCommand {
         /// The returned tasks.
         tasks: Vec<TaskRef>,
     },
-    /// A node returns unstarted tasks after a recall. This does not count as an attempt.
+    /// A node returns unstarted tasks because the leader asked for them back. This does not count as an attempt.
     Recalled {
         /// The node.
         node: NodeId,

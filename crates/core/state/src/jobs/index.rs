@@ -89,7 +89,7 @@ impl State {
         self.set_queued(id, false);
         if let Some(job) = self.jobs.get_mut(&id) {
             self.index.cluster.footprints.remove_spec(job);
-            job.revise(Arc::clone(spec));
+            job.replace_spec(Arc::clone(spec));
             self.index.cluster.footprints.add_spec(job);
         }
         self.requeue(id);

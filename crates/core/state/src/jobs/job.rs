@@ -1,5 +1,9 @@
-//! A job in memory: its record, spec, task blocks and indexes. Indexes are derived and never stored. Only `apply`
-//! changes a job.
+//! A job in memory: its record, spec, task blocks and indexes. Indexes are derived and never
+//! stored. Only `apply` changes a job.
+//!
+//! A cell is the state of one task, and a block stores a range of cells. In a sweep, a beam is one
+//! trial, a point is its parameter values, and the aggregate is the final task that combines the
+//! results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -71,7 +75,7 @@ impl Job {
     }
 
     /// Replaces the spec. The new spec keeps the existing tasks and may append more.
-    pub(crate) fn revise(&mut self, spec: Arc<JobSpec>) {
+    pub(crate) fn replace_spec(&mut self, spec: Arc<JobSpec>) {
         let added = self.record.tasks..spec.task_count();
         self.record.tasks = added.end;
         self.reserves = spec.reserves();
@@ -113,7 +117,7 @@ impl Job {
     }
 
     /// Beams that are excluded from being the best, because a longer run of their point produced no value.
-    pub fn withdrawn(&self) -> BTreeSet<u32> {
+    pub fn disqualified_beams(&self) -> BTreeSet<u32> {
         let Some((work, sweep)) = self
             .spec
             .sweep()
@@ -256,7 +260,7 @@ impl Job {
         if self.spec.sweep().is_some_and(|sweep| sweep.is_adaptive()) {
             return self.ready().map(|r| r.end - r.start).sum();
         }
-        let held_back = match aggregate_of(&self.spec) {
+        let held_back = match aggregate_task_index(&self.spec) {
             Some(a) if !self.beams_finished() => u32::from(self.ready.contains(a)),
             _ => 0,
         };
@@ -323,7 +327,7 @@ impl Job {
 }
 
 /// Index of the aggregate task.
-pub(crate) fn aggregate_of(spec: &JobSpec) -> Option<u32> {
+pub(crate) fn aggregate_task_index(spec: &JobSpec) -> Option<u32> {
     spec.sweep().and_then(|s| s.aggregate_index())
 }
 

@@ -39,7 +39,7 @@ pub struct JobRecord {
     /// The job's run on another cluster. While this is set, no task is scheduled locally.
     #[serde(default, with = "prism_types::named::only")]
     pub remote: Option<Box<crate::RemoteRun>>,
-    /// Its moves to other clusters.
+    /// The history of the job's transfers to other clusters.
     #[serde(default, with = "prism_types::named::only")]
     pub moves: Option<Box<crate::MoveHistory>>,
     /// Random seed for jitter.
@@ -58,7 +58,7 @@ impl JobRecord {
     }
 }
 
-/// The best beam so far.
+/// The best beam (trial) of a sweep so far.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BestTrial {
     /// Task number of the beam.
@@ -69,7 +69,7 @@ pub struct BestTrial {
     pub result: Arc<str>,
 }
 
-/// `sweeps/ID`.
+/// `sweeps/ID`: the state of a sweep as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SweepRecord {
     /// The best beam so far, if there is an objective.
@@ -107,12 +107,13 @@ pub struct BeamRecord {
     pub value: f64,
     /// The line at `step`, as JSON text.
     pub line: Arc<str>,
-    /// The metric at each rung reached, in order. An infinite value takes no part in stopping
-    /// decisions. With `repeat`, the end of the beam is the only rung.
+    /// The metric at each rung (early-stopping comparison step) reached, in order. An infinite
+    /// value takes no part in stopping decisions. With `repeat`, the end of the beam is the only
+    /// rung.
     pub rungs: Vec<f64>,
     /// Whether the early-stopping rule stopped the beam.
     pub stopped: bool,
-    /// The point chosen by an adaptive search.
+    /// The parameter values chosen by an adaptive search.
     #[serde(default)]
     pub chosen: Option<ChosenPoint>,
     /// Whether the beam may have resumed from an earlier attempt's checkpoint, in which case `step`
@@ -163,7 +164,7 @@ impl ResultRecord {
     }
 }
 
-/// Tasks by state.
+/// The number of tasks in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts(pub(crate) [u32; 7]);
 

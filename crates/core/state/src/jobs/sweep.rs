@@ -1,4 +1,7 @@
-//! A sweep in memory: the best beam, reported metrics and successive-halving rungs. Rungs are derived and never stored.
+//! The in-memory state of a parameter sweep: the best beam (trial), reported metrics and early-stopping rankings.
+//!
+//! A rung is a step at which successive halving ranks the beams and stops the worst. A bracket is
+//! one of Hyperband's series of rungs. Rungs are derived and never stored.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -105,7 +108,7 @@ pub(crate) fn search_rung(
     rung.binary_search_by(|(v, i)| compare(direction, *v, value).then(i.cmp(&index)))
 }
 
-/// `Less` if `a` is better.
+/// Orders two metric values so that the better one comes first.
 pub(crate) fn compare(direction: Direction, a: f64, b: f64) -> Ordering {
     match direction {
         Direction::Maximize => b.total_cmp(&a),

@@ -1,29 +1,34 @@
-//! Checks whether a job may use a pool, before and after its machines join.
+//! Checks whether a job may run on the machines of an autoscaled pool, both before and after they join the cluster.
 
 use prism_spec::{Attachments, JobSpec};
 use prism_types::{Name, Resources, TimeMs};
 
-use crate::{NodeMisfit, NodeRecord, PoolRecord};
+use crate::{NodeMismatch, NodeRecord, PoolRecord};
 
 /// Why the pool's machines cannot run the job's tasks, as a phrase that follows the pool's name.
 /// Images, devices and volumes are only known once a machine has joined.
-pub fn pool_misfit(pool: &PoolRecord, job: &JobSpec) -> Option<String> {
+pub fn pool_mismatch(pool: &PoolRecord, job: &JobSpec) -> Option<String> {
     let spec = &pool.spec;
-    if let Some(why) = forbidden(&spec.name, &spec.namespaces, &job.namespace, &job.attached) {
+    if let Some(why) = policy_violation(&spec.name, &spec.namespaces, &job.namespace, &job.attached)
+    {
         return Some(why);
     }
-    let (needs, has) = (job.reserves(), pool.offered());
-    if !needs.fits(&has) {
-        let (needs, has) = match needs {
-            _ if needs.cpu > has.cpu => (format!("{} cpu", needs.cpu), has.cpu.to_string()),
-            _ if needs.gpu > has.gpu => (format!("{} gpu", needs.gpu), has.gpu.to_string()),
+    let (requested, available) = (job.reserves(), pool.expected_capacity());
+    if !requested.fits(&available) {
+        let (requested, available) = match requested {
+            _ if requested.cpu > available.cpu => {
+                (format!("{} cpu", requested.cpu), available.cpu.to_string())
+            }
+            _ if requested.gpu > available.gpu => {
+                (format!("{} gpu", requested.gpu), available.gpu.to_string())
+            }
             _ => (
-                format!("{} of memory", needs.memory),
-                has.memory.to_string(),
+                format!("{} of memory", requested.memory),
+                available.memory.to_string(),
             ),
         };
         return Some(format!(
-            "is too small: a task requests {needs}, and a machine has {has}"
+            "is too small: a task requests {requested}, and a machine has {available}"
         ));
     }
     if let Some(timeout) = job
@@ -39,25 +44,25 @@ pub fn pool_misfit(pool: &PoolRecord, job: &JobSpec) -> Option<String> {
         return Some(format!("lacks the managed volume {}", volume.name));
     }
     let constraints = job.attached.placement.constraints.iter();
-    let mut known = constraints.filter(|constraint| constraint.key != "node.arch");
-    let unmet = known.find(|c| !c.matches(spec.labels.get(&c.key).map(String::as_str)))?;
+    let mut checkable = constraints.filter(|constraint| constraint.key != "node.arch");
+    let unmet = checkable.find(|c| !c.matches(spec.labels.get(&c.key).map(String::as_str)))?;
     Some(format!("does not meet the constraint {unmet}"))
 }
 
 /// Why work may not run on `node` because the node belongs to a pool.
-pub(crate) fn borrowed_node_misfit(
+pub(crate) fn pool_node_mismatch(
     node: &NodeRecord,
     namespace: &Name,
     attached: &Attachments,
-) -> Option<NodeMisfit> {
+) -> Option<NodeMismatch> {
     let pool = node.pool.as_ref()?;
-    let why = forbidden(pool, &node.pool_namespaces, namespace, attached)?;
-    Some(NodeMisfit::other(format!(
+    let why = policy_violation(pool, &node.pool_namespaces, namespace, attached)?;
+    Some(NodeMismatch::other(format!(
         "belongs to pool {pool}, which {why}"
     )))
 }
 
-fn forbidden(
+fn policy_violation(
     pool: &Name,
     allowed: &[Name],
     namespace: &Name,
@@ -72,25 +77,26 @@ fn forbidden(
     if attached.has_local_secrets() {
         return Some("receives secrets only with `export_secrets: true`".to_owned());
     }
-    let is_connected = !attached.services.is_empty();
-    is_connected.then(|| "is outside the service network (`services`)".to_owned())
+    let uses_services = !attached.services.is_empty();
+    uses_services.then(|| "is outside the service network (`services`)".to_owned())
 }
 
 impl PoolRecord {
     /// The capacity that a new machine is expected to have.
-    pub fn offered(&self) -> Resources {
-        with_any_disk(self.spec.machine)
+    pub fn expected_capacity(&self) -> Resources {
+        with_unlimited_disk(self.spec.machine)
     }
 }
 
 /// Whether a task that starts at `now` could still be within its timeout when `node` leaves.
-pub fn outlasts(node: &NodeRecord, job: &JobSpec, now: TimeMs) -> bool {
+pub fn may_outlive_node(node: &NodeRecord, job: &JobSpec, now: TimeMs) -> bool {
     let limits = node.leaves.zip(job.timeout);
-    limits.is_some_and(|(leaves, timeout)| now.after(timeout) > leaves)
+    limits.is_some_and(|(leaves_at, timeout)| now.after(timeout) > leaves_at)
 }
 
-/// A machine's shape as capacity. Its disk is unknown until it joins, and rules out no task.
-pub fn with_any_disk(mut shape: Resources) -> Resources {
+/// Converts a machine's size to a capacity with unlimited disk. The real disk size is unknown until
+/// the machine joins, so it must not exclude any task.
+pub fn with_unlimited_disk(mut shape: Resources) -> Resources {
     shape.disk.0 = u64::MAX;
     shape
 }

@@ -15,8 +15,8 @@ use prism_types::Name;
 use crate::{Change, PoolChange, State};
 
 pub use command::{CreateOutcome, ListedMachine, PoolCommand};
-pub(crate) use fit::borrowed_node_misfit;
-pub use fit::{outlasts, pool_misfit, with_any_disk};
+pub(crate) use fit::pool_node_mismatch;
+pub use fit::{may_outlive_node, pool_mismatch, with_unlimited_disk};
 pub use record::{CREATE_DEADLINE, MachinePhase, MachineRecord, PoolPause, PoolRecord};
 
 #[derive(Clone, Debug, Default, PartialEq)]

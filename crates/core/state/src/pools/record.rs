@@ -1,18 +1,18 @@
-//! The stored records of pools and machines.
+//! The stored records of autoscaled pools and of the machines that they request from a provider, such as Slurm.
 
 use prism_spec::PoolSpec;
 use prism_types::{Millis, Name, NodeId, Resources, TimeMs, TokenId};
 use serde::{Deserialize, Serialize};
 
-/// A provider's `create` call, with its retries, must end this long after the machine's `Launch`.
+/// Time limit for a provider's `create` call, including retries, measured from the machine's `Launch` command.
 pub const CREATE_DEADLINE: Millis = Millis(120_000);
 
-/// `pools/NAME`.
+/// A pool, stored under `pools/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolRecord {
     /// The applied spec.
     pub spec: PoolSpec,
-    /// Creation time. It is part of machine names, so a recreated pool repeats none.
+    /// Creation time. It is part of machine names, so that a recreated pool does not reuse a name.
     pub created: TimeMs,
     /// When the spec last changed.
     pub updated: TimeMs,
@@ -26,7 +26,7 @@ pub struct PoolRecord {
     pub failures: u32,
     /// The time and cause of the last failed attempt.
     pub last_failure: Option<(TimeMs, String)>,
-    /// The provider's message while listings fail.
+    /// The provider's error message, while requests to list its machines fail.
     pub listing_error: Option<String>,
 }
 
@@ -62,7 +62,7 @@ impl PoolRecord {
     }
 }
 
-/// The stage of a machine's life. Machines only move forward.
+/// A machine's lifecycle phase. A machine never returns to an earlier phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MachinePhase {
@@ -72,7 +72,7 @@ pub enum MachinePhase {
     Requested,
     /// The provider has the machine, and its worker has not registered.
     Starting,
-    /// The machine is a node.
+    /// The machine has joined the cluster as a node.
     Ready,
     /// The node finishes its tasks and accepts no others.
     Draining,
@@ -94,19 +94,19 @@ impl MachinePhase {
     }
 
     /// Whether the machine is expected to join.
-    pub fn is_on_its_way(self) -> bool {
+    pub fn is_provisioning(self) -> bool {
         self < Self::Ready
     }
 }
 
-/// `machines/POOL/NAME`.
+/// A machine of a pool, stored under `machines/POOL/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRecord {
     /// The node's name, and the machine's tag at the provider.
     pub name: Name,
-    /// Its pool.
+    /// The pool that owns the machine.
     pub pool: Name,
-    /// Its stage.
+    /// The current lifecycle phase.
     pub phase: MachinePhase,
     /// When the phase began.
     pub since: TimeMs,
@@ -114,7 +114,8 @@ pub struct MachineRecord {
     pub requested: TimeMs,
     /// The capacity that was requested.
     pub shape: Resources,
-    /// Only a listing that starts after this time can show that the machine does not exist.
+    /// When the provider's machine list becomes reliable for this machine. Absence from an earlier
+    /// listing does not prove that it is gone.
     pub settles: TimeMs,
     /// The provider's id, such as a Slurm job id.
     pub provider_id: Option<String>,
@@ -156,8 +157,8 @@ impl MachineRecord {
         }
     }
 
-    /// This machine in another phase.
-    pub(crate) fn entering(&self, phase: MachinePhase, now: TimeMs, message: &str) -> Self {
+    /// Returns a copy of the record that entered `phase` at `now`.
+    pub(crate) fn with_phase(&self, phase: MachinePhase, now: TimeMs, message: &str) -> Self {
         Self {
             phase,
             since: now,

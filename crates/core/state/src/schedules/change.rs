@@ -29,7 +29,7 @@ impl AreaChange for ScheduleRecordChange {
                 state.schedules.insert(record.id, (**record).clone());
             }
             Self::Spec(id, spec) => state.put_scheduled_spec(*id, spec),
-            Self::Removed(id) => state.take_schedule(*id),
+            Self::Removed(id) => state.remove_schedule(*id),
         }
     }
 

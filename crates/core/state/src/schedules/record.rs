@@ -1,5 +1,5 @@
-//! Schedules submit a job at each due time. The job's spec is stored under its own key, so a run
-//! rewrites only the small record.
+//! Records and queries of schedules, which submit a job at recurring times, like cron. The job's
+//! spec is stored under its own key, so a run rewrites only the small schedule record.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use crate::view::not_found;
 use crate::{Change, Job, OwnerRecord, Role, ScheduleRecordChange, State, Submission, Visibility};
 
-/// The length of a schedule's history.
+/// Maximum number of runs in a schedule's history.
 pub const SCHEDULE_RUNS_KEPT: usize = 50;
 
-/// `schedules/ID`.
+/// A schedule, stored under `schedules/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleRecord {
     /// The id.
@@ -25,9 +25,9 @@ pub struct ScheduleRecord {
     pub namespace: Name,
     /// The name of the schedule and its jobs.
     pub name: Name,
-    /// When it runs.
+    /// When the schedule submits its job.
     pub timing: ScheduleSpec,
-    /// The token whose rights its jobs have. `None` if it was not applied through the API.
+    /// The token whose permissions the jobs run with. `None` if the schedule was not applied through the API.
     pub owner: Option<OwnerRecord>,
     /// A paused schedule has no due times.
     pub paused: bool,
@@ -35,13 +35,13 @@ pub struct ScheduleRecord {
     pub created: TimeMs,
     /// When a user last changed it.
     pub updated: TimeMs,
-    /// No time up to this one is due any more, even if the clock returns to it.
+    /// Due times up to this one have been handled. They never fire again, even if the clock is set back.
     pub handled_until: TimeMs,
     /// The next due time.
     pub next_due: Option<TimeMs>,
     /// The number of jobs submitted so far.
     pub submitted: u64,
-    /// The jobs that were active at the latest submission. They can outlast the history.
+    /// The jobs that were active at the latest submission. They may still run after their history entries are dropped.
     pub jobs: Vec<JobId>,
     /// The history, oldest first.
     pub runs: Vec<ScheduleRun>,
@@ -56,7 +56,7 @@ pub struct ScheduleRun {
     pub through: Option<TimeMs>,
     /// Whether a user requested the run.
     pub manual: bool,
-    /// What happened.
+    /// The outcome of the due time or manual request.
     pub outcome: ScheduleOutcome,
     /// The submitted job.
     pub job: Option<JobId>,
@@ -69,7 +69,7 @@ pub struct ScheduleRun {
 pub struct NewSchedule {
     /// The job. A new schedule takes its id; each run gets its own id and seed.
     pub job: Submission,
-    /// When it runs.
+    /// When the schedule submits its job.
     pub timing: ScheduleSpec,
 }
 
@@ -78,7 +78,7 @@ pub struct NewSchedule {
 pub enum ScheduleChange {
     /// Stops submitting jobs.
     Pause,
-    /// Continues with the next due time. The caller replaces an owner who has lost the rights.
+    /// Resumes at the next due time. The caller becomes the owner if the previous owner has lost permission.
     Resume,
     /// Submits the job now.
     Run,
@@ -101,7 +101,7 @@ pub enum ScheduleStep {
 }
 
 impl State {
-    /// A schedule.
+    /// Looks up a schedule by ID.
     pub fn schedule(&self, id: ScheduleId) -> Option<&ScheduleRecord> {
         self.schedules.get(&id)
     }
@@ -122,7 +122,7 @@ impl State {
         self.scheduled_specs.get(&id)
     }
 
-    /// The jobs of all schedules. Their images, trees and volumes count as in use.
+    /// The job specs of all schedules. Their images, uploaded directories and volumes count as in use.
     pub fn scheduled_specs(&self) -> impl Iterator<Item = &JobSpec> {
         self.scheduled_specs.values().map(|spec| &**spec)
     }
@@ -184,7 +184,7 @@ impl State {
     ) -> Result<(), Rejection> {
         let Some(owner) = owner else { return Ok(()) };
         let (name, namespace) = (&owner.name, &spec.namespace);
-        let noun = spec.sweep().map_or(Noun::Jobs, |_| Noun::Sweeps);
+        let resource_type = spec.sweep().map_or(Noun::Jobs, |_| Noun::Sweeps);
         let valid = self
             .token(owner.token)
             .filter(|token| token.expires.is_none_or(|at| at > now));
@@ -192,11 +192,13 @@ impl State {
             Some(token)
                 if token.role >= Role::Submitter
                     && token.scope.allows_namespace(namespace)
-                    && token.scope.allows(noun, Verb::Create) =>
+                    && token.scope.allows(resource_type, Verb::Create) =>
             {
                 return Ok(());
             }
-            Some(_) => format!("the token {name:?} may not create {noun} in namespace {namespace}"),
+            Some(_) => format!(
+                "the token {name:?} may not create {resource_type} in namespace {namespace}"
+            ),
             None => format!(
                 "the owner's token {name:?} is no longer valid; take over the schedule with: prismctl schedule resume {}",
                 spec.name
@@ -208,7 +210,7 @@ impl State {
     /// Checks that the cluster can store schedules.
     ///
     /// # Errors
-    /// In the legacy data format.
+    /// Fails if the cluster still uses the legacy data format.
     pub fn check_schedule_support(&self) -> Result<(), Rejection> {
         self.require_named_format("schedules")
     }
@@ -220,7 +222,7 @@ impl State {
         }
     }
 
-    pub(crate) fn take_schedule(&mut self, id: ScheduleId) {
+    pub(crate) fn remove_schedule(&mut self, id: ScheduleId) {
         self.schedules.remove(&id);
         if let Some(spec) = self.scheduled_specs.remove(&id) {
             self.index.cluster.footprints.remove_scheduled(&spec);

@@ -58,7 +58,7 @@ impl Area for Volumes {
     fn remove_namespace(&self, d: &mut ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
         let state = d.state;
         for volume in state.volumes.within(name).filter(|it| !it.is_present()) {
-            super::decide::forget(d, volume);
+            super::decide::delete_record(d, volume);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use prism_spec::{InstanceSpec, NamedVolume, WorkloadSpec};
 use prism_types::{Name, NodeId, WorkloadId};
 use serde::{Deserialize, Serialize};
 
-use super::record::name_in;
+use super::record::name_from_key;
 use super::{VolumeRecord, image_volume_keys};
 use crate::{InstanceRecord, State, WorkloadRecord, replicas_after_apply};
 
@@ -67,7 +67,9 @@ impl LostData {
     /// The cause, and the ways out for a workload.
     pub fn explain(&self) -> String {
         let removal = match &self.source {
-            LostSource::Volume(key) => format!(", or after `prismctl volume rm {}`", name_in(key)),
+            LostSource::Volume(key) => {
+                format!(", or after `prismctl volume rm {}`", name_from_key(key))
+            }
             LostSource::Replica { .. } => String::new(),
         };
         format!(

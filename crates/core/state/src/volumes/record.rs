@@ -1,4 +1,4 @@
-//! The stored record of a managed volume.
+//! The stored record of a managed volume: persistent storage that Prism creates on a node and tracks.
 
 use prism_types::{Bytes, Name, NodeId, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
@@ -13,9 +13,9 @@ pub enum VolumeState {
     Available,
     /// The node was removed, or no longer has the volume.
     Lost,
-    /// The copy came back after another had taken its place. It is never mounted.
+    /// The copy reappeared after another copy had replaced it. It is never mounted.
     Replaced,
-    /// A user gave up the lost copy. The record is hidden, and marks the copy as old if it returns.
+    /// A user accepted the loss of the copy. The record is hidden, and marks the copy as outdated if it reappears.
     Abandoned,
 }
 
@@ -59,7 +59,7 @@ impl VolumeRecord {
 
     /// The name within the namespace.
     pub fn name(&self) -> &str {
-        name_in(&self.key)
+        name_from_key(&self.key)
     }
 
     /// The ID of the job or sandbox whose removal deletes the volume.
@@ -87,6 +87,6 @@ impl VolumeRecord {
     }
 }
 
-pub(super) fn name_in(key: &str) -> &str {
+pub(super) fn name_from_key(key: &str) -> &str {
     key.split('.').nth(1).unwrap_or(key)
 }

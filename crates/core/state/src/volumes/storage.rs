@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_spec::InstanceSpec;
 use prism_types::{Bytes, Name, StoredDisk, WorkloadId};
 
-use crate::{InstanceRecord, Node, NodeMisfit, State, WorkloadRecord};
+use crate::{InstanceRecord, Node, NodeMismatch, State, WorkloadRecord};
 
 /// A workload and one of its replica numbers.
 pub type WorkloadSlot = (WorkloadId, u32);
@@ -40,17 +40,18 @@ impl PoolDemand {
 }
 
 impl State {
-    /// Why the node's pools have no space for an instance, after those that are `planned`.
-    pub fn pool_misfit(
+    /// Explains why the node's storage pools cannot hold an instance's disks in addition to the
+    /// `planned` demand. Returns `None` if they fit.
+    pub fn storage_shortage(
         &self,
         node: &Node,
         spec: &InstanceSpec,
         slot: Option<WorkloadSlot>,
         planned: &PoolDemand,
-    ) -> Option<NodeMisfit> {
-        let mut own = PoolDemand::default();
-        own.add(node, spec, slot);
-        if own.0.is_empty() {
+    ) -> Option<NodeMismatch> {
+        let mut demand = PoolDemand::default();
+        demand.add(node, spec, slot);
+        if demand.0.is_empty() {
             return None;
         }
         let mut others = planned.clone();
@@ -60,7 +61,7 @@ impl State {
         {
             others.add(node, &other.spec, other.workload_slot());
         }
-        own.0.iter().find_map(|(pool, needed)| {
+        demand.0.iter().find_map(|(pool, needed)| {
             let reported = node
                 .record
                 .offers
@@ -70,7 +71,7 @@ impl State {
                 .map_or(0, |space| space.free.0);
             let free = reported.saturating_sub(others.0.get(pool).copied().unwrap_or(0));
             (*needed > free).then(|| {
-                NodeMisfit::other(format!(
+                NodeMismatch::other(format!(
                     "has {} free in the storage pool {pool}, but the disks need {}",
                     Bytes::mib(free >> 20),
                     Bytes(*needed)
@@ -107,13 +108,14 @@ impl State {
             .fold(0, u64::saturating_add)
     }
 
-    /// Includes the disks that remain from earlier revisions and slots.
+    /// The bytes of disk that a workload has or may create, including disks left over from earlier
+    /// revisions and replica slots.
     pub(crate) fn disk_bytes_of(&self, workload: &WorkloadRecord, spec: &InstanceSpec) -> u64 {
         let policy = &workload.policy;
         let replicas = match &policy.scale {
             _ if policy.per_node => self
                 .nodes()
-                .filter(|node| crate::instance_misfit(node.record(), spec).is_none())
+                .filter(|node| crate::instance_mismatch(node.record(), spec).is_none())
                 .count() as u64,
             Some(scale) => u64::from(scale.max),
             None => u64::from(workload.replicas),

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use prism_types::{InstanceRole, JobId, Name, NodeId, WorkloadId};
 
-use crate::{InstanceRecord, Job, Node, State, WorkloadRecord, instance_misfit, unmet_constraint};
+use crate::{
+    InstanceRecord, Job, Node, State, WorkloadRecord, instance_mismatch, unmet_constraint,
+};
 
 impl State {
     /// The undeleted replicas of the target revision, including finished ones.
@@ -85,7 +87,7 @@ impl State {
             {
                 unmet_constraint(&node.record, &spec.attached).is_none()
             } else {
-                node.is_schedulable() && instance_misfit(&node.record, spec).is_none()
+                node.is_schedulable() && instance_mismatch(&node.record, spec).is_none()
             }
         })
     }

@@ -280,7 +280,7 @@ pub fn registration(n: u32, cpus: u32) -> Registration {
         labels: Labels::new(),
         offers: Default::default(),
         capacity: cores(cpus * 1000, u64::from(cpus) * 1024),
-        allow_plain: false,
+        allow_unsandboxed: false,
         facts: NodeFacts {
             isolation: true,
             ..NodeFacts::default()

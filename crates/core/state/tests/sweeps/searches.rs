@@ -17,7 +17,7 @@ fn search(extra: &str) -> JobSpec {
 fn with_volumes() -> World {
     let mut w = World::new(0, 0);
     w.ok(ClusterCommand::RegisterNode(Box::new(Registration {
-        allow_plain: true,
+        allow_unsandboxed: true,
         ..registration(0, 2)
     })));
     w

@@ -71,7 +71,7 @@ pub fn assign(ids: &[InstanceId], node: u32) -> Command {
 pub fn register(n: u32) -> Command {
     let mut node = registration(n, 4);
     node.offers.kinds.insert("process".into());
-    node.allow_plain = true;
+    node.allow_unsandboxed = true;
     Command::Cluster(ClusterCommand::RegisterNode(Box::new(node)))
 }
 

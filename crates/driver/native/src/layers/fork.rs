@@ -50,7 +50,7 @@ impl NativeHost {
         *cached = version.map(|version| CachedLayers {
             version,
             layers,
-            used: Instant::now(),
+            last_used: Instant::now(),
         });
         Ok(size)
     }

@@ -110,7 +110,7 @@ impl NativeHost {
         *cached = Some(CachedLayers {
             version,
             layers: layers.clone(),
-            used: Instant::now(),
+            last_used: Instant::now(),
         });
         Ok(layers)
     }
@@ -123,7 +123,7 @@ impl NativeHost {
     ) -> DriverResult<HeldLayers> {
         let (new, path) = self.layers.reserve().map_err(store_error)?;
         let created = create(path);
-        self.layers.request_upkeep();
+        self.layers.request_maintenance();
         list.bytes += created?;
         list.names.insert(0, new.names[0].clone());
         Ok(self.layers.hold(list))
@@ -188,6 +188,6 @@ impl NativeHost {
     /// Detaches a disk that is about to be removed, so that its directory can be reused.
     pub(crate) fn release_layers(&self, scratch: &Path) {
         let _usually_missing = std::fs::remove_file(scratch.join(LAYER_LIST));
-        self.layers.request_upkeep();
+        self.layers.request_maintenance();
     }
 }

@@ -1,7 +1,8 @@
-//! Names layers, tracks their users, and syncs or removes them in the background.
+//! Stores the file system layers that sandbox disks share. A background thread syncs new layers and
+//! garbage-collects unused ones.
 //!
-//! A layer is in use while a disk's list, a pending fork's list or a [`HeldLayers`] names it. Only
-//! complete layers are listed, so the ordinary collection also cleans up after a crash.
+//! A layer is in use while a [`HeldLayers`] or the layer list of a disk or pending fork refers to
+//! it. Only complete layers are listed, so garbage collection also cleans up after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -17,22 +18,22 @@ use prism_runtime::{HostFiles, LAYER_LIST, LayerOp, create_dir_with_own_group};
 
 use super::list::LayerList;
 
-/// Marks a layer whose files have reached the disk.
+/// Name of the marker file in a layer that has been synced to disk.
 const SYNCED: &str = "synced";
-/// Lets a burst of starts or removals finish before the upkeep competes for the disk.
-const UPKEEP_DELAY: Duration = Duration::from_secs(2);
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// How long layers without a disk are kept for another start.
-const CACHE_TIME: Duration = Duration::from_secs(600);
+/// Delay before background maintenance, so that it does not compete for I/O with a burst of starts or removals.
+const MAINTENANCE_DELAY: Duration = Duration::from_secs(2);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
+/// How long layers that no disk uses stay cached for another start.
+const CACHE_TTL: Duration = Duration::from_secs(600);
 
-/// Keeps its layers from being removed.
+/// A handle that protects its layers from garbage collection.
 pub(super) type HeldLayers = Arc<LayerList>;
 
 /// The layers made from one version of an archive or scratch directory.
 pub(super) struct CachedLayers {
     pub version: String,
     pub layers: HeldLayers,
-    pub used: Instant,
+    pub last_used: Instant,
 }
 
 /// Locked while its layers are made, so that concurrent starts share the work.
@@ -45,7 +46,8 @@ pub(crate) struct LayerStore {
     disks: PathBuf,
     boot_id: String,
     files: Arc<dyn HostFiles>,
-    /// Also locked to write a list, so that a collection cannot miss a reference that moves.
+    /// The live handles. Also locked while a layer list is written, so that garbage collection
+    /// cannot miss a reference that moves from a handle to a file.
     held: Mutex<Vec<Weak<LayerList>>>,
     cache: Mutex<BTreeMap<PathBuf, CacheSlot>>,
     wake: SyncSender<()>,
@@ -75,13 +77,14 @@ impl LayerStore {
         });
         let weak = Arc::downgrade(&store);
         std::thread::Builder::new().name("layer-upkeep".to_owned()).spawn(move || loop {
-            std::thread::sleep(UPKEEP_DELAY);
-            match weak.upgrade().map(|store| store.upkeep()) {
+            std::thread::sleep(MAINTENANCE_DELAY);
+            match weak.upgrade().map(|store| store.run_maintenance()) {
                 None => return,
                 Some(Err(error)) => tracing::warn!(%error, "could not sync or remove shared layers; trying again in a minute"),
                 Some(Ok(())) => {}
             }
-            let _woken_or_due = woken.recv_timeout(UPKEEP_INTERVAL);
+            // Run again on a wake-up or a timeout.
+            let _ = woken.recv_timeout(MAINTENANCE_INTERVAL);
         })?;
         Ok(store)
     }
@@ -90,8 +93,9 @@ impl LayerStore {
         self.dir.join(name)
     }
 
-    pub(super) fn request_upkeep(&self) {
-        let _already_requested = self.wake.try_send(());
+    pub(super) fn request_maintenance(&self) {
+        // A full channel means that a request is already pending.
+        let _ = self.wake.try_send(());
     }
 
     pub(super) fn hold(&self, list: LayerList) -> HeldLayers {
@@ -120,8 +124,8 @@ impl LayerStore {
     }
 
     pub(super) fn write_list(&self, list: &LayerList, path: &Path) -> io::Result<()> {
-        let _no_collection = self.held.lock();
-        self.request_upkeep();
+        let _gc_guard = self.held.lock();
+        self.request_maintenance();
         list.write(path)
     }
 
@@ -129,15 +133,15 @@ impl LayerStore {
         self.pending.join(path.file_name().unwrap_or_default())
     }
 
-    /// Writes a list that keeps its layers until the file is removed.
+    /// Writes the layer list of a pending fork, which protects its layers until the file is removed.
     pub(super) fn write_pending(&self, layers: &HeldLayers, path: &Path) -> io::Result<()> {
-        let _no_collection = self.held.lock();
+        let _gc_guard = self.held.lock();
         fs::create_dir_all(&self.pending)?;
         layers.write(path)?;
         crate::link_directory(path, &self.pending_link(path))
     }
 
-    /// Returns `None` unless [`Self::write_pending`] wrote this file.
+    /// Reads the layer list of a pending fork. Returns `None` unless [`Self::write_pending`] wrote this file.
     pub(super) fn read_pending(&self, path: &Path) -> io::Result<Option<HeldLayers>> {
         let mut held = self.held.lock();
         let layers = LayerList::read(&self.pending_link(path))?.map(Arc::new);
@@ -150,23 +154,23 @@ impl LayerStore {
         name.starts_with(&self.boot_id) || self.path(name).join(SYNCED).exists()
     }
 
-    fn upkeep(&self) -> io::Result<()> {
+    fn run_maintenance(&self) -> io::Result<()> {
         let layers = entries(&self.dir)?;
         if layers.is_empty() {
             return Ok(());
         }
         let mut held = self.held.lock();
-        let listed = self.listed()?;
-        self.evict(&listed);
+        let referenced_layers = self.referenced_layers()?;
+        self.evict(&referenced_layers);
         held.retain(|layers| layers.strong_count() > 0);
-        let mut used = listed.clone();
+        let mut used = referenced_layers.clone();
         used.extend(
             held.iter()
                 .filter_map(Weak::upgrade)
                 .flat_map(|layers| layers.names.clone()),
         );
         drop(held);
-        let mut result = self.sync(&listed);
+        let mut result = self.sync(&referenced_layers);
         for path in layers {
             if !used.contains(&*path.file_name().unwrap_or_default().to_string_lossy()) {
                 result = result.and(self.files.discard(&path).map_err(io::Error::other));
@@ -176,7 +180,7 @@ impl LayerStore {
     }
 
     /// The layers of all disks and pending forks.
-    fn listed(&self) -> io::Result<BTreeSet<String>> {
+    fn referenced_layers(&self) -> io::Result<BTreeSet<String>> {
         let mut lists = Vec::from_iter(
             entries(&self.disks)?
                 .iter()
@@ -191,7 +195,7 @@ impl LayerStore {
         let mut names = BTreeSet::new();
         for path in lists {
             match LayerList::read(&path) {
-                // That disk cannot start, and must not stop the collection for ever.
+                // A disk with a corrupt list cannot start anyway, and must not block garbage collection forever.
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => {}
                 list => names.extend(list?.unwrap_or_default().names),
             }
@@ -199,10 +203,14 @@ impl LayerStore {
         Ok(names)
     }
 
-    fn evict(&self, listed: &BTreeSet<String>) {
+    fn evict(&self, referenced_layers: &BTreeSet<String>) {
         let is_useful = |cached: &CachedLayers| {
-            cached.used.elapsed() < CACHE_TIME
-                || cached.layers.names.iter().all(|name| listed.contains(name))
+            cached.last_used.elapsed() < CACHE_TTL
+                || cached
+                    .layers
+                    .names
+                    .iter()
+                    .all(|name| referenced_layers.contains(name))
         };
         self.cache.lock().retain(|source, slot| {
             Arc::strong_count(slot) > 1
@@ -211,8 +219,8 @@ impl LayerStore {
     }
 
     fn sync(&self, names: &BTreeSet<String>) -> io::Result<()> {
-        let of_this_boot = names.iter().filter(|name| name.starts_with(&self.boot_id));
-        let mut unsynced = Vec::from_iter(of_this_boot.map(|name| self.path(name)));
+        let from_this_boot = names.iter().filter(|name| name.starts_with(&self.boot_id));
+        let mut unsynced = Vec::from_iter(from_this_boot.map(|name| self.path(name)));
         unsynced.retain(|layer| layer.exists() && !layer.join(SYNCED).exists());
         if !unsynced.is_empty() {
             self.files

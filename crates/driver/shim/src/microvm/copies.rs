@@ -1,4 +1,4 @@
-//! Reads the small files that a guest keeps in memory.
+//! Reads small host files and directories that are copied into a microVM's memory as mounts or root layers.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
@@ -10,7 +10,7 @@ use prism_vm_protocol::shim::CopiedMount;
 
 use crate::path_error;
 
-/// All copies travel in one request.
+/// Maximum total size of the copied files, which are all sent to the guest in one request.
 const MAX_BYTES: u64 = 48 << 20;
 const ENTRY_OVERHEAD: u64 = 64;
 
@@ -24,7 +24,7 @@ impl CopyReader {
         let read = |mount: &CopiedMount| {
             Ok(GuestMount {
                 at: mount.at.clone(),
-                source: MountSource::Copy(self.tree(&mount.source)?),
+                source: MountSource::Copy(self.read_tree(&mount.source)?),
                 read_only: mount.read_only,
             })
         };
@@ -34,16 +34,16 @@ impl CopyReader {
     pub fn layers(&mut self, layers: &[PathBuf]) -> io::Result<Vec<RootLayer>> {
         layers
             .iter()
-            .map(|top| self.tree(top).map(RootLayer::Copy))
+            .map(|root| self.read_tree(root).map(RootLayer::Copy))
             .collect()
     }
 
-    /// Follows `top` if it is a symbolic link, but no link below it.
-    fn tree(&mut self, top: &Path) -> io::Result<Vec<CopiedFile>> {
+    /// Reads the file tree at `root`. Follows `root` if it is a symbolic link, but no link below it.
+    fn read_tree(&mut self, root: &Path) -> io::Result<Vec<CopiedFile>> {
         let mut files = Vec::new();
-        top.metadata()
-            .and_then(|metadata| self.visit(top, Path::new(""), &metadata, &mut files))
-            .map_err(|e| path_error("copy", top, e))?;
+        root.metadata()
+            .and_then(|metadata| self.visit(root, Path::new(""), &metadata, &mut files))
+            .map_err(|e| path_error("copy", root, e))?;
         Ok(files)
     }
 
@@ -99,11 +99,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_below_the_top_stay_links() {
+    fn symlinks_below_the_root_are_not_followed() {
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink(".", dir.path().join("link")).unwrap();
         let files = CopyReader::default()
-            .tree(&dir.path().join("link"))
+            .read_tree(&dir.path().join("link"))
             .unwrap();
         let contents: Vec<_> = files.into_iter().map(|file| file.content).collect();
         assert_eq!(
@@ -116,7 +116,7 @@ mod tests {
     fn an_oversized_copy_is_refused() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(MAX_BYTES).unwrap();
-        let error = CopyReader::default().tree(file.path()).unwrap_err();
+        let error = CopyReader::default().read_tree(file.path()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::FileTooLarge);
     }
 }

@@ -1,4 +1,4 @@
-//! The guest's end of the multiplexer.
+//! The guest side of the multiplexer, which carries many streams over one connection between a VM and its host.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -13,7 +13,8 @@ use super::link::Link;
 pub struct Session(Weak<()>);
 
 impl Session {
-    /// Tells a stream that the host closed from one that was lost to a snapshot or restore.
+    /// Whether the session is still current. Distinguishes a stream that the host closed from one
+    /// that was lost to a snapshot or restore.
     pub fn is_active(&self) -> bool {
         self.0.strong_count() > 0
     }
@@ -34,7 +35,7 @@ pub fn serve(
     }
 }
 
-/// Returns at the first invalid frame, which announces the next session.
+/// Serves one session. Returns at the first invalid frame, which is how the host signals a new session.
 fn serve_session(link: &mut Link, accept: &mut impl FnMut(UnixStream, Session)) -> io::Result<()> {
     link.output = loop {
         if let Some(greeting) = take_greeting(&mut link.input, MAGIC) {
@@ -44,9 +45,9 @@ fn serve_session(link: &mut Link, accept: &mut impl FnMut(UnixStream, Session)) 
     };
     let active = Arc::new(());
     let mut open = || {
-        Ok(UnixStream::pair().ok().map(|(ours, theirs)| {
-            accept(theirs, Session(Arc::downgrade(&active)));
-            ours
+        Ok(UnixStream::pair().ok().map(|(mux_end, handler_end)| {
+            accept(handler_end, Session(Arc::downgrade(&active)));
+            mux_end
         }))
     };
     while link.dispatch(&mut open).is_ok() {

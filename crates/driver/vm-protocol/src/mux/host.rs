@@ -1,4 +1,4 @@
-//! The host's end of the multiplexer.
+//! The host side of the multiplexer, which carries many streams over one connection between a VM and its host.
 
 use std::convert::Infallible;
 use std::io::{self, Read};
@@ -41,13 +41,13 @@ impl Mux {
         link.output = vec![0; PADDING];
         link.output.extend_from_slice(&greeting);
         while take_greeting(&mut link.input, &greeting).is_none() {
-            let Some(left) = timeout.checked_sub(started.elapsed()) else {
+            let Some(remaining) = timeout.checked_sub(started.elapsed()) else {
                 let message = format!("the guest did not respond within {timeout:.0?}");
                 return Err(io::Error::new(io::ErrorKind::TimedOut, message));
             };
-            link.turn(None, Some(left))?;
+            link.turn(None, Some(remaining))?;
         }
-        let (wake, woken) = UnixStream::pair()?;
+        let (wake, wake_receiver) = UnixStream::pair()?;
         let mux = Self {
             state: Arc::default(),
             wake: Arc::new(wake),
@@ -56,7 +56,7 @@ impl Mux {
         std::thread::Builder::new()
             .name("mux".to_owned())
             .spawn(move || {
-                let Err(failure) = run(&mut link, &woken, &state);
+                let Err(failure) = run(&mut link, &wake_receiver, &state);
                 let failure = Some(failure);
                 *state.lock() = MuxState {
                     failure,
@@ -68,13 +68,13 @@ impl Mux {
 
     /// Opens a stream.
     pub fn open(&self) -> io::Result<UnixStream> {
-        let (ours, theirs) = UnixStream::pair()?;
-        self.attach(theirs)?;
-        Ok(ours)
+        let (caller_end, mux_end) = UnixStream::pair()?;
+        self.attach(mux_end)?;
+        Ok(caller_end)
     }
 
-    /// Opens a stream for the peer of `socket`, without another copy or thread. Fails with
-    /// `ResourceBusy` at [`MAX_STREAMS`], and with the cause if the session has failed.
+    /// Connects `socket` directly to a new stream, without an extra copy or thread. Fails with
+    /// `ResourceBusy` at [`MAX_STREAMS`], or with the session's error if it has failed.
     pub fn attach(&self, socket: UnixStream) -> io::Result<()> {
         let mut state = self.state.lock();
         if let Some(failure) = &state.failure {
@@ -107,7 +107,11 @@ impl Mux {
     }
 }
 
-fn run(link: &mut Link, mut woken: &UnixStream, state: &Mutex<MuxState>) -> io::Result<Infallible> {
+fn run(
+    link: &mut Link,
+    mut wake_receiver: &UnixStream,
+    state: &Mutex<MuxState>,
+) -> io::Result<Infallible> {
     let mut last_id = 0;
     loop {
         link.dispatch(|| Err(violation("the guest opened a stream")))?;
@@ -119,7 +123,7 @@ fn run(link: &mut Link, mut woken: &UnixStream, state: &Mutex<MuxState>) -> io::
         }
         state.open = link.streams.values().filter(|it| it.is_open()).count();
         drop(state);
-        if link.turn(Some(woken.as_fd()), None)? && woken.read(&mut [0; 64])? == 0 {
+        if link.turn(Some(wake_receiver.as_fd()), None)? && wake_receiver.read(&mut [0; 64])? == 0 {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
     }

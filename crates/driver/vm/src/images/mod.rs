@@ -1,7 +1,8 @@
-//! The cache of cloud images, which root disks share as backing files.
+//! The cache of cloud images, which VM root disks share as backing files.
 //!
-//! An image is the file `ALGORITHM-HEX`, whose modification time is its last known use. The
-//! directory `ALGORITHM-HEX.users` lists its disks, which the worker deletes without notice.
+//! Each image is a file named after its digest, `ALGORITHM-HEX`, whose modification time is its
+//! last known use. The directory `ALGORITHM-HEX.users` lists the disks based on it. Entries may be
+//! stale, because the worker deletes disks without notifying the cache.
 
 mod download;
 pub(crate) mod header;
@@ -53,7 +54,8 @@ impl ImageCache {
         }
     }
 
-    /// Downloads the image unless it is cached, for as long as `is_wanted`.
+    /// Returns the image, downloading it unless it is cached. The download is cancelled when
+    /// `is_wanted` returns false.
     pub(crate) fn fetch(
         &self,
         image: &VmImage,
@@ -62,7 +64,7 @@ impl ImageCache {
         let name = format!("{}-{}", image.digest.algorithm(), image.digest.hex());
         let objects = self.objects();
         let path = objects.path(&name);
-        let _exclusive = self.locks.lock(path.clone());
+        let _guard = self.locks.lock(path.clone());
         if !path.exists() {
             fs::create_dir_all(&self.dir).context("create", &self.dir)?;
             let (new, file) = objects.stage().context("create", &path)?;
@@ -92,7 +94,7 @@ impl ImageCache {
         }
     }
 
-    /// Any doubt keeps the image, because its disks are unreadable without it.
+    /// Whether a disk may still use the image. Errors count as use, because a disk is unreadable without its image.
     fn may_have_users(&self, image: &Path) -> bool {
         let is_stale = |entry: fs::DirEntry| {
             let disk = self.roots.read::<PathBuf>(&entry.path());
@@ -107,7 +109,7 @@ impl ImageCache {
     /// Removes images and partial downloads that nothing has used for `retention`.
     pub(crate) fn clean(&self, retention: Duration) {
         for (name, path) in entries(&self.dir).filter(|(_, path)| path.is_file()) {
-            let Some(_exclusive) = self.locks.try_lock(path.clone()) else {
+            let Some(_guard) = self.locks.try_lock(path.clone()) else {
                 continue;
             };
             if self.may_have_users(&path) {
@@ -124,7 +126,7 @@ impl ImageCache {
 }
 
 impl BaseImage {
-    /// Keeps the image for as long as `disk` exists.
+    /// Registers `disk` as a user, so that the image is retained while the disk exists.
     pub(crate) fn add_user(&self, disk: &Path) -> DriverResult<()> {
         let dir = users_dir(&self.path);
         let entry = dir.join(files::name_for(disk));
@@ -148,13 +150,13 @@ fn inspect(path: &Path, image: &VmImage, roots: &StorageRoots) -> DriverResult<B
     let header = File::open(path)
         .and_then(|file| DiskHeader::read(&file))
         .context("read", path)?;
-    let refuse = |problem| DriverError::Invalid(format!("image: the file {problem}"));
-    let format = header.image_format().map_err(refuse)?;
-    if let Some(stated) = image.format.filter(|stated| *stated != format) {
+    let invalid = |problem| DriverError::Invalid(format!("image: the file {problem}"));
+    let format = header.image_format().map_err(invalid)?;
+    if let Some(declared) = image.format.filter(|declared| *declared != format) {
         return Err(DriverError::Invalid(format!(
             "image.format: the file is {}, not {}; remove `format`",
             format.as_str(),
-            stated.as_str()
+            declared.as_str()
         )));
     }
     Ok(BaseImage {
@@ -162,6 +164,6 @@ fn inspect(path: &Path, image: &VmImage, roots: &StorageRoots) -> DriverResult<B
         roots: roots.clone(),
         digest: image.digest.clone(),
         format,
-        size: header.checked_size(format, false).map_err(refuse)?,
+        size: header.checked_size(format, false).map_err(invalid)?,
     })
 }

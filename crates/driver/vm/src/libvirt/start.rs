@@ -33,7 +33,10 @@ impl PreparedRun {
         let RpcError::Refused(_, message) = error else {
             return error.into();
         };
-        let obstacle = self.access.as_ref().and_then(QemuAccess::find_obstacle);
+        let obstacle = self
+            .access
+            .as_ref()
+            .and_then(QemuAccess::diagnose_denied_access);
         DriverError::Invalid(match (obstacle, &self.apparmor_profile) {
             (Some(obstacle), _) => format!("{obstacle} (libvirt: {message})"),
             (None, Some(profile)) => format!(

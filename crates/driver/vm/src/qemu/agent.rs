@@ -1,4 +1,4 @@
-//! The guest agent's wire protocol: lines of JSON on a channel that may hold stale data.
+//! A client for the QEMU guest agent, which exchanges JSON lines on a channel that may hold stale data.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-/// Invalid in JSON. It resets the agent's parser, and precedes the answer to a synchronisation.
+/// A byte that is invalid in JSON. It resets the agent's parser, and precedes the response to `guest-sync-delimited`.
 const DELIMITER: u8 = 0xff;
 const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 const MAX_ERROR_CHARS: usize = 200;
@@ -18,15 +18,15 @@ struct DeadlineReader<'a> {
 
 impl Read for DeadlineReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = self.deadline.checked_duration_since(Instant::now());
+        let remaining = self.deadline.checked_duration_since(Instant::now());
         self.socket
-            .set_read_timeout(Some(left.ok_or(ErrorKind::TimedOut)?))?;
+            .set_read_timeout(Some(remaining.ok_or(ErrorKind::TimedOut)?))?;
         self.socket.read(buffer)
     }
 }
 
-/// Sends the command only once the agent has answered, so that an agent that starts later does
-/// not find it queued.
+/// Runs a command and returns its result. Synchronises with the agent first, so that an agent that
+/// starts later does not find the command queued.
 pub(super) fn exchange(
     mut socket: &UnixStream,
     command: &Value,
@@ -71,7 +71,7 @@ fn read_response(reader: &mut impl BufRead) -> io::Result<Value> {
 mod tests {
     use super::*;
 
-    fn ask(agent: fn(&UnixStream) -> io::Result<()>) -> io::Result<Value> {
+    fn ping(agent: fn(&UnixStream) -> io::Result<()>) -> io::Result<Value> {
         let (host, guest) = UnixStream::pair().unwrap();
         std::thread::spawn(move || agent(&guest));
         exchange(
@@ -81,7 +81,7 @@ mod tests {
         )
     }
 
-    fn answer_after(mut socket: &UnixStream, stale: &[u8]) -> io::Result<()> {
+    fn respond_after_stale_data(mut socket: &UnixStream, stale: &[u8]) -> io::Result<()> {
         let mut reader = BufReader::new(socket);
         let sync = read_response(&mut reader)?;
         socket.write_all(&[stale, &[DELIMITER]].concat())?;
@@ -95,13 +95,14 @@ mod tests {
 
     #[test]
     fn stale_responses_are_skipped() {
-        let answer = ask(|socket| answer_after(socket, b"\xff{\"return\": -1}\n{\"ret"));
-        assert_eq!(answer.unwrap(), "guest-ping");
+        let response =
+            ping(|socket| respond_after_stale_data(socket, b"\xff{\"return\": -1}\n{\"ret"));
+        assert_eq!(response.unwrap(), "guest-ping");
     }
 
     #[test]
-    fn a_flood_is_cut_off() {
-        let answer = ask(|socket| answer_after(socket, &vec![b'x'; 2 << 20]));
-        assert_eq!(answer.unwrap_err().kind(), ErrorKind::UnexpectedEof);
+    fn an_oversized_response_is_rejected() {
+        let response = ping(|socket| respond_after_stale_data(socket, &vec![b'x'; 2 << 20]));
+        assert_eq!(response.unwrap_err().kind(), ErrorKind::UnexpectedEof);
     }
 }

@@ -83,7 +83,7 @@ impl DriverFixture for LibvirtFixture {
         guest_output(&log)
     }
 
-    fn has_traces(&self, id: InstanceId) -> bool {
+    fn has_leftovers(&self, id: InstanceId) -> bool {
         let files = run(Command::new("find").arg(self.directory()).args([
             "/dev/shm",
             "/etc/libvirt",

@@ -47,7 +47,7 @@ pub fn a_vm_stopped_from_outside_is_lost_and_can_restart() {
         rig.call(rig.driver.release(FIRST)).unwrap();
     }
     rig.call(rig.driver.destroy(FIRST)).unwrap();
-    assert!(!rig.fixture.has_traces(FIRST));
+    assert!(!rig.fixture.has_leftovers(FIRST));
 }
 
 pub fn a_suspended_vm_is_resumed() {

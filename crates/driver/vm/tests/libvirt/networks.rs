@@ -77,7 +77,7 @@ pub fn settings_that_cannot_be_honoured_are_refused() {
         assert!(error.to_string().contains(field), "{field} {error}");
         rig.call(rig.driver.destroy(SECOND)).unwrap();
     }
-    assert!(!rig.fixture.has_traces(SECOND));
+    assert!(!rig.fixture.has_leftovers(SECOND));
     assert!(virsh("net-dumpxml default").contains(ADDRESS));
 }
 

@@ -70,8 +70,8 @@ impl Qmp {
         }
     }
 
-    /// Runs a command that only the human monitor has, and returns its output.
-    pub fn human(&self, line: &str) -> io::Result<String> {
+    /// Runs a Human Monitor Protocol (HMP) command that has no QMP equivalent, and returns its output.
+    pub fn run_hmp(&self, line: &str) -> io::Result<String> {
         let output = self.execute("human-monitor-command", json!({"command-line": line}))?;
         Ok(output.as_str().unwrap_or_default().to_owned())
     }
@@ -82,7 +82,7 @@ impl Qmp {
         Ok(status["status"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Waits until QEMU has closed the connection.
+    /// Waits until QEMU closes the connection, and returns the cause of its shutdown.
     pub fn shutdown_cause(&self) -> Option<ShutdownCause> {
         self.reader.lock().take()?.join().ok()?
     }
@@ -125,14 +125,14 @@ mod tests {
     use super::*;
 
     fn client(messages: &[Value]) -> (Qmp, UnixStream) {
-        let (ours, mut server) = UnixStream::pair().unwrap();
+        let (socket, mut server) = UnixStream::pair().unwrap();
         let handshake = [json!({"QMP": {}}), json!({"return": {}, "id": 1})];
         for message in handshake.iter().chain(messages) {
             server
                 .write_all(format!("{message}\r\n").as_bytes())
                 .unwrap();
         }
-        (Qmp::new(ours).unwrap(), server)
+        (Qmp::new(socket).unwrap(), server)
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_has_qemus_reason() {
+    fn an_error_includes_the_message_from_qemu() {
         let (qmp, _server) = client(&[json!({"error": {"desc": "no disk"}, "id": 2})]);
         assert!(qmp.run("cont").unwrap_err().to_string().contains("no disk"));
     }

@@ -51,12 +51,12 @@ pub fn connect(qmp: &Qmp, machine: &Machine, port: u16) -> io::Result<TcpStream>
     let mut refusal = String::new();
     for _ in 0..BIND_ATTEMPTS {
         let local = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-        refusal = qmp.human(&format!(
+        refusal = qmp.run_hmp(&format!(
             "hostfwd_add net{index} tcp:{local}-{guest}:{port}"
         ))?;
         if refusal.is_empty() {
             let stream = connect_forwarded(qmp, local);
-            qmp.human(&format!("hostfwd_remove net{index} tcp:{local}"))?;
+            qmp.run_hmp(&format!("hostfwd_remove net{index} tcp:{local}"))?;
             return stream;
         }
     }
@@ -70,7 +70,7 @@ fn connect_forwarded(qmp: &Qmp, local: SocketAddr) -> io::Result<TcpStream> {
     let accepted = wait::until("the guest", CONNECT_TIMEOUT, || {
         match stream.peek(&mut [0]) {
             Ok(1..) => Ok(Some(())),
-            _ if is_accepted(&qmp.human("info usernet")?, local) => Ok(Some(())),
+            _ if is_accepted(&qmp.run_hmp("info usernet")?, local) => Ok(Some(())),
             Err(e) if e.kind() == ErrorKind::WouldBlock => Ok(None),
             _ => Err(ErrorKind::ConnectionRefused.into()),
         }

@@ -1,5 +1,8 @@
-//! Tracks what steps change in the files and directories of setup code. A restore *defers* these
-//! changes: they stay in a staging directory until the setup code has run again.
+//! Tracks the changes that a durable agent's steps make to files and directories created by its
+//! setup code (code that runs outside steps).
+//!
+//! Setup code runs again when the agent is replayed, and could overwrite those changes. A restore
+//! therefore *defers* them: they stay in a staging directory until the setup code has run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,17 +11,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::scan::{ListedFile, join};
 
-/// A digest of a step's effect key, or [`NO_STEP`].
+/// A hash of the key that identifies a step (its effect key), or [`NO_STEP`].
 pub(crate) type StepKey = u64;
 pub(crate) const NO_STEP: StepKey = 0;
 
-/// The steps that changed a path. A replay applies the change at the first, because later code may
-/// read the file, and at the last, because setup code may have overwritten it in between.
+/// The first and last steps that changed a path. A replay applies the change at the first, because
+/// later code may read the file, and at the last, because setup code may have overwritten it in
+/// between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeferredChange {
     pub(super) first: StepKey,
     pub(super) last: StepKey,
-    /// Whether setup code never had this path.
+    /// Whether the path was created by a step rather than by setup code.
     pub(super) is_new: bool,
 }
 
@@ -29,7 +33,7 @@ pub(crate) struct DeferredChanges {
     pub(super) changes: BTreeMap<Vec<u8>, DeferredChange>,
     /// The changes that are deletions.
     pub(super) deleted: BTreeSet<Vec<u8>>,
-    /// The paths that this run's restore staged, with the setup directories around them.
+    /// The paths that this run's restore put in the staging directory, and the setup directories that contain them.
     pub(super) staged: BTreeSet<Vec<u8>>,
     /// The paths for each step that has yet to be replayed. `None` once a new step has begun.
     pub(crate) pending: Option<BTreeMap<StepKey, BTreeSet<Vec<u8>>>>,
@@ -40,7 +44,7 @@ fn marker_path(path: &[u8]) -> Vec<u8> {
     join(WORKDIR_ORIGINALS, name.as_bytes())
 }
 
-/// The text of the path's marker, if it has its own.
+/// Returns the target of the symlink that marks `path` as deferred. Ignores markers of parent directories.
 pub(super) fn find_marker<'a>(manifest: &'a Manifest, path: &[u8]) -> Option<&'a [u8]> {
     match &manifest.entries[manifest.position(&marker_path(path))?].kind {
         EntryKind::Symlink(text) => Some(&text[..]),
@@ -96,7 +100,8 @@ impl DeferredChanges {
         next.is_some_and(|(path, _)| path.starts_with(prefix))
     }
 
-    /// The link that marks a path as deferred in a version, unless it inherits its parent's.
+    /// Builds the synthetic symlink that marks `path` as deferred in a checkpoint. Returns `None`
+    /// if the parent's marker covers it.
     pub(super) fn marker(&self, path: &[u8], deferred_parent: Option<&[u8]>) -> Option<ListedFile> {
         let change = self.changes.get(path);
         if deferred_parent.is_some_and(|parent| self.changes.get(parent) == change) {

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use prism_blobs::SAVED_MODE_BITS;
 use prism_sys::beneath::{
-    FilesAs, chmod_path_fd, open_beneath, open_beneath_same_mount, remove_tree, reopen,
+    FsIdGuard, chmod_path_fd, open_beneath, open_beneath_same_mount, remove_tree, reopen,
 };
 use rustix::fs::{self, AtFlags, FileType, Gid, Mode, OFlags, Stat, Uid};
 use rustix::io::Errno;
@@ -85,7 +85,7 @@ pub(crate) fn apply(
         // The sandbox's user namespace has no ID for the daemon.
         Err(error) if Errno::from_io_error(&error) == Some(Errno::OVERFLOW) => {
             let stat = fs::fstat(&live.0)?;
-            let _owner = FilesAs::take(stat.st_uid, stat.st_gid)?;
+            let _owner = FsIdGuard::take(stat.st_uid, stat.st_gid)?;
             copy_changes(&staged, &live, deferred, step)?
         }
         result => result?,

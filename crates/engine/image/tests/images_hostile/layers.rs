@@ -444,7 +444,7 @@ fn hostile_layers_are_refused() {
     assert!(cases.len() >= 80, "{}", cases.len());
     for (case, tar, expected) in cases {
         let dir = kit::scratch();
-        Layout::of(&[TestLayer::plain(tar)], Some("x:1")).write(dir.path());
+        Layout::of(&[TestLayer::uncompressed(tar)], Some("x:1")).write(dir.path());
         assert_rejected(case, dir.path(), None, expected);
     }
 }

@@ -51,5 +51,5 @@ fn assert_rejected(case: &str, path: &Path, name: Option<&str>, expected: &str) 
 }
 
 fn good_layer() -> TestLayer {
-    TestLayer::plain(Tar::new().file("a", b"x").end())
+    TestLayer::uncompressed(Tar::new().file("a", b"x").end())
 }

@@ -148,7 +148,7 @@ pub struct TestLayer {
 }
 
 impl TestLayer {
-    pub fn plain(tar: Vec<u8>) -> Self {
+    pub fn uncompressed(tar: Vec<u8>) -> Self {
         Self {
             blob: tar.clone(),
             tar,

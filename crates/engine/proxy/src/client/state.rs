@@ -35,7 +35,7 @@ pub(super) struct ClientState {
 impl ClientState {
     pub fn needs_proxy(&self) -> bool {
         !self.stopped
-            && (!self.members.is_empty() || process::has_duty(&self.table, &self.settings))
+            && (!self.members.is_empty() || process::is_proxy_needed(&self.table, &self.settings))
     }
 
     /// Queues a request. An overflow ends the connection, and the next one replays the state.

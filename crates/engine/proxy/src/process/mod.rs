@@ -1,5 +1,5 @@
-//! The proxy process. Its main thread runs control, accepts, DNS, UDP and tunnels; TCP connections run
-//! on [`DataThreads`].
+//! The service network proxy that runs on a node as a separate process. Its main thread handles
+//! control connections, listeners, DNS, UDP and tunnels; TCP connections run on [`DataThreads`].
 
 pub(crate) mod control;
 mod launcher;
@@ -63,8 +63,8 @@ impl ProxyState {
         self.settings.read().clone()
     }
 
-    /// Delays `task` until the first table. Without one, a restarted proxy would refuse the
-    /// connections and names that the router queued for it.
+    /// Delays `task` until the first service table arrives. Without a table, a restarted proxy
+    /// would reject the connections and DNS queries that the router queued for it.
     pub(crate) fn after_table<F: Future>(
         &self,
         task: F,
@@ -95,10 +95,13 @@ impl ProxyState {
     }
 }
 
-/// Whether a node without members needs a proxy, to listen or to forward between two other nodes.
-pub(crate) fn has_duty(table: &ServiceTable, settings: &ProxySettings) -> bool {
+/// Whether a node needs a proxy even if nothing on it is attached to the service network: to run
+/// listeners, or to forward between two other nodes.
+pub(crate) fn is_proxy_needed(table: &ServiceTable, settings: &ProxySettings) -> bool {
     // Peers are listed only while the cluster has a workload, which a server's own table may lack.
-    let forwards =
-        table.peer(settings.node).is_some_and(|own| own.forwards) && table.peers().nth(2).is_some();
+    let forwards = table
+        .peer(settings.node)
+        .is_some_and(|local| local.forwards)
+        && table.peers().nth(2).is_some();
     forwards || !listeners::wanted(table, settings).is_empty()
 }

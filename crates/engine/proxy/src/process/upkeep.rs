@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use prism_services::ProxyReport;
 use tokio::time::{sleep, timeout};
 
-use super::{ProxyState, has_duty};
+use super::{ProxyState, is_proxy_needed};
 use crate::listeners::HostListeners;
 use crate::{files, remote};
 
@@ -51,7 +51,7 @@ pub(super) async fn run(proxy: &Arc<ProxyState>, lock: &File) {
         if !report.load.is_empty() || *proxy.reports.borrow() != report {
             proxy.reports.send_replace(report);
         }
-        if !proxy.members.is_empty() || has_duty(&proxy.upstreams.table(), &settings) {
+        if !proxy.members.is_empty() || is_proxy_needed(&proxy.upstreams.table(), &settings) {
             needed_at = Instant::now();
         }
     }

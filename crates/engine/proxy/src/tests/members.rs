@@ -8,11 +8,11 @@ use super::*;
 use crate::MemberRegistration;
 use crate::members::{MemberNetwork, dns, registry::MemberRegistry, shortcuts, traffic};
 
-fn job(namespace: &str) -> MemberIdentity {
+fn job_identity(namespace: &str) -> MemberIdentity {
     MemberIdentity::of_job(namespace.parse().unwrap(), vec!["*".into()])
 }
 
-fn ask(name: &str, kind: TYPE, protocol: PortProtocol) -> Vec<u8> {
+fn dns_query(name: &str, kind: TYPE, protocol: PortProtocol) -> Vec<u8> {
     let upstreams = upstreams((1..=100).map(ready).chain([web(|_| ())]));
     let mut query = Packet::new_query(7);
     query.questions.push(Question::new(
@@ -22,7 +22,12 @@ fn ask(name: &str, kind: TYPE, protocol: PortProtocol) -> Vec<u8> {
         false,
     ));
     let query = query.build_bytes_vec().unwrap();
-    let reply = dns::answer(&upstreams.table(), &job("default"), &query, protocol);
+    let reply = dns::answer(
+        &upstreams.table(),
+        &job_identity("default"),
+        &query,
+        protocol,
+    );
     reply.unwrap().build_bytes_vec_compressed().unwrap()
 }
 
@@ -43,7 +48,7 @@ fn only_names_of_the_service_network_get_authoritative_answers() {
         ),
         ("example.test", TYPE::A, (false, RCODE::NameError, 0)),
     ] {
-        let reply = ask(name, kind, PortProtocol::Udp);
+        let reply = dns_query(name, kind, PortProtocol::Udp);
         let reply = Packet::parse(&reply).unwrap();
         assert_eq!(
             (
@@ -59,14 +64,14 @@ fn only_names_of_the_service_network_get_authoritative_answers() {
 
 #[test]
 fn a_long_answer_is_truncated_on_udp_and_complete_on_tcp() {
-    let udp = ask("tasks.web", TYPE::A, PortProtocol::Udp);
+    let udp = dns_query("tasks.web", TYPE::A, PortProtocol::Udp);
     assert!(
         udp.len() <= 512
             && Packet::parse(&udp)
                 .unwrap()
                 .has_flags(PacketFlag::TRUNCATION)
     );
-    let tcp = ask("tasks.web", TYPE::A, PortProtocol::Tcp);
+    let tcp = dns_query("tasks.web", TYPE::A, PortProtocol::Tcp);
     assert_eq!(Packet::parse(&tcp).unwrap().answers.len(), 100);
 }
 
@@ -77,7 +82,7 @@ fn another_namespace_reaches_neither_a_service_nor_its_instances() {
         let reaches = |namespace| {
             traffic::authorize(
                 &upstreams.table(),
-                &job(namespace),
+                &job_identity(namespace),
                 SocketAddrV4::new(address, 80),
                 PortProtocol::Tcp,
             )
@@ -88,7 +93,7 @@ fn another_namespace_reaches_neither_a_service_nor_its_instances() {
 }
 
 #[test]
-fn remote_endpoints_and_request_scaling_rule_out_a_shortcut() {
+fn remote_endpoints_and_request_scaling_prevent_bypassing_the_proxy() {
     let remote = TableChange::Endpoint(ServiceEndpoint {
         node: NodeId(Id(9)),
         ..endpoint(2)
@@ -105,7 +110,7 @@ fn remote_endpoints_and_request_scaling_rule_out_a_shortcut() {
 fn a_task_keeps_its_address_across_a_restart_until_its_job_leaves() {
     let member = MemberRegistration {
         key: "job".into(),
-        identity: job("default"),
+        identity: job_identity("default"),
         instance: None,
         address: None,
         external_dns: false,
@@ -131,7 +136,7 @@ fn tickets_survive_a_restart() {
 }
 
 #[test]
-fn a_stack_service_refuses_at_its_first_start_and_holds_in_later_gaps() {
+fn a_stack_service_rejects_connections_until_first_ready_and_queues_them_in_later_outages() {
     let service = |stopped| {
         web(|web| {
             web.stopped = stopped;
@@ -145,7 +150,7 @@ fn a_stack_service_refuses_at_its_first_start_and_holds_in_later_gaps() {
     let plan =
         || shortcuts::plan(&upstreams, WEB_ADDRESS).map(|plan| (plan.backends.len(), plan.refuses));
     assert_eq!(plan(), Some((0, true)));
-    // As in a table that was saved before a reboot.
+    // Simulate a stale service table that was saved before a reboot.
     upstreams.apply(update([ready(1)]));
     for (state, expected) in [
         (EndpointState::Starting, Some((1, true))),

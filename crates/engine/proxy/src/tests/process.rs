@@ -2,7 +2,7 @@ use futures::FutureExt;
 use prism_services::PeerEntry;
 
 use super::*;
-use crate::process::{ProxyState, has_duty};
+use crate::process::{ProxyState, is_proxy_needed};
 use crate::{ProxySettings, remote};
 
 #[test]
@@ -20,7 +20,7 @@ fn a_server_without_services_forwards_between_workers_without_tunnel_ports() {
             node: NodeId(Id(number)),
             ..ProxySettings::default()
         };
-        has_duty(&upstreams.table(), &settings)
+        is_proxy_needed(&upstreams.table(), &settings)
     };
     assert!(forwards(1) && !forwards(2));
 }

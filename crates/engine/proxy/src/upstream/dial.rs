@@ -1,4 +1,5 @@
-//! Connects to one endpoint, in the router or through a tunnel.
+//! Connects the proxy to one instance of a service: through the local router if it is on this node,
+//! or through a tunnel to its node.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,14 +22,15 @@ use super::{
 use crate::remote::{NOT_READY_CODE, StreamHeader};
 use crate::sockets;
 
-/// The endpoint takes no new streams, and the table will soon say so.
+/// The error for an endpoint that accepts no new streams, although the service table does not show that yet.
 pub(super) const NOT_READY: io::ErrorKind = io::ErrorKind::ResourceBusy;
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Leaves time for a failed direct dial and the detour through a server.
+/// Long enough for a direct connection to fail and be relayed through a server instead.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Upstreams {
-    /// `client` is absent on the far side of a tunnel, where the PROXY header is part of the stream.
+    /// Opens a TCP stream to `endpoint`. `client` is `None` at the receiving end of a tunnel, where
+    /// the PROXY protocol header is already part of the stream.
     pub(crate) async fn dial(
         &self,
         endpoint: &EndpointHandle,
@@ -50,14 +52,14 @@ impl Upstreams {
                 self.dial_local(endpoint.listed.address, target),
             )
             .await;
-            StreamTransport::Local(connected.inspect_err(|_| endpoint.live.note_unreachable())??)
+            StreamTransport::Local(connected.inspect_err(|_| endpoint.live.record_unreachable())??)
         } else {
             StreamTransport::Tunnel(Box::new(
                 Box::pin(self.open_tunnel(endpoint, target, PortProtocol::Tcp, prefix.len()))
                     .await?,
             ))
         };
-        endpoint.live.note_connected();
+        endpoint.live.record_connected();
         transport.write_all(&prefix).await?;
         Ok(UpstreamStream { transport, guard })
     }
@@ -89,7 +91,8 @@ impl Upstreams {
         }
     }
 
-    /// Returns an unconnected socket and the address at which it reaches a local member.
+    /// Returns an unconnected socket, and the address to connect it to, for the local instance
+    /// whose service network address is `member`.
     pub(crate) fn member_socket(
         &self,
         member: Ipv4Addr,
@@ -141,7 +144,7 @@ impl Upstreams {
             Ok(Err(error)) => error.into(),
             Err(elapsed) => elapsed.into(),
         };
-        endpoint.live.note_unreachable();
+        endpoint.live.record_unreachable();
         Err(error)
     }
 }

@@ -1,4 +1,5 @@
-//! The live state of one instance. Connections read it without a lock.
+//! The proxy's runtime state for one instance of a service: readiness, open streams and recent
+//! connection failures. Connections read the readiness and stream counts without a lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -10,18 +11,19 @@ use prism_services::{EndpointState, ServiceEndpoint};
 use prism_types::InstanceId;
 use tokio::sync::Notify;
 
-/// An instance without a health check is ready before it listens, for at most this long.
+/// How long a ready instance may take to start listening. Without a health check, it is marked
+/// ready before it listens.
 const WARM_UP: Duration = Duration::from_secs(60);
 /// Other endpoints are preferred for this long after one did not respond.
-const AVOID_FOR: Duration = Duration::from_secs(10);
+const UNREACHABLE_COOLDOWN: Duration = Duration::from_secs(10);
 const COUNT_BITS: u32 = 21;
 
 #[derive(Debug, Default)]
 pub(crate) struct LiveEndpoint {
     state: AtomicU8,
     /// Counts the times that the instance stopped taking traffic.
-    withdrawals: AtomicU64,
-    withdrawn: Notify,
+    drain_count: AtomicU64,
+    drain_started: Notify,
     /// One count for each [`StreamUse`], packed so that a stream changes its use atomically.
     streams: AtomicU64,
     history: Mutex<DialHistory>,
@@ -48,8 +50,8 @@ impl LiveEndpoint {
             unreachable_at: None,
         };
         if state != EndpointState::Ready {
-            self.withdrawals.fetch_add(1, SeqCst);
-            self.withdrawn.notify_waiters();
+            self.drain_count.fetch_add(1, SeqCst);
+            self.drain_started.notify_waiters();
         }
     }
 
@@ -59,11 +61,11 @@ impl LiveEndpoint {
         [0, 1, 2].map(|index| (packed >> (index * COUNT_BITS)) & ((1 << COUNT_BITS) - 1))
     }
 
-    pub(super) fn note_connected(&self) {
+    pub(super) fn record_connected(&self) {
         *self.history.lock() = DialHistory::default();
     }
 
-    pub(super) fn note_unreachable(&self) {
+    pub(super) fn record_unreachable(&self) {
         self.history.lock().unreachable_at = Some(Instant::now());
     }
 
@@ -78,7 +80,7 @@ impl LiveEndpoint {
         self.history
             .lock()
             .unreachable_at
-            .is_some_and(|at| at.elapsed() < AVOID_FOR)
+            .is_some_and(|at| at.elapsed() < UNREACHABLE_COOLDOWN)
     }
 }
 
@@ -87,14 +89,14 @@ impl LiveEndpoint {
 pub struct EndpointHandle {
     pub(crate) listed: ServiceEndpoint,
     pub(crate) live: Arc<LiveEndpoint>,
-    withdrawals: u64,
+    drain_count: u64,
 }
 
 impl EndpointHandle {
     pub(super) fn new(listed: ServiceEndpoint, live: Arc<LiveEndpoint>) -> Self {
         Self {
             listed,
-            withdrawals: live.withdrawals.load(SeqCst),
+            drain_count: live.drain_count.load(SeqCst),
             live,
         }
     }
@@ -106,19 +108,19 @@ impl EndpointHandle {
 
     /// Whether the instance began to drain, failed or left the table since it was chosen.
     pub fn is_draining(&self) -> bool {
-        self.live.withdrawals.load(SeqCst) != self.withdrawals
+        self.live.drain_count.load(SeqCst) != self.drain_count
     }
 
     /// Waits until [`Self::is_draining`].
     pub async fn draining(&self) {
-        let withdrawn = self.live.withdrawn.notified();
+        let drain_started = self.live.drain_started.notified();
         if !self.is_draining() {
-            withdrawn.await;
+            drain_started.await;
         }
     }
 }
 
-/// Decides how long a drain waits for a stream.
+/// What a stream is doing, which determines how long a drain waits for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamUse {
     Request,

@@ -1,4 +1,5 @@
-//! The checksummed `vote` file (replaced atomically) and `tail` file (overwritten in place).
+//! Raft's two small checksummed files: `vote` (replaced atomically) and `tail`, which records the
+//! durable end of the log (overwritten in place).
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -68,7 +68,7 @@ fn enter(request: &AgentRequest) -> io::Result<u64> {
         .parent;
     let user_ns = format!("/proc/{supervisor}/ns/user");
     if fs::read_link(&user_ns)? != fs::read_link("/proc/self/ns/user")? {
-        process::join(proof, File::open(user_ns)?.as_fd(), libc::CLONE_NEWUSER)?;
+        process::join_namespaces(proof, File::open(user_ns)?.as_fd(), libc::CLONE_NEWUSER)?;
     }
     let write_limit = match request.to {
         Endpoint::Unpack(_) | Endpoint::Files(SessionKind::Write) => {
@@ -78,8 +78,8 @@ fn enter(request: &AgentRequest) -> io::Result<u64> {
     };
     creds::set_limit(creds::Resource::Data, MEMORY_MAX)?;
     process::set_dumpable(false);
-    process::join(proof, init.as_fd(), libc::CLONE_NEWNS | libc::CLONE_NEWNET)?;
-    process::join(proof, init.as_fd(), libc::CLONE_NEWUSER)?;
+    process::join_namespaces(proof, init.as_fd(), libc::CLONE_NEWNS | libc::CLONE_NEWNET)?;
+    process::join_namespaces(proof, init.as_fd(), libc::CLONE_NEWUSER)?;
     creds::become_root_inside(false)?;
     process::set_dumpable(false);
     creds::keep_capabilities(creds::NAMESPACE_ROOT_CAPS)?;

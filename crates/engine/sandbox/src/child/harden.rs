@@ -76,7 +76,7 @@ fn restrict(ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
     creds::umask(0o022);
     // Skip Landlock for sandbox commands. Each would get its own domain, so `lsof`, `fuser` and
     // debuggers could not inspect processes started by another command.
-    if ctx.landlock >= landlock::FIRST_WITH_REFER && role != ProcessRole::Program {
+    if ctx.landlock >= landlock::FIRST_ABI_WITH_REFER && role != ProcessRole::Program {
         apply_landlock(ctx.landlock, role != ProcessRole::Idle)?;
     }
     load_filter(ctx)

@@ -50,7 +50,7 @@ pub fn account(name: &str) -> Option<Account> {
         (account.uid, account.gid) = (0, 0);
     }
     let home = Path::new(&account.home);
-    // A failure shows when the caller uses the directory.
+    // A failure is reported later, when the caller uses the directory.
     let _ = create_directory(home);
     let is_unused = home.starts_with("/home")
         && home.metadata().is_ok_and(|meta| meta.uid() == 0)
@@ -74,7 +74,8 @@ fn find(name: &str) -> Option<Account> {
     })
 }
 
-/// The caller may be outside the PID namespace of `/proc`, and so cannot read its own `uid_map`.
+/// Whether `uid` is mapped in this user namespace. Probes with `fchown`, because the caller may be
+/// outside the PID namespace of `/proc` and unable to read its own `uid_map`.
 fn is_mapped(uid: u32) -> bool {
     let changed = io::pipe().and_then(|(pipe, _)| fchown(pipe, Some(uid), None));
     !changed.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
@@ -116,7 +117,8 @@ fn add_row(path: &str, columns: usize, row: impl Fn(u32) -> String) -> Option<u3
     Some(id)
 }
 
-/// Most images reset `PATH` in `/etc/profile`, which loses the value from their own `ENV`.
+/// Installs a script that restores `PATH`. Most images reset it in `/etc/profile`, which loses the
+/// value from their own `ENV`.
 fn add_profile_script() -> io::Result<()> {
     if fs::metadata(PROFILE_SCRIPT).is_ok_and(|meta| meta.len() > 0) {
         return Ok(());
@@ -126,13 +128,13 @@ fn add_profile_script() -> io::Result<()> {
 }
 
 /// Converts a login command to an ordinary one. Returns `None` for any other command.
-pub(super) fn prepare(asked: &Program) -> SetupResult<Option<Program>> {
-    let (who, argv) = split_user(&asked.argv);
-    let (Some(who), (Some(login), argv)) = (who, Login::split(argv)) else {
+pub(super) fn prepare(requested: &Program) -> SetupResult<Option<Program>> {
+    let (user_spec, argv) = split_user(&requested.argv);
+    let (Some(user_spec), (Some(login), argv)) = (user_spec, Login::split(argv)) else {
         return Ok(None);
     };
-    let mut program = asked.clone();
-    let name = who.split(':').next().unwrap_or(who);
+    let mut program = requested.clone();
+    let name = user_spec.split(':').next().unwrap_or(user_spec);
     let account = account(name);
     if account.is_none() && name.parse::<u16>().is_err() {
         let message = format!("the sandbox has no user {name:?}; add it with useradd");
@@ -142,12 +144,12 @@ pub(super) fn prepare(asked: &Program) -> SetupResult<Option<Program>> {
         "HOME",
         account.as_ref().map_or("/tmp", |it| it.home.as_str()),
     );
-    let is_root = name == who && account.is_some_and(|it| (it.uid, it.gid) == (0, 0));
+    let is_root = name == user_spec && account.is_some_and(|it| (it.uid, it.gid) == (0, 0));
     if is_root {
         program.env.set_default("USER", name);
         program.env.set_default("LOGNAME", name);
     }
-    program.argv = with_user((!is_root).then(|| who.to_owned()), argv.to_vec());
+    program.argv = with_user((!is_root).then(|| user_spec.to_owned()), argv.to_vec());
     let directory = program::working_dir(&program).into_owned();
     if login == Login::ExistingDirectory && !Path::new(&directory).is_dir() {
         let message = format!("working directory {directory} does not exist");

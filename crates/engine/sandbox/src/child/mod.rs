@@ -56,7 +56,7 @@ pub use program::{DEFAULT_DIRECTORY, explain_exec_error, plan, search_path};
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     /// Proof that the process is single-threaded, which makes forking sound.
-    pub proof: SingleThread,
+    pub single_thread: SingleThread,
     /// The parts of the root file system that all sandboxes share.
     pub template: &'a Template,
     /// The seccomp filter. Empty if the kernel lacks seccomp.
@@ -101,7 +101,7 @@ impl<'a> WakeChannel<'a> {
     }
 }
 
-/// The slot's resources that a sandbox's init process needs.
+/// Handles to the cgroup and namespaces (the "slot") that the supervisor prepared for a sandbox.
 #[derive(Debug)]
 pub struct SlotHandles<'a> {
     /// Files for joining the cgroup. See [`crate::cgroup::Driver::join_files`].
@@ -117,9 +117,9 @@ pub struct SlotHandles<'a> {
 impl<'a> SlotHandles<'a> {
     /// Borrows the handles of `slot`.
     pub fn of(driver: Option<&dyn cgroup::Driver>, slot: &'a Slot) -> Self {
-        let has_cgroups = driver.zip(slot.group.as_ref());
+        let driver_and_group = driver.zip(slot.group.as_ref());
         Self {
-            join_files: has_cgroups
+            join_files: driver_and_group
                 .map_or_else(Vec::new, |(driver, group)| driver.join_files(group)),
             host_id_base: slot.base,
             net: slot.net.as_ref().map(AsFd::as_fd),
@@ -172,7 +172,7 @@ impl<T, E: Display> StepContext<T> for Result<T, E> {
 
 /// Moves this process into new namespaces.
 fn unshare(ctx: &Context<'_>, kinds: i32) -> SetupResult<()> {
-    process::unshare(ctx.proof, kinds)
+    process::unshare(ctx.single_thread, kinds)
         .map_err(|e| StartError::new(StartErrorKind::Namespaces, format!("make namespaces: {e}")))
 }
 
@@ -197,26 +197,26 @@ const UNSHARED_NAMESPACES: i32 =
     libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
 
 /// Entry point of a forked sandbox init process (PID 1). Builds the sandbox, starts the program,
-/// reaps orphans and reports the program's exit status. Executes the minimal init `keep` if
+/// reaps orphans and reports the program's exit status. Executes the minimal `init_binary` if
 /// possible. Without a program, runs until it is killed.
 pub fn init(
     ctx: &Context<'_>,
     slot: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
-    keep: Option<BorrowedFd<'_>>,
+    init_binary: Option<BorrowedFd<'_>>,
 ) -> ! {
     run_and_exit(ctx.entry, || {
-        let Some(pid) = build_and_start(ctx, slot, launch, stdio, keep)? else {
-            if keep.is_some() {
+        let Some(pid) = build_and_start(ctx, slot, launch, stdio, init_binary)? else {
+            if init_binary.is_some() {
                 // If the exec fails, this process continues as init.
-                let _ = first::exec_init(ctx.proof, program::KEPT_FD, None);
+                let _ = first::exec_init(ctx.single_thread, program::KEPT_FD, None);
             }
             process::reap_forever()
         };
         if let WakeChannel::Records(_, tag) = ctx.wake {
             let awaited = first::AwaitedChild { tag, pid };
-            let error = first::exec_init(ctx.proof, program::KEPT_FD, Some(awaited));
+            let error = first::exec_init(ctx.single_thread, program::KEPT_FD, Some(awaited));
             return Err(error).step("execute the sandbox's init process");
         }
         wait_for_program(ctx, launch, pid, || false).map(drop)
@@ -246,13 +246,13 @@ pub fn first(
 }
 
 /// Builds the sandbox around this process, starts the launch's program, if any, and returns its
-/// PID. Moves `keep` to [`program::KEPT_FD`] and closes the other inherited descriptors.
+/// PID. Moves `init_binary` to [`program::KEPT_FD`] and closes the other inherited descriptors.
 fn build_and_start(
     ctx: &Context<'_>,
     slot: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
-    keep: Option<BorrowedFd<'_>>,
+    init_binary: Option<BorrowedFd<'_>>,
 ) -> SetupResult<Option<u32>> {
     prepare_init(ctx, slot)?;
     if let Some(task) = launch.id.as_task() {
@@ -269,7 +269,7 @@ fn build_and_start(
         .transpose()?;
     drop(user_files);
     let Some(program) = &launch.program else {
-        program::arrange_descriptors(ctx.wake.fd(), Stdio::default(), None, keep, false)?;
+        program::arrange_descriptors(ctx.wake.fd(), Stdio::default(), None, init_binary, false)?;
         rlimits.set_open_files()?;
         harden::harden(ctx, ProcessRole::Idle)?;
         ctx.entry.set_running(0);
@@ -279,7 +279,7 @@ fn build_and_start(
     let program = main.as_ref().map_or(program, |main| &main.program);
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
-    program::arrange_descriptors(ctx.wake.fd(), stdio, program.tty, keep, true)?;
+    program::arrange_descriptors(ctx.wake.fd(), stdio, program.tty, init_binary, true)?;
     rlimits.set_open_files()?;
     let role = ProcessRole::task(ctx, launch);
     match &main {
@@ -291,8 +291,8 @@ fn build_and_start(
     if let Some(main) = &main {
         main.enter(ctx, &plan)?;
     }
-    let pid =
-        process::spawn(ctx.proof, &plan).map_err(|e| program::explain_spawn_error(program, &e))?;
+    let pid = process::spawn(ctx.single_thread, &plan)
+        .map_err(|e| program::explain_spawn_error(program, &e))?;
     ctx.entry.set_running(pid);
     if !skips_start_wakeup(launch) {
         ctx.wake.write();
@@ -309,8 +309,8 @@ fn prepare_init(ctx: &Context<'_>, slot: &SlotHandles<'_>) -> SetupResult<()> {
     join_cgroup(ctx.has_cgroups, &slot.join_files)
 }
 
-/// Switches to the root built by [`enter_working_dir`], becomes the sandbox's root user, writes `files` and
-/// enters the working directory. Returns the process's rlimits.
+/// Switches to the root built by [`enter_namespaces`], becomes the sandbox's root user, writes
+/// `files` and enters the working directory. Returns the process's rlimits.
 fn switch_root(
     ctx: &Context<'_>,
     slot: &SlotHandles<'_>,
@@ -320,8 +320,8 @@ fn switch_root(
     root::switch_to_new_root()?;
     let mut rlimits = ProcessLimits::of(&launch.limits).with_disk_size(file_size_limit(launch));
     if launch.monitor.is_some() {
-        // RLIMIT_DATA counts the untouched stacks of a monitor's I/O threads, which would abort it.
-        // The guest's memory has a fixed size anyway.
+        // RLIMIT_DATA counts the untouched stacks of a VM monitor's I/O threads, which would abort
+        // it. The guest's memory has a fixed size anyway.
         rlimits.memory = 0;
     }
     if let Some(container) = launch.container() {
@@ -329,7 +329,8 @@ fn switch_root(
     }
     rlimits.set(ctx.has_cgroups)?;
     let user = slot.user.as_ref().ok_or("no user namespace")?;
-    process::join(ctx.proof, user.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")?;
+    process::join_namespaces(ctx.single_thread, user.as_fd(), libc::CLONE_NEWUSER)
+        .step("join the user namespace")?;
     creds::become_root_inside(ctx.user.is_some() && uses_host_files(launch))
         .step("become root in the sandbox")?;
     root::add_missing_tools(launch);
@@ -391,7 +392,7 @@ fn enter_namespaces(
     let sources = root::open(ctx, slot, launch)?;
     let (address, relay) = network::enter(ctx, slot, launch)?;
     let template = ctx.template.namespace.as_fd();
-    process::join(ctx.proof, template, libc::CLONE_NEWNS)
+    process::join_namespaces(ctx.single_thread, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
     unshare(ctx, UNSHARED_NAMESPACES)?;
     let user_files = root::build(ctx, slot, launch, &sources, address)?;
@@ -420,21 +421,21 @@ fn wait_for_program(
     // Usage of every process reaped here, not only of the program.
     let usage = Cell::new((0, 0));
     let reap = |blocks| {
-        let end = process::reap(None, blocks).step("wait for the program")?;
-        SetupResult::Ok(end.inspect(|end| {
-            usage.update(|(cpu_us, peak)| (cpu_us + end.cpu_us, end.peak.max(peak)))
+        let exit = process::reap(None, blocks).step("wait for the program")?;
+        SetupResult::Ok(exit.inspect(|exit| {
+            usage.update(|(cpu_us, peak)| (cpu_us + exit.cpu_us, exit.peak.max(peak)))
         }))
     };
     let status = loop {
-        let forwards = launch.workload.is_some();
-        let end = reap(!forwards)?;
-        if forwards && end.is_none() {
+        let forwards_signals = launch.workload.is_some();
+        let exit = reap(!forwards_signals)?;
+        if forwards_signals && exit.is_none() {
             prism_sys::init::forward_next_signal(pid);
             continue;
         }
-        let end = end.ok_or("the program disappeared without an exit status")?;
-        if end.pid == pid {
-            break end.status;
+        let exit = exit.ok_or("the program disappeared without an exit status")?;
+        if exit.pid == pid {
+            break exit.status;
         }
     };
     while reap(false)?.is_some() {}
@@ -655,8 +656,8 @@ pub fn enter_sandbox(
         (None, Some(user)) => harden::harden_as_user(ctx, user)?,
         (None, None) => harden::harden(ctx, ProcessRole::Program)?,
     }
-    let pid =
-        process::spawn(ctx.proof, &plan).map_err(|e| program::explain_spawn_error(program, &e))?;
+    let pid = process::spawn(ctx.single_thread, &plan)
+        .map_err(|e| program::explain_spawn_error(program, &e))?;
     ctx.entry.set_running(pid);
     ctx.wake.write();
     Ok(())
@@ -666,9 +667,10 @@ fn join_sandbox(ctx: &Context<'_>, init: u32) -> SetupResult<()> {
     let target = process::pidfd(init).step("find the sandbox")?;
     let kinds =
         UNSHARED_NAMESPACES & !libc::CLONE_NEWCGROUP | libc::CLONE_NEWPID | libc::CLONE_NEWNET;
-    process::join(ctx.proof, target.as_fd(), kinds).step("join the sandbox")?;
+    process::join_namespaces(ctx.single_thread, target.as_fd(), kinds).step("join the sandbox")?;
     // The sandbox's cgroup namespace predates its cgroup, so joining it would reveal the host's cgroup path.
-    process::unshare(ctx.proof, libc::CLONE_NEWCGROUP).step("hide the cgroup's path")?;
+    process::unshare(ctx.single_thread, libc::CLONE_NEWCGROUP).step("hide the cgroup's path")?;
     root::ensure_devpts()?;
-    process::join(ctx.proof, target.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")
+    process::join_namespaces(ctx.single_thread, target.as_fd(), libc::CLONE_NEWUSER)
+        .step("join the user namespace")
 }

@@ -52,7 +52,8 @@ pub fn enter(
     launch: &prism_runtime::Launch,
 ) -> SetupResult<(Option<Ipv4Addr>, Option<PendingRelay>)> {
     let net = slot.net.ok_or("no network namespace")?;
-    process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
+    process::join_namespaces(ctx.single_thread, net, libc::CLONE_NEWNET)
+        .step("join the network namespace")?;
     let gets_tap = launch.monitor.is_some_and(|monitor| monitor.tap);
     // An interface in the pooled namespace would pass to the next run.
     let gets_interface = gets_tap || launch.network.is_some() || launch.service.is_some();

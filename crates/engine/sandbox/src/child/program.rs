@@ -228,9 +228,9 @@ pub fn arrange_descriptors(
     wake_survives_exec: bool,
 ) -> SetupResult<()> {
     let keep = keep
-        .map(|fd| stdio::copy_above(fd, 10).step("keep a descriptor"))
+        .map(|fd| stdio::dup_at_least(fd, 10).step("keep a descriptor"))
         .transpose()?;
-    let wake = stdio::copy_above(wake, 10).step("keep the wake-up descriptor")?;
+    let wake = stdio::dup_at_least(wake, 10).step("keep the wake-up descriptor")?;
     let mut ends: [Option<OwnedFd>; 3] = [stdio.input, stdio.output, stdio.error];
     if let (Some((rows, columns)), Some(socket)) = (tty, stdio.terminal) {
         let (master, slave) = stdio::open_terminal(rows, columns).step("open a terminal")?;
@@ -242,7 +242,7 @@ pub fn arrange_descriptors(
         }
         stdio::send_fd(socket.as_fd(), master.as_fd())
             .step("pass the terminal to the supervisor")?;
-        let copy = |fd: BorrowedFd<'_>| stdio::copy_above(fd, 10).step("copy the terminal");
+        let copy = |fd: BorrowedFd<'_>| stdio::dup_at_least(fd, 10).step("copy the terminal");
         ends = [
             Some(copy(slave.as_fd())?),
             Some(copy(slave.as_fd())?),
@@ -261,7 +261,7 @@ pub fn arrange_descriptors(
                 .step("open /dev/null")?
                 .into(),
         };
-        high.push(stdio::copy_above(fd.as_fd(), 10).step("move a stream")?);
+        high.push(stdio::dup_at_least(fd.as_fd(), 10).step("move a stream")?);
     }
     for (number, fd) in (0..).zip(&high) {
         stdio::dup_to(fd.as_fd(), number).step("redirect a standard stream")?;

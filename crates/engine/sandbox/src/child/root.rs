@@ -45,17 +45,17 @@ pub fn open(ctx: &Context<'_>, slot: &SlotHandles<'_>, launch: &Launch) -> Setup
         Image::Layers(layers) => layers,
     };
     let count = launch.layers.len() + image.len();
-    // One layer is reserved for the skeleton.
+    // One layer is reserved for the skeleton, the base directory tree that Prism provides.
     if count >= MAX_LAYERS {
         return Err(format!("{count} layers exceed the limit of {}", MAX_LAYERS - 1).into());
     }
     let layers = launch.layers.iter().chain(image).map(|layer| {
-        detach(ctx, layer, true, slot).step(format_args!("mount layer {}", layer.display()))
+        clone_detached(ctx, layer, true, slot).step(format_args!("mount layer {}", layer.display()))
     });
     let scratch_mount = match &launch.scratch {
         Scratch::Memory { .. } => None,
         Scratch::Disk { dir, .. } => {
-            Some(detach(ctx, dir, false, slot).step("mount the scratch directory")?)
+            Some(clone_detached(ctx, dir, false, slot).step("mount the scratch directory")?)
         }
     };
     Ok(RootMounts {
@@ -67,7 +67,7 @@ pub fn open(ctx: &Context<'_>, slot: &SlotHandles<'_>, launch: &Launch) -> Setup
 }
 
 /// Clones a directory as a detached `nodev,nosuid` mount whose files belong to the sandbox's IDs.
-fn detach(
+fn clone_detached(
     ctx: &Context<'_>,
     from: &Path,
     read_only: bool,
@@ -175,7 +175,7 @@ fn mount_sys(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
     Ok(())
 }
 
-/// Creates the working directory first, since that is impossible afterwards.
+/// Remounts the root read-only, after creating the working directory while that is still possible.
 fn make_read_only(launch: &Launch) -> SetupResult<()> {
     let root = Path::new(MERGED);
     if let Some(dir) = launch.program.as_ref().map(program::working_dir)
@@ -197,7 +197,7 @@ fn layer_path(index: usize) -> String {
     format!("../l/{index}")
 }
 
-/// The directories that [`create_upper_dirs`] creates hide the owners and modes that the image gives them.
+/// Copies the image's owners and modes to the directories from [`create_upper_dirs`], which would otherwise hide them.
 fn restore_owners(image: &[PathBuf]) -> io::Result<()> {
     for name in ["etc", "run", "work"] {
         let found = image
@@ -280,7 +280,7 @@ fn mount_overlay(
     let skeleton = match launch.image {
         Image::Host => {
             let skeleton = Path::new("/skel");
-            Some(detach(ctx, skeleton, true, slot).step("mount the skeleton")?)
+            Some(clone_detached(ctx, skeleton, true, slot).step("mount the skeleton")?)
         }
         Image::Layers(_) => None,
     };
@@ -383,7 +383,7 @@ fn mount_proc(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
     }
     let target = Path::new(MERGED).join("proc");
     let flags = NOSUID_NODEV | libc::MS_NOEXEC | libc::MS_RDONLY;
-    // CUDA names its threads through their files, and does not start if it cannot.
+    // CUDA sets its thread names by writing to `/proc`, and does not start if it cannot.
     if super::driver_modules::uses_nvidia(launch) {
         devices::mount_proc(&target, flags).step("mount /proc")?;
     } else if mounts::mount("proc", &target, "proc", flags & !libc::MS_RDONLY, "").is_ok() {

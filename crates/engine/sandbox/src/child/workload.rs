@@ -63,7 +63,7 @@ impl<'a> MainProgram<'a> {
         stdio::close_range(WAKE_FD.unsigned_abs(), u32::MAX).step("close inherited descriptors")?;
         Err(program::explain_spawn_error(
             &self.program,
-            &process::exec(ctx.proof, plan),
+            &process::exec(ctx.single_thread, plan),
         ))
     }
 }

@@ -133,7 +133,7 @@ pub(crate) fn serve(users: &str) -> ! {
             return crate::slots::map_own(0, uid.as_raw(), 0, gid.as_raw());
         }
         let users = File::open(users)?;
-        process::join(proof, users.as_fd(), libc::CLONE_NEWUSER)
+        process::join_namespaces(proof, users.as_fd(), libc::CLONE_NEWUSER)
     });
     let (mut reader, mut writer) = (io::stdin().lock(), io::stdout().lock());
     loop {

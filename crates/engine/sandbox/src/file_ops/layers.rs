@@ -44,7 +44,7 @@ fn carry_out(op: &LayerOp) -> io::Result<LayerReport> {
                 Image::Host => {
                     // The mounted skeleton exists only in the supervisor's namespaces.
                     let skeleton = create(target, "skeleton")?;
-                    crate::template::skeleton(&skeleton)?;
+                    crate::template::populate_skeleton(&skeleton)?;
                     vec![skeleton]
                 }
             };

@@ -185,7 +185,7 @@ impl FileOp<'_> {
                 .map_err(|e| removal_error(dir, &e)),
             Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
             Self::Layer(op) => layers::run(op),
-            Self::Reclaim(dir) => reclaim(dir).map_err(|e| unavailable("read", dir, &e)),
+            Self::Reclaim(dir) => take_ownership(dir).map_err(|e| unavailable("read", dir, &e)),
             Self::PackLayers { layers, target } => pack_layers(layers, target),
             Self::LoadImage {
                 store,
@@ -248,7 +248,7 @@ fn save(scratch: &Path, archive: &Path) -> Result<FileOutcome, RuntimeError> {
 
 fn restore(archive: &Path, scratch: &Path) -> Result<FileOutcome, RuntimeError> {
     std::fs::create_dir_all(scratch).map_err(|e| unavailable("create", scratch, &e))?;
-    // A launch moves the owners to the sandbox's range.
+    // File owners are shifted into the sandbox's ID range later, at launch.
     let base = can_chown().then_some(0);
     snapshot::restore(archive, &scratch.join("upper"), base, Limits::SNAPSHOT)
         .map(|_| FileOutcome::Yes)
@@ -269,9 +269,9 @@ fn pack_layers(layers: &[PathBuf], target: &Path) -> Result<FileOutcome, Runtime
         .map_err(|e| RuntimeError::Unavailable(format!("cannot convert the image to a disk: {e}")))
 }
 
-fn reclaim(top: &Path) -> io::Result<FileOutcome> {
+fn take_ownership(root: &Path) -> io::Result<FileOutcome> {
     use std::os::unix::fs::PermissionsExt;
-    let mut pending = vec![top.to_owned()];
+    let mut pending = vec![root.to_owned()];
     while let Some(path) = pending.pop() {
         let meta = path.symlink_metadata()?;
         if meta.is_dir() || meta.is_file() {

@@ -9,7 +9,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prism_faults::point;
-use prism_sys::beneath::{FilesAs, open_beneath, remove_tree, reopen};
+use prism_sys::beneath::{FsIdGuard, open_beneath, remove_tree, reopen};
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Stat, Uid};
 use rustix::io::Errno;
 
@@ -303,7 +303,7 @@ fn create_dir(
 fn retry_as_owner<T>(owner: (u32, u32), create: impl Fn() -> io::Result<T>) -> io::Result<T> {
     match create() {
         Err(error) if error.raw_os_error() == Some(Errno::OVERFLOW.raw_os_error()) => {
-            let _as_owner = FilesAs::take(owner.0, owner.1)?;
+            let _as_owner = FsIdGuard::take(owner.0, owner.1)?;
             create()
         }
         other => other,

@@ -76,12 +76,12 @@ impl ReadyPipe {
 /// A daemonized process that will become the supervisor.
 pub struct DetachedProcess {
     /// Proof that forking is sound.
-    pub proof: SingleThread,
+    pub single_thread: SingleThread,
     /// The pipe on which the parent waits for startup to finish.
     pub ready: ReadyPipe,
     /// Why namespaces are unavailable, if they are. The supervisor then runs only unsandboxed programs.
     pub no_namespaces: Option<String>,
-    /// The socket of its launcher, if it is in a user namespace of its own.
+    /// The socket to the launcher helper process. Set only if the supervisor runs in its own user namespace.
     pub launcher: Option<OwnedFd>,
 }
 
@@ -101,20 +101,20 @@ pub fn reexec_without_preload() {
 /// First stage of startup: forks, enters new namespaces and returns in the child. The parent exits
 /// with status 0 once the supervisor is ready, or returns the startup error.
 pub fn detach(args: &Arguments) -> Result<DetachedProcess, String> {
-    let proof = SingleThread::prove().map_err(|e| e.to_string())?;
+    let single_thread = SingleThread::prove().map_err(|e| e.to_string())?;
     if let (Some(fd), Some(_)) = (args.ready, args.user) {
         // Second stage of a normal user's supervisor.
         let ready = inherit_ready_pipe(fd)?;
         let launcher = io::stdin().as_fd().try_clone_to_owned();
         return Ok(DetachedProcess {
-            proof,
+            single_thread,
             ready: ReadyPipe(ready),
             no_namespaces: None,
             launcher: Some(launcher.map_err(|e| format!("inherit the launcher: {e}"))?),
         });
     }
     let (mut reader, writer) = io::pipe().map_err(|e| e.to_string())?;
-    match process::fork(proof, 0, None).map_err(|e| format!("fork: {e}"))? {
+    match process::fork(single_thread, 0, None).map_err(|e| format!("fork: {e}"))? {
         Fork::Parent(child) => {
             drop(writer);
             let mut message = String::new();
@@ -129,17 +129,17 @@ pub fn detach(args: &Arguments) -> Result<DetachedProcess, String> {
                     std::thread::sleep(std::time::Duration::from_millis(10));
                     process::reap(Some(child), false).ok().flatten()
                 });
-                let how = hints::signal_suffix(ended.map(|ended| ended.status));
-                message = format!("the supervisor died during startup{how}");
+                let signal_suffix = hints::signal_suffix(ended.map(|ended| ended.status));
+                message = format!("the supervisor died during startup{signal_suffix}");
             }
             Err(message)
         }
         Fork::Child => {
             drop(reader);
             let writer = File::from(OwnedFd::from(writer));
-            match detach_from_caller(proof, args, &writer) {
+            match detach_from_caller(single_thread, args, &writer) {
                 Ok(no_namespaces) => Ok(DetachedProcess {
-                    proof,
+                    single_thread,
                     ready: ReadyPipe(writer),
                     no_namespaces,
                     launcher: None,
@@ -157,7 +157,8 @@ fn inherit_ready_pipe(fd: RawFd) -> Result<File, String> {
         .write(true)
         .open(path)
         .map_err(|e| format!("inherit the readiness pipe: {e}"))?;
-    // The reader waits for the last copy to close, and only the new one is closed at the right time.
+    // Close the inherited descriptor. The parent reads until every copy is closed, and only the
+    // reopened one is closed when startup ends.
     let fd = fd.unsigned_abs();
     stdio::close_range(fd, fd).map_err(|e| format!("close the readiness pipe: {e}"))?;
     Ok(ready)
@@ -166,7 +167,7 @@ fn inherit_ready_pipe(fd: RawFd) -> Result<File, String> {
 /// Detaches from the caller's session, descriptors and mount namespace. Returns `Some` with the
 /// reason if namespaces are unavailable.
 fn detach_from_caller(
-    proof: SingleThread,
+    single_thread: SingleThread,
     args: &Arguments,
     ready: &File,
 ) -> Result<Option<String>, String> {
@@ -177,27 +178,30 @@ fn detach_from_caller(
     let (uid, gid) = slots::own_ids();
     // Root in a user-namespaced container can also create a mount namespace, but lacks the ID ranges for slots.
     let is_full_root = privileges::is_full_root();
-    if is_full_root && let Err(e) = namespaces::users(proof, |_| Ok(())) {
-        super::orphan_reaper::fork_subreaper(proof)?;
+    if is_full_root && let Err(e) = namespaces::users(single_thread, |_| Ok(())) {
+        super::orphan_reaper::fork_subreaper(single_thread)?;
         return Ok(Some(hints::no_user_namespace(&e)));
     }
     let users = if is_full_root { 0 } else { libc::CLONE_NEWUSER };
-    let no_key = || privileges::needs_login_key(proof, &args.dir).then(|| hints::NO_KEY.to_owned());
-    if let Some(why) = privileges::mount_denial(proof, users | libc::CLONE_NEWNS).or_else(no_key) {
-        super::orphan_reaper::fork_subreaper(proof)?;
+    let missing_login_key =
+        || privileges::needs_login_key(single_thread, &args.dir).then(|| hints::NO_KEY.to_owned());
+    if let Some(why) = privileges::mount_denial(single_thread, users | libc::CLONE_NEWNS)
+        .or_else(missing_login_key)
+    {
+        super::orphan_reaper::fork_subreaper(single_thread)?;
         return Ok(Some(why));
     }
-    if is_full_root && process::unshare(proof, libc::CLONE_NEWNS).is_ok() {
+    if is_full_root && process::unshare(single_thread, libc::CLONE_NEWNS).is_ok() {
         return Ok(None);
     }
-    super::orphan_reaper::fork_subreaper(proof)?;
-    enter_as_user(proof, args, ready, (uid, gid)).map(Some)
+    super::orphan_reaper::fork_subreaper(single_thread)?;
+    enter_as_user(single_thread, args, ready, (uid, gid)).map(Some)
 }
 
 /// Re-executes into the second stage as root of a new user namespace. Returns `Ok` only if no user
 /// namespace is available, with the reason.
 fn enter_as_user(
-    proof: SingleThread,
+    single_thread: SingleThread,
     args: &Arguments,
     ready: &File,
     (uid, gid): (u32, u32),
@@ -206,14 +210,14 @@ fn enter_as_user(
     // that first, because entering is irreversible.
     let map_ids = |pid: u32| slots::map_one(&pid.to_string(), (0, uid), (0, gid));
     if uid == 0
-        && let Err(e) = namespaces::users(proof, map_ids)
+        && let Err(e) = namespaces::users(single_thread, map_ids)
     {
         return Ok(hints::no_user_namespace(&e));
     }
     let (mut launcher_child, socket) =
         launcher::start().map_err(|e| format!("start a launcher: {e}"))?;
-    let mapper = Mapper::start(proof, (uid, gid));
-    let entered = process::unshare(proof, libc::CLONE_NEWUSER | libc::CLONE_NEWNS);
+    let mapper = Mapper::start(single_thread, (uid, gid));
+    let entered = process::unshare(single_thread, libc::CLONE_NEWUSER | libc::CLONE_NEWNS);
     let mapped = mapper.is_some_and(|mapper| mapper.finish(entered.is_ok()));
     if let Err(e) = entered {
         // Without a user namespace, no launcher is needed.
@@ -342,7 +346,7 @@ fn acquire_lock(lock: &File, dir: &Path) -> bool {
 /// creates a session keyring and stops mounts from propagating to the host.
 pub fn configure_process(dir: &Path, has_namespaces: bool) -> Result<(), String> {
     for signal in [libc::SIGPIPE, libc::SIGINT, libc::SIGHUP] {
-        process::ignore(signal);
+        process::ignore_signal(signal);
     }
     child::save_umask(creds::umask(0o077));
     // Neither failure is fatal: fewer descriptors only mean fewer runs, and sandboxes cannot use keyrings anyway.

@@ -125,7 +125,7 @@ impl Supervisor {
         let reservations = &mut self.pinning.reservations;
         let reserved = is_whole.then(|| reservations.take(milli)).flatten();
         if let Some(reserved) = &reserved {
-            self.table[index].set_reserved_cpus(&reservations.cpus(reserved));
+            self.status_table[index].set_reserved_cpus(&reservations.cpus(reserved));
         }
         CpuContention {
             is_dedicated: reserved.is_some(),
@@ -153,7 +153,7 @@ impl Supervisor {
             return;
         };
         let milli = u64::from(run.limits.cpu.0);
-        let can_pin = self.driver.as_deref().is_some_and(Driver::can_pin);
+        let can_pin = self.cgroup_driver.as_deref().is_some_and(Driver::can_pin);
         let eligible = can_pin && milli > 0 && self.pinning.reservations.leaves_spare_cpu(milli);
         if eligible && run.pinning.next_sample.is_none() && run.slot.is_some() {
             let at = Instant::now() + FIRST_SAMPLE_DELAY;
@@ -187,7 +187,8 @@ impl Supervisor {
     }
 
     fn sample_cpu(&mut self, index: usize, now: Instant) {
-        let (Some(run), Some(driver)) = (self.runs[index].as_mut(), self.driver.as_deref()) else {
+        let (Some(run), Some(driver)) = (self.runs[index].as_mut(), self.cgroup_driver.as_deref())
+        else {
             return;
         };
         let state = &mut run.pinning;
@@ -253,7 +254,7 @@ impl Supervisor {
 
     /// Pins a cgroup's processes from a helper process, because the kernel blocks the caller.
     fn pin_in_helper(&mut self, name: String, cpus: &[usize]) {
-        let Some(driver) = self.driver.as_deref() else {
+        let Some(driver) = self.cgroup_driver.as_deref() else {
             return;
         };
         if self
@@ -265,7 +266,7 @@ impl Supervisor {
         {
             return;
         }
-        match process::fork(self.proof, 0, None) {
+        match process::fork(self.single_thread, 0, None) {
             Ok(Fork::Child) => {
                 process::die_with_parent();
                 let pinned = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
@@ -292,7 +293,7 @@ impl Supervisor {
             run.pinning.is_confined && group.is_some_and(|group| group.name == name)
         };
         if !self.runs.iter().flatten().any(is_still_pinned)
-            && let Some(driver) = self.driver.as_deref()
+            && let Some(driver) = self.cgroup_driver.as_deref()
         {
             driver.unpin(&name);
         }
@@ -316,7 +317,9 @@ impl Supervisor {
         self.pinning.reservations.release(&reserved, milli);
         let was_confined = std::mem::take(&mut run.pinning.is_confined);
         let group = run.slot.as_ref().and_then(|slot| slot.group.as_ref());
-        if let (Some(driver), Some(group), true) = (self.driver.as_deref(), group, was_confined) {
+        if let (Some(driver), Some(group), true) =
+            (self.cgroup_driver.as_deref(), group, was_confined)
+        {
             driver.unpin(&group.name);
         }
         // Short tasks come and go without moving Prism's own processes.
@@ -337,7 +340,7 @@ impl Supervisor {
         self.pinning.own_affinity = unreserved;
         if self.is_affinity_restricted() {
             // Future children get this flag at launch. Set it for those that are already starting.
-            self.table[..self.runs.len()]
+            self.status_table[..self.runs.len()]
                 .iter()
                 .for_each(Entry::mark_affinity_restricted);
         }

@@ -245,7 +245,7 @@ impl Supervisor {
         for job in &batch {
             self.disks.results[job.index].reset();
         }
-        match process::fork(self.proof, 0, None) {
+        match process::fork(self.single_thread, 0, None) {
             Ok(Fork::Child) => {
                 process::die_with_parent();
                 let results = self.disks.results;

@@ -33,19 +33,19 @@ impl Supervisor {
             self.on_disk_scan_done(exit.cpu_us);
         } else if let Some(index) = self.by_pid.remove(&exit.pid) {
             if let Some(sandbox) = self.run(index).and_then(|run| run.reusable.take()) {
-                exit = sandbox.last_task_exit(exit, &self.table[index]);
+                exit = sandbox.last_task_exit(exit, &self.status_table[index]);
             }
             let vfork_child = self.run(index).and_then(|run| run.vfork_child.take());
             if let Some(why) = vfork_child.and_then(|vfork_child| vfork_child.failure()) {
-                self.table[index].failed_with(&why);
+                self.status_table[index].failed_with(&why);
             }
             // First process the status that the child posted before exiting. A task's exit record
             // may still be in the pipe; other runs use their process's exit status.
-            let exit_reported = matches!(self.table[index].state(), State::Exited { .. });
+            let exit_reported = matches!(self.status_table[index].state(), State::Exited { .. });
             if !exit_reported && self.run(index).is_some_and(|run| run.kind == RunKind::Task) {
                 self.read_init_records();
             }
-            let ran = match self.table[index].state() {
+            let ran = match self.status_table[index].state() {
                 State::Exited { .. } | State::ExitedWithOrphans { .. } | State::Running(_) => true,
                 // An unsandboxed child reports only failures. One that was killed during setup never ran.
                 State::Preparing => self.run(index).is_some_and(|run| {
@@ -75,7 +75,7 @@ impl Supervisor {
         if let Some(run) = self.run(index) {
             run.helper = None;
         }
-        match self.table[index].state() {
+        match self.status_table[index].state() {
             State::Running(pid) => self.on_started(index, pid),
             _ => self.finish(index, exit),
         }
@@ -110,25 +110,25 @@ impl Supervisor {
         let unsaved = self.close_streams(&mut run);
         let [out, err] = run.stream_bytes;
         self.queue
-            .record_finished(&run.id, run.since.elapsed(), out.max(err));
+            .record_finished(&run.id, run.launched_at.elapsed(), out.max(err));
         let mut report = self.report(index, &mut run, exit);
         self.report_full_disk(&run, &mut report);
         // `left` is set if processes outlived the program.
         if run.kind == RunKind::Unsandboxed && run.left.is_none() && report.failure().is_none() {
             self.reuse_scratch(&run);
         }
-        let start_error = self.table[index].failure_kind();
+        let start_error = self.status_table[index].failure_kind();
         self.free_indexes.push(index);
         if let Some(slot) = run.slot.take() {
             if let Some(mut sandbox) = run.reusable.take() {
-                sandbox.record_usage(&self.table[index]);
+                sandbox.record_usage(&self.status_table[index]);
                 self.keep_reusable(sandbox, slot);
             } else if run.has_survivors && slot.group.is_some() {
                 self.slots.abandon(slot);
             } else if run.kind == RunKind::Unsandboxed {
                 self.slots.release_after_drain(slot);
             } else {
-                self.slots.release(slot, self.driver.as_deref());
+                self.slots.release(slot, self.cgroup_driver.as_deref());
             }
         }
         if let RunKind::Exec(parent) = run.kind {
@@ -182,7 +182,7 @@ impl Supervisor {
     fn reset_oom_baselines(&mut self, parent: usize) {
         let sandbox = self.runs[parent].as_ref();
         let group = sandbox.and_then(|sandbox| sandbox.slot.as_ref()?.group.as_ref());
-        let Some((group, driver)) = group.zip(self.driver.as_deref()) else {
+        let Some((group, driver)) = group.zip(self.cgroup_driver.as_deref()) else {
             return;
         };
         let kills = driver.oom_kills(group);
@@ -410,7 +410,7 @@ impl Supervisor {
         let run = self.runs.get(index)?.as_ref()?;
         let pid = match run.kind {
             RunKind::Task if !self.has_init(index) => run.pid,
-            RunKind::Task => procfs::child_by_inner_pid(run.pid, self.table[index].pid())?,
+            RunKind::Task => procfs::child_by_inner_pid(run.pid, self.status_table[index].pid())?,
             RunKind::Sandbox => return None,
             RunKind::Exec(_) | RunKind::Unsandboxed => run.pid,
         };
@@ -420,7 +420,8 @@ impl Supervisor {
     /// Whether a run's first process is Prism's init and not its program.
     pub(super) fn has_init(&self, index: usize) -> bool {
         let kind = self.runs[index].as_ref().map(|run| run.kind);
-        matches!(kind, Some(RunKind::Task | RunKind::Sandbox)) && self.table[index].pid() != 1
+        matches!(kind, Some(RunKind::Task | RunKind::Sandbox))
+            && self.status_table[index].pid() != 1
     }
 
     /// Runs the actions of expired timers.
@@ -435,7 +436,7 @@ impl Supervisor {
             match action {
                 // The program finished in time. Its leftover processes have a separate limit.
                 TimerAction::Timeout if self.run(index).is_some_and(|run| run.left.is_some()) => {}
-                TimerAction::Timeout if self.table[index].has_succeeded() => {}
+                TimerAction::Timeout if self.status_table[index].has_succeeded() => {}
                 TimerAction::Timeout if self.postpone_timeout(index) => {}
                 TimerAction::Timeout => {
                     let grace = self.run(index).map_or(GRACE, |run| run.grace);
@@ -446,7 +447,7 @@ impl Supervisor {
                     };
                     self.stop_run(index, cause, grace);
                 }
-                TimerAction::Leftovers => self.check_leftover_grace(index),
+                TimerAction::CheckLeftovers => self.check_leftover_grace(index),
                 TimerAction::Kill => {
                     if let Some(run) = self.run(index) {
                         run.outlived_grace = run.terminating
@@ -454,7 +455,7 @@ impl Supervisor {
                     }
                     self.kill(index);
                 }
-                TimerAction::Survivors => self.abandon_survivors(index),
+                TimerAction::CheckSurvivors => self.abandon_survivors(index),
                 TimerAction::PollExit => self.finish_if_empty(index),
             }
         }

@@ -41,7 +41,7 @@ impl Supervisor {
             return Ok(false);
         }
         let group = run.slot.as_ref().and_then(|slot| slot.group.as_ref());
-        let freezer = group.and_then(|group| self.driver.as_deref()?.freezer(group));
+        let freezer = group.and_then(|group| self.cgroup_driver.as_deref()?.freezer(group));
         let (method, roots) = match freezer {
             Some(freezer) => (FreezeMethod::Cgroup(freezer), Vec::new()),
             None => (

@@ -25,7 +25,7 @@ impl Supervisor {
         if self.deferred_execs.iter().any(|e| e.id == exec.id) {
             return;
         }
-        if self.knows(&exec.id) {
+        if self.has_run(&exec.id) {
             self.replay_event(&exec.id);
             return;
         }
@@ -94,7 +94,7 @@ impl Supervisor {
             workload: sandbox.process_settings.clone(),
             uses_host_files: sandbox.uses_host_files,
         };
-        let driver = self.driver.as_deref();
+        let driver = self.cgroup_driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
         let open = open.filter(|group| group.is_open());
         let opened_group = match driver.zip(sandbox.slot.as_ref()) {
@@ -153,7 +153,7 @@ impl Supervisor {
         let spawner = self.free_spawner();
         let slot = self.runs[parent].as_ref().and_then(|run| run.slot.as_ref());
         let group = opened_group.or_else(|| slot.and_then(|slot| slot.group.as_ref()));
-        let cgroup = self.driver.as_deref().zip(group);
+        let cgroup = self.cgroup_driver.as_deref().zip(group);
         let spawn_fds = SpawnFds {
             net: None,
             user: None,
@@ -169,7 +169,7 @@ impl Supervisor {
         }
         // Collect what the child needs now, because `self.runs` is not available after a fork.
         let ctx = self.context(index);
-        match process::fork(self.proof, 0, spawn_fds.into)? {
+        match process::fork(self.single_thread, 0, spawn_fds.into)? {
             Fork::Parent(pid) => Ok((ends, pid)),
             Fork::Child => child::exec(&ctx, target, &spawn_fds.joins, &exec.program, stdio),
         }

@@ -33,7 +33,7 @@ impl Supervisor {
         if run.kind == RunKind::Unsandboxed {
             let at = Instant::now() + survivors::CHECK_DELAY;
             self.timers
-                .push(Reverse((at, run.id.clone(), TimerAction::Survivors)));
+                .push(Reverse((at, run.id.clone(), TimerAction::CheckSurvivors)));
         }
         if run.program_exit.is_some() {
             // The program was reaped, so its PID may have been reused. `poll_remaining_processes` finishes the run.
@@ -64,7 +64,7 @@ impl Supervisor {
             .slot
             .as_ref()
             .filter(|_| run.kind == RunKind::Unsandboxed)?;
-        self.driver.as_deref().zip(slot.group.as_ref())
+        self.cgroup_driver.as_deref().zip(slot.group.as_ref())
     }
 
     /// The descendants and orphans of a program that has neither its own PID namespace nor a cgroup.
@@ -126,7 +126,7 @@ impl Supervisor {
         let Ok(metadata) = std::fs::metadata(format!("/proc/{pid}")) else {
             return false;
         };
-        match process::fork(self.proof, 0, None) {
+        match process::fork(self.single_thread, 0, None) {
             Ok(Fork::Child) => {
                 let _ = rustix::thread::set_thread_uid(Uid::from_raw(metadata.uid()));
                 process::exit(i32::from(signal_denied(pid, signal)))

@@ -50,7 +50,7 @@ impl Supervisor {
     pub(super) fn accept_launches(&mut self, batch: Vec<Launch>) {
         self.refresh_template();
         for launch in batch {
-            if self.knows(&launch.id) {
+            if self.has_run(&launch.id) {
                 self.replay_event(&launch.id);
                 continue;
             }
@@ -142,15 +142,15 @@ impl Supervisor {
             let Some(run) = self.run(index) else {
                 continue;
             };
-            (run.started, run.since) = (now(), Instant::now());
-            run.next_poll = run.needs_start_poll.then_some(run.since + poll_delay);
+            (run.started, run.launched_at) = (now(), Instant::now());
+            run.next_poll = run.needs_start_poll.then_some(run.launched_at + poll_delay);
             let cpu = run.limits.cpu;
             if let Some(Millis(ms)) = run.limits.timeout {
                 self.set_timer(id, Duration::from_millis(ms), TimerAction::Timeout);
             }
             self.unpin(index);
             let pinning = self.reserve_cpus(index, cpu);
-            self.table[index].release();
+            self.status_table[index].release();
             if let Some(run) = self.run(index) {
                 run.pinning = pinning;
             }
@@ -161,7 +161,7 @@ impl Supervisor {
     fn launch(&mut self, launch: &Launch, held: bool) -> Result<(), String> {
         check_launch(launch)?;
         let sandboxed = launch.isolation == Isolation::Sandboxed;
-        if let Some(why) = self.no_namespaces.as_ref().filter(|_| sandboxed) {
+        if let Some(why) = self.namespace_error.as_ref().filter(|_| sandboxed) {
             return Err(format!(
                 "this host allows no sandboxes ({why}); run `prismctl doctor` to see how to enable them"
             ));
@@ -170,7 +170,7 @@ impl Supervisor {
             .allocate_index()
             .ok_or("too many tasks and sandboxes are running on this node")?;
         if held {
-            self.table[index].hold();
+            self.status_table[index].hold();
         }
         let found = self.acquire_slot(launch);
         let (slot, mut reusable) = found.inspect_err(|_| self.free_indexes.push(index))?;
@@ -193,7 +193,7 @@ impl Supervisor {
                     self.retire(&sandbox, slot);
                     return self.launch(launch, held);
                 }
-                self.slots.release(slot, self.driver.as_deref());
+                self.slots.release(slot, self.cgroup_driver.as_deref());
                 return Err(format!("start a process: {e}"));
             }
         };
@@ -246,7 +246,7 @@ impl Supervisor {
             namespaces: launch.isolation == Isolation::Sandboxed,
             group: launch.program.is_some(),
         };
-        let driver = self.driver.as_deref();
+        let driver = self.cgroup_driver.as_deref();
         let mut slot = self.slots.take(driver, &launch.limits, needs)?;
         // Only agents and sandboxes are frozen. Other runs avoid the cost of another join.
         let freezable = launch.program.is_none() || launch.lease.is_some() && launch.is_instance();
@@ -290,7 +290,7 @@ impl Supervisor {
             // A program that replaces the first process would leak its arguments in a spawner.
             let has_init = launch.workload.as_ref().is_none_or(|options| options.init);
             let spawner = has_init.then(|| self.free_spawner()).flatten();
-            let spawn_fds = SpawnFds::of(self.driver.as_deref(), slot);
+            let spawn_fds = SpawnFds::of(self.cgroup_driver.as_deref(), slot);
             let work = SpawnWork::First(slot.base, launch);
             match spawner.filter(|n| self.send_to_spawner(*n, index, work, &spawn_fds, &stdio)) {
                 Some(n) => {
@@ -300,11 +300,11 @@ impl Supervisor {
                 }
                 None => {
                     let flags = u64::from(libc::CLONE_NEWPID.cast_unsigned());
-                    process::fork(self.proof, flags, spawn_fds.into)?
+                    process::fork(self.single_thread, flags, spawn_fds.into)?
                 }
             }
         } else {
-            let entry = &self.table[index];
+            let entry = &self.status_table[index];
             // Emulators cannot create a process that shares memory, so fall back to a fork.
             let is_invalid = |e: &std::io::Error| e.raw_os_error() == Some(libc::EINVAL);
             let started = self.start_with_vfork(entry, launch, slot, &stdio);
@@ -333,12 +333,12 @@ impl Supervisor {
         slot: &Slot,
         stdio: &Stdio,
     ) -> std::io::Result<Fork> {
-        let spawn_fds = SpawnFds::of(self.driver.as_deref(), slot);
+        let spawn_fds = SpawnFds::of(self.cgroup_driver.as_deref(), slot);
         match &self.launcher {
             Some(launcher) => launcher
-                .launch(run, self.driver.is_some(), &spawn_fds, stdio)
+                .launch(run, self.cgroup_driver.is_some(), &spawn_fds, stdio)
                 .map(Fork::Parent),
-            None => process::fork(self.proof, 0, spawn_fds.into),
+            None => process::fork(self.single_thread, 0, spawn_fds.into),
         }
     }
 
@@ -346,11 +346,11 @@ impl Supervisor {
     fn run_child(&self, index: usize, launch: &Launch, slot: &Slot, stdio: Stdio) -> ! {
         let (mut ctx, handles) = (
             self.context(index),
-            SlotHandles::of(self.driver.as_deref(), slot),
+            SlotHandles::of(self.cgroup_driver.as_deref(), slot),
         );
         if launch.isolation == Isolation::Plain {
             child::exec_unsandboxed(
-                (ctx.proof, ctx.entry, ctx.has_cgroups),
+                (ctx.single_thread, ctx.entry, ctx.has_cgroups),
                 &handles.join_files,
                 launch,
                 stdio,
@@ -371,13 +371,13 @@ impl Supervisor {
 
     pub(super) fn context(&self, index: usize) -> Context<'_> {
         Context {
-            proof: self.proof,
+            single_thread: self.single_thread,
             template: &self.template,
             filter: &self.filter,
-            landlock: self.landlock,
+            landlock: self.landlock_abi,
             wake: WakeChannel::Event(self.wake_fd.as_fd()),
-            entry: &self.table[index],
-            has_cgroups: self.driver.is_some(),
+            entry: &self.status_table[index],
+            has_cgroups: self.cgroup_driver.is_some(),
             user: self.user,
         }
     }
@@ -479,7 +479,7 @@ pub(super) fn new_run(
         job_slot_released: false,
         left: None,
         started: now(),
-        since: Instant::now(),
+        launched_at: Instant::now(),
         slot: None,
         reusable: None,
         streams: ends.streams,
@@ -517,7 +517,7 @@ pub(super) fn new_run(
         oom_kills_before: 0,
         ooms_before: 0,
         pids_rejected_before: 0,
-        hits: super::shared_limits::LimitHits::default(),
+        limit_hits: super::shared_limits::LimitHits::default(),
         thrashing: super::thrashing::ThrashingState::default(),
     }
 }

@@ -45,19 +45,22 @@ impl Supervisor {
         } else if run.stop_cause.is_none() && run.left.is_none() {
             run.left = Some(Instant::now());
             let id = run.id.clone();
-            self.set_timer(id, POLL_INTERVAL, TimerAction::Leftovers);
+            self.set_timer(id, POLL_INTERVAL, TimerAction::CheckLeftovers);
         }
     }
 
-    /// Scans for leftovers in tasks whose init process may be a fork. Such a process signals only
-    /// that some state changed.
+    /// Checks for leftover processes in the tasks whose init process may have been forked from the
+    /// supervisor. Such an init process sends a wake-up that does not say which task changed.
     pub(super) fn scan_for_leftovers(&mut self) {
         let tasks = match self.init_binaries {
             Some(_) => self.job_slot_users.clone(),
             None => self.by_pid.values().copied().collect(),
         };
         for index in tasks {
-            if matches!(self.table[index].state(), State::ExitedWithOrphans { .. }) {
+            if matches!(
+                self.status_table[index].state(),
+                State::ExitedWithOrphans { .. }
+            ) {
                 self.on_leftovers(index);
             }
         }
@@ -74,7 +77,11 @@ impl Supervisor {
         let (id, grace) = (run.id.clone(), Duration::from_millis(run.grace.0));
         let remaining = grace.saturating_sub(since.elapsed());
         if run.streams.iter().any(Option::is_some) && !remaining.is_zero() {
-            self.set_timer(id, remaining.min(POLL_INTERVAL), TimerAction::Leftovers);
+            self.set_timer(
+                id,
+                remaining.min(POLL_INTERVAL),
+                TimerAction::CheckLeftovers,
+            );
             return;
         }
         let (pid, unsandboxed) = (run.pid, run.kind == RunKind::Unsandboxed);

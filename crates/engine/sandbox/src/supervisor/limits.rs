@@ -1,4 +1,5 @@
-//! Describes the limits that a run hit and its usage in the run report.
+//! Adds notes to a finished run's report that explain which resource limits it hit: time, memory,
+//! processes, CPU or log size.
 
 use prism_types::{ExitStatus, MessageMarker, MilliCpu, Millis, RunNote, RunReport, StopCause};
 
@@ -39,7 +40,7 @@ pub fn add_limit_notes(
             MessageMarker::GraceExceeded.as_str(),
         );
     }
-    SharedLimits::add_notes(run.hits, report);
+    SharedLimits::add_notes(run.limit_hits, report);
     let is_shared_oom = outcome.out_of_memory && outcome.within_limit;
     if report.cause == StopCause::OutOfMemory && is_shared_oom {
         let detail = format!(
@@ -49,7 +50,7 @@ pub fn add_limit_notes(
             ran_out = MessageMarker::SharedMemoryLimit
         );
         report.add_note(RunNote::SharedMemoryLimit, &detail);
-    } else if report.cause == StopCause::OutOfMemory && !run.hits.killed {
+    } else if report.cause == StopCause::OutOfMemory && !run.limit_hits.killed {
         let peak = format_size(report.memory_peak);
         let low_usage = report.memory_peak.max(files.bytes) < memory / 4 * 3;
         let shared_hint = match low_usage && matches!(run.kind, RunKind::Exec(_)) {
@@ -121,7 +122,8 @@ fn add_process_limit_notes(report: &mut RunReport, run: &Run, outcome: CgroupOut
     }
 }
 
-/// The kernel also counts a refused fork against a run when a parent cgroup has less room than `pids`.
+/// Returns a note if a parent cgroup has capacity for fewer than `pids` more processes. The kernel
+/// counts forks that fail at that shared limit against the run too.
 fn shared_process_limit(pids: u64) -> Option<String> {
     cgroup::free_processes().filter(|free| *free < pids)?;
     let total = cgroup::SharedLimit::processes().limit?;
@@ -170,7 +172,7 @@ impl TmpfsUsage {
         let problem = if report.cause == StopCause::OutOfMemory && files_are_large {
             format!("in-memory files use {} of that", format_size(self.bytes))
         } else if report.cause == StopCause::OutOfMemory && blocks > 0 && processes_are_small {
-            // A shell that outlives the killed program may have removed them.
+            // A shell that outlives the killed program may have removed the files already.
             let process_peak = format_size(self.process_peak);
             format!("no process used more than {process_peak}, but in-memory files also count")
         } else if report.cause == StopCause::OutOfMemory && blocks == 0 && self.in_memory {
@@ -194,10 +196,11 @@ fn allocation_failure_note(report: &RunReport, limit: u64) -> Option<String> {
     // The peak counts a program's code and the files that it maps, and the limit does not.
     const CODE_ALLOWANCE: u64 = 32 << 20;
     let failed = report.exit != ExitStatus::Code(0);
-    let is_data = failed
+    let peak_is_from_allocations = failed
         || (CODE_ALLOWANCE..=limit.saturating_add(CODE_ALLOWANCE)).contains(&report.memory_peak);
-    let near = limit > 0 && report.memory_peak >= limit / 10 * 9 && is_data;
-    (near && report.cause == StopCause::None).then(|| {
+    let is_near_limit =
+        limit > 0 && report.memory_peak >= limit / 10 * 9 && peak_is_from_allocations;
+    (is_near_limit && report.cause == StopCause::None).then(|| {
         let (peak, limit) = (format_size(report.memory_peak), format_size(limit));
         format!(
             "a process reached {peak}; allocations fail above {limit} per process, so some output {may_be_missing}",

@@ -1,5 +1,8 @@
-//! Single-threaded process that owns all runs on a node so that the daemon can restart. Each epoll
-//! iteration batches its events into one journal write and one frame. Handlers must not block.
+//! The supervisor: a single-threaded process that owns all runs (tasks, sandboxes and commands) on
+//! a node, so that they survive a daemon restart. This file has its entry point and event loop.
+//!
+//! Each epoll iteration batches its events into one journal write and one message to the daemon.
+//! Handlers must not block.
 
 mod background_output;
 mod bootstrap;
@@ -134,7 +137,7 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
 
 fn serve(detached: bootstrap::DetachedProcess, args: &bootstrap::Arguments) -> ! {
     let bootstrap::DetachedProcess {
-        proof,
+        single_thread: proof,
         ready,
         no_namespaces,
         launcher,
@@ -189,9 +192,9 @@ impl Supervisor {
             self.retry_pending_starts();
             self.return_stuck();
             // Rejected launches add events that are sent at the end of the iteration, so epoll must not block.
-            let more = self.launch_queued() || self.events.len() > events_before;
-            let draining = self.slots.drain(self.driver.as_deref());
-            let wait = self.wait_time(more, draining);
+            let has_more_work = self.launch_queued() || self.events.len() > events_before;
+            let draining = self.slots.drain(self.cgroup_driver.as_deref());
+            let wait = self.wait_time(has_more_work, draining);
             events.clear();
             let timeout = wait.map(|d| rustix::event::Timespec {
                 tv_sec: i64::try_from(d.as_secs()).unwrap_or(i64::MAX),
@@ -202,8 +205,8 @@ impl Supervisor {
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(e) => return Err(format!("wait for events: {e}")),
             }
-            if events.is_empty() && !more && !draining && self.is_quiet() {
-                self.slots.prewarm(self.driver.as_deref());
+            if events.is_empty() && !has_more_work && !draining && self.is_quiet() {
+                self.slots.prewarm(self.cgroup_driver.as_deref());
             }
             for event in &events {
                 self.on_event(Token::unpack(event.data.u64()));
@@ -220,7 +223,7 @@ impl Supervisor {
             self.relays.refill(Instant::now());
             self.retire_idle(Instant::now());
             self.slots
-                .remove_surplus(self.driver.as_deref(), Instant::now());
+                .remove_surplus(self.cgroup_driver.as_deref(), Instant::now());
             self.start_disk_scan(Instant::now());
             self.sample_due_cpus(Instant::now());
             self.publish_freed_cpus();
@@ -234,8 +237,8 @@ impl Supervisor {
         }
     }
 
-    fn wait_time(&self, more: bool, draining: bool) -> Option<Duration> {
-        if more {
+    fn wait_time(&self, has_more_work: bool, draining: bool) -> Option<Duration> {
+        if has_more_work {
             return Some(Duration::ZERO);
         }
         let mut at = self.next_timer();
@@ -247,7 +250,7 @@ impl Supervisor {
         if draining {
             wake_by(now + DRAIN_POLL_INTERVAL);
         }
-        if self.is_quiet() && self.slots.is_cold() {
+        if self.is_quiet() && self.slots.needs_prewarming() {
             wake_by(now + PREWARM_IDLE_DELAY);
         }
         if let Some(since) = self.idle_since {

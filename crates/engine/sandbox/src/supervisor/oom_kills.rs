@@ -32,7 +32,7 @@ impl Supervisor {
         let tasks = all.filter_map(|(index, run)| Some((index, run.as_ref()?)));
         let tasks =
             tasks.filter(|(_, run)| matches!(run.kind, RunKind::Task | RunKind::Unsandboxed));
-        let tasks: Vec<_> = tasks.map(|(index, run)| (index, run.since)).collect();
+        let tasks: Vec<_> = tasks.map(|(index, run)| (index, run.launched_at)).collect();
         for (index, since) in &tasks {
             self.count_threads(*index);
             if now.duration_since(*since) >= POLL_INTERVAL
@@ -49,7 +49,7 @@ impl Supervisor {
     /// Records whether a task has reached its process limit. Without cgroups, the kernel does not
     /// count its failed forks.
     fn count_threads(&mut self, index: usize) {
-        let lacks_cgroups = self.driver.is_none();
+        let lacks_cgroups = self.cgroup_driver.is_none();
         if let Some(run) = self
             .run(index)
             .filter(|run| lacks_cgroups && run.kind == RunKind::Task)
@@ -69,7 +69,7 @@ impl Supervisor {
         let group = run
             .filter(|run| run.stop_cause.is_none())
             .and_then(|run| run.slot.as_ref()?.group.as_ref());
-        let both = self.driver.as_deref().zip(group);
+        let both = self.cgroup_driver.as_deref().zip(group);
         both.is_some_and(|(driver, group)| driver.was_oom_killed(group))
     }
 }

@@ -15,9 +15,10 @@ use crate::procfs;
 pub const FLAG: &str = "--heir";
 
 /// Forks. The child returns and becomes the supervisor, and the parent becomes its subreaper.
-pub fn fork_subreaper(proof: SingleThread) -> Result<(), String> {
+pub fn fork_subreaper(single_thread: SingleThread) -> Result<(), String> {
     process::adopt_orphans();
-    let fork = process::fork(proof, 0, None).map_err(|e| format!("start the subreaper: {e}"))?;
+    let fork =
+        process::fork(single_thread, 0, None).map_err(|e| format!("start the subreaper: {e}"))?;
     let Fork::Parent(supervisor) = fork else {
         return Ok(());
     };
@@ -37,7 +38,7 @@ pub fn fork_subreaper(proof: SingleThread) -> Result<(), String> {
 /// Waits for the supervisor to exit, then kills the remaining processes of its runs.
 pub fn reap_orphans(supervisor: u32) -> ! {
     for signal in [libc::SIGPIPE, libc::SIGINT, libc::SIGHUP] {
-        process::ignore(signal);
+        process::ignore_signal(signal);
     }
     // Until then, reap orphans of unsandboxed programs without killing them.
     while process::reap(None, true).is_ok_and(|ended| ended.is_some_and(|e| e.pid != supervisor)) {}

@@ -83,7 +83,7 @@ impl Supervisor {
             return None;
         }
         // The program needs a higher OOM score than the server, but processes that share memory share one score.
-        if self.driver.is_none() && crate::oom_score::workload_increment().is_some() {
+        if self.cgroup_driver.is_none() && crate::oom_score::workload_increment().is_some() {
             return None;
         }
         let relocated;
@@ -100,7 +100,7 @@ impl Supervisor {
         };
         let work_dir = open_working_dir(program)?;
         let plan = child::plan(program).ok()?;
-        let cgroup = self.driver.as_deref().zip(slot.group.as_ref());
+        let cgroup = self.cgroup_driver.as_deref().zip(slot.group.as_ref());
         let (mut joins, mut into) = (Vec::new(), None);
         if let Some((driver, group)) = cgroup {
             let needed = group.inherited_bytes() + plan.bytes() as u64 + EXEC_HEADROOM;
@@ -115,7 +115,7 @@ impl Supervisor {
         let setup = Setup {
             joins,
             into,
-            limits: ProcessLimits::unsandboxed(&launch.limits).list(self.driver.is_some()),
+            limits: ProcessLimits::unsandboxed(&launch.limits).list(self.cgroup_driver.is_some()),
             directory: work_dir.as_fd(),
             streams: [end(&stdio.input), end(&stdio.output), end(&stdio.error)],
             umask: child::inherited_umask(),
@@ -124,7 +124,7 @@ impl Supervisor {
         };
         let name = program.argv.first().cloned().unwrap_or_default();
         let (path, dir) = (child::search_path(program).to_owned(), program.cwd.clone());
-        let started = VforkHandle::spawn(self.proof, plan, &setup, entry);
+        let started = VforkHandle::spawn(self.single_thread, plan, &setup, entry);
         Some(started.map(|(handle, pid)| {
             (
                 VforkChild {

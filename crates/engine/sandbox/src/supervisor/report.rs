@@ -16,14 +16,14 @@ use crate::hints;
 impl Supervisor {
     /// How a run ended, what it used, and which limits it hit.
     pub(super) fn report(&self, index: usize, run: &mut Run, child_exit: ChildExit) -> RunReport {
-        let state = self.table[index].state();
+        let state = self.status_table[index].state();
         let (outcome, limit) = (self.outcome(run), run.limits.memory.0);
         let (notes, detail) = run.problem.take().unwrap_or_default();
         let mut report = RunReport {
             exit: exit_status(child_exit.status),
             cause: run.stop_cause.unwrap_or(StopCause::None),
             started: run.started,
-            wall: Millis(u64::try_from(run.since.elapsed().as_millis()).unwrap_or(u64::MAX)),
+            wall: Millis(u64::try_from(run.launched_at.elapsed().as_millis()).unwrap_or(u64::MAX)),
             cpu_us: child_exit.cpu_us.max(run.cpu_us_at_stop) + run.exec_cpu_us,
             memory_peak: run_memory_peak(outcome, child_exit.peak.max(run.exec_peak), limit),
             stdout_bytes: run.stream_bytes[0],
@@ -52,7 +52,7 @@ impl Supervisor {
                 report.exit = ExitStatus::Unknown;
                 report.cause = StopCause::StartFailed;
                 report.detail = reason;
-                report.notes = start_notes(self.table[index].failure_kind());
+                report.notes = start_notes(self.status_table[index].failure_kind());
                 return report;
             }
             State::Preparing | State::Running(_) => {}
@@ -64,7 +64,7 @@ impl Supervisor {
             _ => run,
         };
         let (memory, pids) = (limit_owner.limits.memory.0, limit_owner.limits.pids);
-        let mut files = TmpfsUsage::new(self.table[index].fs_stats(), largest);
+        let mut files = TmpfsUsage::new(self.status_table[index].fs_stats(), largest);
         files.in_memory |= run.kind == RunKind::Task && run.scratch.is_none();
         if report.cause == StopCause::None && !failed && files.is_full() {
             // A shell can exit with 0 after one of its programs ran out of tmpfs space and left incomplete files.
@@ -75,7 +75,7 @@ impl Supervisor {
             run,
             outcome,
             (memory, pids, files),
-            self.driver.is_some(),
+            self.cgroup_driver.is_some(),
         );
         report
     }
@@ -87,7 +87,7 @@ impl Supervisor {
         // may have belonged to another command in the sandbox.
         let is_top_level = !matches!(run.kind, RunKind::Exec(_));
         let killed = outcome.out_of_memory && (is_top_level || self.may_be_victim(run, report));
-        let out_of_memory = killed || run.hits.was_out_of_memory(report.exit);
+        let out_of_memory = killed || run.limit_hits.was_out_of_memory(report.exit);
         if report.cause == StopCause::None && out_of_memory && (failed || is_top_level) {
             report.cause = StopCause::OutOfMemory;
         }
@@ -138,7 +138,7 @@ impl Supervisor {
     }
 
     fn outcome(&self, run: &Run) -> CgroupOutcome {
-        let Some(driver) = self.driver.as_deref() else {
+        let Some(driver) = self.cgroup_driver.as_deref() else {
             return CgroupOutcome::default();
         };
         if let RunKind::Exec(parent) = run.kind {

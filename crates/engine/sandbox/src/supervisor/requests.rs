@@ -328,7 +328,7 @@ impl Supervisor {
             memory: sum.1,
             pids: u32::try_from(pids.len()).unwrap_or(u32::MAX),
         };
-        if let (Some(driver), Some(name)) = (&self.driver, group) {
+        if let (Some(driver), Some(name)) = (&self.cgroup_driver, group) {
             let cgroup_usage = driver.usage(&name);
             usage.memory = cgroup_usage.memory;
             let mut all = driver.processes(&name);

@@ -135,10 +135,10 @@ impl Supervisor {
             // A non-root user can enter only namespaces that it created. Unsandboxed processes
             // start from the launcher and stay in the host's.
             if self.launcher.is_some() {
-                process::unshare(self.proof, libc::CLONE_NEWUTS).ok()?;
+                process::unshare(self.single_thread, libc::CLONE_NEWUTS).ok()?;
             }
             let own = File::open("/proc/self/ns/uts").ok()?;
-            process::join(self.proof, own.as_fd(), libc::CLONE_NEWUTS).ok()?;
+            process::join_namespaces(self.single_thread, own.as_fd(), libc::CLONE_NEWUTS).ok()?;
             Some(own)
         };
         self.reusable.own_uts_namespace.get_or_init(open).as_ref()
@@ -164,11 +164,12 @@ impl Supervisor {
             earlier_usage: (0, 0),
         });
         sandbox.send_task(index, launch, stdio)?;
-        let driver = self.driver.as_deref();
+        let driver = self.cgroup_driver.as_deref();
         let flags = u64::from(libc::CLONE_NEWPID.cast_unsigned());
-        let Fork::Parent(pid) = process::fork(self.proof, flags, SpawnFds::of(driver, slot).into)?
+        let Fork::Parent(pid) =
+            process::fork(self.single_thread, flags, SpawnFds::of(driver, slot).into)?
         else {
-            let tasks = (child_socket, &self.table[..MAX_RUNS]);
+            let tasks = (child_socket, &self.status_table[..MAX_RUNS]);
             child::reused::init(
                 &self.context(index),
                 &SlotHandles::of(driver, slot),
@@ -193,7 +194,7 @@ impl Supervisor {
             .iter()
             .position(|(it, ..)| is_compatible(it))?;
         let (mut found, mut slot, _) = self.reusable.idle.remove(at);
-        if slot.reset_for_reuse(self.driver.as_deref(), &launch.limits)
+        if slot.reset_for_reuse(self.cgroup_driver.as_deref(), &launch.limits)
             && self
                 .set_sandbox_hostname(&mut found, &launch.hostname)
                 .is_ok()
@@ -210,9 +211,9 @@ impl Supervisor {
         }
         let both = sandbox.uts_namespace.as_ref().zip(self.own_uts_namespace());
         let (target, own) = both.ok_or(io::ErrorKind::NotFound)?;
-        process::join(self.proof, target.as_fd(), libc::CLONE_NEWUTS)?;
+        process::join_namespaces(self.single_thread, target.as_fd(), libc::CLONE_NEWUTS)?;
         let result = mounts::set_hostname(name);
-        process::join(self.proof, own.as_fd(), libc::CLONE_NEWUTS).and(result)
+        process::join_namespaces(self.single_thread, own.as_fd(), libc::CLONE_NEWUTS).and(result)
     }
 
     /// Finishes a task whose program has exited. Init stays alive, so no child exit reports this.
@@ -265,7 +266,7 @@ impl Supervisor {
         for (pid, slot) in std::mem::take(&mut self.reusable.dying) {
             let _ = process::reap(Some(pid), true);
             self.may_exit_soon.remove(&pid);
-            self.slots.release(slot, self.driver.as_deref());
+            self.slots.release(slot, self.cgroup_driver.as_deref());
         }
     }
 
@@ -274,7 +275,7 @@ impl Supervisor {
         let Pool { idle, dying, .. } = &mut self.reusable;
         let at = idle.iter().position(|(it, ..)| it.pid == pid);
         let slot = dying.remove(&pid).or_else(|| Some(idle.remove(at?).1));
-        slot.map(|slot| self.slots.release(slot, self.driver.as_deref()))
+        slot.map(|slot| self.slots.release(slot, self.cgroup_driver.as_deref()))
             .is_some()
     }
 }

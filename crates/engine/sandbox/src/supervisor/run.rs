@@ -1,4 +1,4 @@
-//! State of one active run.
+//! The supervisor's state for one active run: a task, a sandbox, a command in a sandbox or an unsandboxed process.
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -64,7 +64,7 @@ pub struct Run {
     /// Wall-clock launch time.
     pub started: TimeMs,
     /// Monotonic launch time.
-    pub since: Instant,
+    pub launched_at: Instant,
     /// Whether the job's concurrency slot was already released when the program exited.
     pub job_slot_released: bool,
     /// The pooled cgroup and namespaces.
@@ -108,9 +108,9 @@ pub struct Run {
     pub limits: Limits,
     /// Indexes of its active execs.
     pub execs: Vec<usize>,
-    /// Set for a launch with [`prism_runtime::WorkloadOptions`].
+    /// The signal that requests a graceful stop. Set only for a launch with [`prism_runtime::WorkloadOptions`].
     pub stop_signal: Option<i32>,
-    /// A workload's place in the stop order.
+    /// A workload's relations to other services, which determine the order in which they stop.
     pub relations: Option<Box<prism_types::ServiceRelations>>,
     /// A workload's settings, for its execs.
     pub process_settings: Option<Box<prism_runtime::ProcessSettings>>,
@@ -145,7 +145,7 @@ pub struct Run {
     /// For a command: the number of forks rejected in its sandbox when it started.
     pub pids_rejected_before: u64,
     /// Which of the limits shared by all runs were hit.
-    pub hits: super::shared_limits::LimitHits,
+    pub limit_hits: super::shared_limits::LimitHits,
     /// Tracks thrashing near the memory limit.
     pub thrashing: super::thrashing::ThrashingState,
 }

@@ -25,7 +25,7 @@ impl Supervisor {
         let mut targets = queued.filter_map(reusable_dir).peekable();
         let Some(dir) = &run.scratch else { return };
         if targets.peek().is_none()
-            || run.since.elapsed() > RUN_TIME_MAX
+            || run.launched_at.elapsed() > RUN_TIME_MAX
             || !is_unused(dir).unwrap_or(false)
         {
             return;

@@ -8,7 +8,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use prism_runtime::{Capability, Image, Isolation, Launch, Limits, ON_DISK, Program, Scratch};
+use prism_runtime::{
+    Capability, DISK_SANDBOX_CAPABILITY, Image, Isolation, Launch, Limits, Program, Scratch,
+};
 use prism_sys::beneath::remove_tree;
 use prism_sys::process::{self, Fork};
 use prism_sys::start_error::StartErrorKind;
@@ -82,11 +84,11 @@ impl Supervisor {
 
     /// Runs all checks. Omits failed checks of required kernel features if sandboxes work without them.
     fn run_host_checks(&mut self) -> Vec<Capability> {
-        let groups = match &self.driver {
+        let groups = match &self.cgroup_driver {
             Some(driver) => driver.capabilities(),
-            None => vec![probe::no_cgroups(&self.no_cgroups)],
+            None => vec![probe::no_cgroups(&self.cgroup_error)],
         };
-        let features = probe::start(self.proof);
+        let features = probe::start(self.single_thread);
         let [memory, disk] = ["memory", "disk"].map(|on| self.try_sandbox(on == "disk"));
         let features = probe::collect_results(features, groups);
         let works = memory.is_ok();
@@ -98,7 +100,12 @@ impl Supervisor {
             checks.push(noexec_check(&self.home.dir));
         }
         if works {
-            checks.push(capability(ON_DISK, false, disk, hints::NO_DISK));
+            checks.push(capability(
+                DISK_SANDBOX_CAPABILITY,
+                false,
+                disk,
+                hints::NO_DISK,
+            ));
         }
         if works && !self.slots.has_multiple_users() {
             checks.push(single_user_check(self.user.map(|(uid, _)| uid)));
@@ -115,7 +122,8 @@ impl Supervisor {
         if works && self.template.shares_proc {
             checks.push(shared_proc_check());
         }
-        if let Some(lost) = crate::oom_score::oom_score_warning().filter(|_| self.driver.is_none())
+        if let Some(lost) =
+            crate::oom_score::oom_score_warning().filter(|_| self.cgroup_driver.is_none())
         {
             let found = Err("tasks cannot be given a higher OOM score than the server".to_owned());
             checks.push(capability("oom-score", false, found, lost));
@@ -136,7 +144,7 @@ impl Supervisor {
 
     /// Creates a sandbox, with its files in memory or on disk, and runs the test script in it.
     fn try_sandbox(&mut self, on_disk: bool) -> Result<String, TrialFailure> {
-        if let Some(why) = &self.no_namespaces {
+        if let Some(why) = &self.namespace_error {
             return Err(TrialFailure {
                 message: why.clone(),
                 advice: (why == hints::NO_KEY).then_some(hints::NO_KEY_ADVICE),
@@ -179,7 +187,7 @@ impl Supervisor {
             namespaces: true,
             group: true,
         };
-        let driver = self.driver.as_deref();
+        let driver = self.cgroup_driver.as_deref();
         let slot = match self.slots.take(driver, &launch.limits, needs) {
             Ok(slot) => slot,
             Err(why) => {
@@ -195,7 +203,7 @@ impl Supervisor {
             let flags = u64::from(libc::CLONE_NEWPID.cast_unsigned());
             let group = driver.zip(slot.group.as_ref());
             let cgroup_fd = group.and_then(|(driver, group)| driver.clone_into(group));
-            match process::fork(self.proof, flags, cgroup_fd)? {
+            match process::fork(self.single_thread, flags, cgroup_fd)? {
                 Fork::Child => {
                     let handles = SlotHandles::of(driver, &slot);
                     child::init(&self.context(index), &handles, launch, stdio, None)
@@ -211,9 +219,9 @@ impl Supervisor {
                 }
             }
         });
-        let state = self.table[index].state();
-        let kind = self.table[index].failure_kind();
-        self.slots.release(slot, self.driver.as_deref());
+        let state = self.status_table[index].state();
+        let kind = self.status_table[index].failure_kind();
+        self.slots.release(slot, self.cgroup_driver.as_deref());
         self.free_indexes.push(index);
         match (stderr.map_err(|e| format!("start a process: {e}"))?, state) {
             (_, State::Exited { status: 0, .. }) => Ok(()),

@@ -23,13 +23,13 @@ impl Supervisor {
 
     /// Restarts the task's clock now that its program has started.
     pub(super) fn exclude_setup_time(&mut self, index: usize) {
-        let is_running = matches!(self.table[index].state(), State::Running(_));
+        let is_running = matches!(self.status_table[index].state(), State::Running(_));
         if let Some(run) = self.task_with_chowned_files(index)
             && is_running
             && run.phase == RunPhase::Starting
-            && run.since.elapsed() > SETUP_TIME_MIN
+            && run.launched_at.elapsed() > SETUP_TIME_MIN
         {
-            run.since = Instant::now();
+            run.launched_at = Instant::now();
         }
     }
 
@@ -43,8 +43,10 @@ impl Supervisor {
             .timeout
             .map_or(Duration::ZERO, |Millis(ms)| Duration::from_millis(ms));
         let remaining = match run.phase {
-            RunPhase::Starting if run.since.elapsed() < SETUP_TIME_MAX => limit.max(SETUP_TIME_MIN),
-            _ => limit.saturating_sub(run.since.elapsed()),
+            RunPhase::Starting if run.launched_at.elapsed() < SETUP_TIME_MAX => {
+                limit.max(SETUP_TIME_MIN)
+            }
+            _ => limit.saturating_sub(run.launched_at.elapsed()),
         };
         let id = run.id.clone();
         if !remaining.is_zero() {

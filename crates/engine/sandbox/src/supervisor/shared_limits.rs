@@ -100,8 +100,8 @@ impl Supervisor {
             return;
         }
         for run in self.runs.iter_mut().flatten() {
-            run.hits.killed |= oom_killed;
-            run.hits.fork_failed |= fork_failed;
+            run.limit_hits.killed |= oom_killed;
+            run.limit_hits.fork_failed |= fork_failed;
         }
     }
 }

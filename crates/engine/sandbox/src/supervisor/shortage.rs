@@ -165,7 +165,7 @@ impl Supervisor {
         let resource = ScarceResource::from_error(StartErrorKind::Other, &message);
         if resource == Some(ScarceResource::Files) {
             // Pooled slots hold file descriptors.
-            self.slots.clear(self.driver.as_deref());
+            self.slots.clear(self.cgroup_driver.as_deref());
         }
         if resource.is_some() && self.should_retry_start() {
             return self.queue.put_back(launch, held);
@@ -292,7 +292,7 @@ impl Supervisor {
         let sandbox = self.by_id.get(&exec.inside);
         let sandbox = sandbox.and_then(|index| self.runs[*index].as_ref());
         let group = sandbox.and_then(|sandbox| sandbox.slot.as_ref()?.group.as_ref());
-        let grouped = self.driver.as_deref().zip(group);
+        let grouped = self.cgroup_driver.as_deref().zip(group);
         grouped.is_some_and(|(driver, group)| driver.pids_rejected(group) > *before)
     }
 

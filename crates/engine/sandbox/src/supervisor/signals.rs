@@ -92,7 +92,7 @@ impl Supervisor {
             .process_settings
             .as_ref()
             .is_some_and(|it| !it.cap_drop.is_empty());
-        match self.table[index].state() {
+        match self.status_table[index].state() {
             State::Running(main) if may_lack_kill => procfs::children(run.pid)
                 .into_iter()
                 .find(|child| procfs::inner_pid(*child) == Some(main))

@@ -61,7 +61,7 @@ impl Supervisor {
         let Some(Some(spawner)) = self.spawners.list.get(n) else {
             return false;
         };
-        let entry = &self.table[MAX_RUNS + n];
+        let entry = &self.status_table[MAX_RUNS + n];
         entry.reset();
         match spawner::send_request(spawner.socket.as_fd(), index, work, spawn_fds, stdio) {
             Some(Ok(())) => true,
@@ -87,7 +87,7 @@ impl Supervisor {
         self.init_binaries.as_ref()?;
         let limit = MAX_SPAWNERS.min(4 * super::launch::setup_concurrency());
         let free = |n: &usize| {
-            let record = &self.table[MAX_RUNS + n];
+            let record = &self.status_table[MAX_RUNS + n];
             let spawner = self.spawners.list[*n].as_ref();
             spawner.is_some_and(|spawner| spawner.template == self.template.number)
                 && matches!(record.state(), State::Running(_))
@@ -121,9 +121,9 @@ impl Supervisor {
         let kind = SocketType::SEQPACKET;
         let (parent_end, child_end) =
             socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        let entry = &self.table[MAX_RUNS + n];
+        let entry = &self.status_table[MAX_RUNS + n];
         entry.reset();
-        match process::fork(self.proof, 0, None)? {
+        match process::fork(self.single_thread, 0, None)? {
             Fork::Parent(pid) => Ok(Spawner {
                 pid,
                 socket: parent_end,
@@ -136,9 +136,9 @@ impl Supervisor {
                     process::exit(1)
                 };
                 let context = SpawnerContext {
-                    proof: self.proof,
+                    proof: self.single_thread,
                     own_entry: entry,
-                    table: &self.table[..MAX_RUNS],
+                    table: &self.status_table[..MAX_RUNS],
                     context: self.context(0),
                     wake: self.wake_fd.as_fd(),
                     record_pipe: self.init_records[1].as_fd(),
@@ -159,7 +159,7 @@ impl Supervisor {
             live.sort_by_key(|(_, spawner)| spawner.template != self.template.number);
             for (n, spawner) in live.into_iter().skip(1) {
                 // Mark it busy so that it gets no more requests.
-                self.table[MAX_RUNS + n].reset();
+                self.status_table[MAX_RUNS + n].reset();
                 // The spawner may already have exited.
                 let _ = rustix::net::shutdown(&spawner.socket, Shutdown::Both);
             }
@@ -182,14 +182,14 @@ impl Supervisor {
             && self.has_no_process(index)
         {
             let why = "the sandbox spawner was killed before the program started";
-            self.table[index].failed(why);
+            self.status_table[index].failed(why);
             self.process_child_updates();
         }
         true
     }
 
     fn has_no_process(&mut self, index: usize) -> bool {
-        let pid = self.table[index].spawned_pid();
+        let pid = self.status_table[index].spawned_pid();
         pid == 0 && self.run(index).is_some_and(|run| awaits_spawn(run))
     }
 
@@ -202,7 +202,7 @@ impl Supervisor {
 
     /// Records a run's PID if a spawner has created its process.
     pub(super) fn collect_spawned_pid(&mut self, index: usize) {
-        let pid = self.table[index].spawned_pid();
+        let pid = self.status_table[index].spawned_pid();
         let Some(run) = self.run(index) else {
             return;
         };
@@ -222,7 +222,9 @@ impl Supervisor {
     /// Finishes the runs whose process could not be spawned.
     pub(super) fn finish_failed_spawns(&mut self) {
         for index in self.starting.clone() {
-            if matches!(self.table[index].state(), State::Failed(_)) && self.has_no_process(index) {
+            if matches!(self.status_table[index].state(), State::Failed(_))
+                && self.has_no_process(index)
+            {
                 let no_exit = ChildExit {
                     pid: 0,
                     status: 0,
@@ -267,7 +269,8 @@ impl Supervisor {
         let Some((index, in_memory)) = spawner::decode_tag(record.tag) else {
             return;
         };
-        let (Some(entry), Some(status)) = (self.table[..MAX_RUNS].get(index), record.status) else {
+        let (Some(entry), Some(status)) = (self.status_table[..MAX_RUNS].get(index), record.status)
+        else {
             return;
         };
         if in_memory {

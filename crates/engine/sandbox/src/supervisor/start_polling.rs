@@ -38,7 +38,7 @@ impl Supervisor {
             if let Some(run) = self.run(index)
                 && run.next_poll.is_some_and(|at| at <= now)
             {
-                let waited = now.saturating_duration_since(run.since);
+                let waited = now.saturating_duration_since(run.launched_at);
                 run.next_poll = Some(now + waited.clamp(START_POLL_MIN, START_POLL_MAX));
                 self.poll_start(index);
             }
@@ -67,7 +67,7 @@ impl Supervisor {
                 self.on_unsandboxed_exec(index);
             }
             RunKind::Task => {
-                if let State::Running(pid) = self.table[index].state() {
+                if let State::Running(pid) = self.status_table[index].state() {
                     self.on_started(index, pid);
                 }
             }
@@ -86,8 +86,8 @@ impl Supervisor {
         if let Some(why) = run.vfork_child.take().and_then(|child| child.failure()) {
             // The failure is reported when the child is reaped.
             run.next_poll = None;
-            self.table[index].failed_with(&why);
-        } else if self.table[index].state() == State::Preparing {
+            self.status_table[index].failed_with(&why);
+        } else if self.status_table[index].state() == State::Preparing {
             self.on_started(index, 0);
         }
     }

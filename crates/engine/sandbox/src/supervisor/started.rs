@@ -29,7 +29,7 @@ impl Supervisor {
         self.finish_failed_spawns();
         let now = Instant::now();
         for index in self.starting.clone() {
-            match self.table[index].state() {
+            match self.status_table[index].state() {
                 State::Running(pid) if self.is_start_poll_due(index, now) => {
                     self.on_started(index, pid)
                 }
@@ -43,7 +43,8 @@ impl Supervisor {
 
     /// Passes the concurrency slots of tasks whose program has exited to prepared tasks.
     fn release_job_slots(&mut self) {
-        let finished = |index: &usize| matches!(self.table[*index].state(), State::Exited { .. });
+        let finished =
+            |index: &usize| matches!(self.status_table[*index].state(), State::Exited { .. });
         let (finished, active) = std::mem::take(&mut self.job_slot_users)
             .into_iter()
             .partition(finished);
@@ -58,7 +59,7 @@ impl Supervisor {
             self.unpin(index);
             self.queue.finish(&id);
             self.release_held_tasks();
-            if self.table[index].reusable() {
+            if self.status_table[index].reusable() {
                 self.finish_in_reusable(index);
             }
         }
@@ -67,7 +68,7 @@ impl Supervisor {
     /// Starts reading a run's streams and announces the run. Called when its program is running, or
     /// its sandbox is ready if it has no program.
     pub(super) fn on_started(&mut self, index: usize, reported_pid: u32) {
-        let finished = matches!(self.table[index].state(), State::Exited { .. });
+        let finished = matches!(self.status_table[index].state(), State::Exited { .. });
         let epoll = self.epoll.as_fd();
         if let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut)
             && run.phase == RunPhase::Starting
@@ -107,8 +108,8 @@ impl Supervisor {
         self.start_retries.mark_started(&run.id);
         if matches!(run.kind, RunKind::Exec(_)) {
             run.pid = reported_pid;
-            run.inner_pid = self.table[index].inner_pid();
-            run.sessions.extend(self.table[index].session());
+            run.inner_pid = self.status_table[index].inner_pid();
+            run.sessions.extend(self.status_table[index].session());
             self.by_pid.insert(reported_pid, index);
             self.may_exit_soon.insert(reported_pid);
         }
@@ -167,7 +168,7 @@ impl Supervisor {
             if run.is_instance() {
                 stream.append_to_existing();
             } else {
-                stream.expect_reader(run.since + super::inside::READER_WAIT);
+                stream.expect_reader(run.launched_at + super::inside::READER_WAIT);
             }
             let token = Token::Stream(index, 0);
             watch(self.epoll.as_fd(), stream.fd(), token, EventFlags::IN);

@@ -1,4 +1,5 @@
-//! Supervisor state and shared helpers.
+//! State of the supervisor, the process that owns a node's runs (tasks, sandboxes and commands) so
+//! that they survive a restart of the daemon. Includes its startup, recovery and exit.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
@@ -54,20 +55,20 @@ pub enum TimerAction {
     /// Check whether a stopping run still has processes.
     PollExit,
     /// Check the processes that remain after the program exited.
-    Leftovers,
+    CheckLeftovers,
     /// Check for processes that survived an earlier kill.
-    Survivors,
+    CheckSurvivors,
 }
 
 /// All state of the supervisor's event loop.
 pub struct Supervisor {
-    pub(super) proof: SingleThread,
+    pub(super) single_thread: SingleThread,
     pub(super) home: SupervisorDir,
     pub(super) idle_timeout: Duration,
     pub(super) epoll: OwnedFd,
     pub(super) signals: OwnedFd,
     pub(super) wake_fd: OwnedFd,
-    pub(super) table: &'static [Entry],
+    pub(super) status_table: &'static [Entry],
     pub(super) runs: DontForkVec<Option<Run>>,
     pub(super) free_indexes: Vec<usize>,
     pub(super) by_id: HashMap<RunId, usize>,
@@ -92,15 +93,15 @@ pub struct Supervisor {
     pub(super) events: Vec<RunEvent>,
     pub(super) peers: Vec<Option<Peer>>,
     pub(super) slots: Slots,
-    pub(super) driver: Option<Box<dyn Driver>>,
-    pub(super) no_cgroups: String,
+    pub(super) cgroup_driver: Option<Box<dyn Driver>>,
+    pub(super) cgroup_error: String,
     /// Why sandboxes are unavailable, if they are.
-    pub(super) no_namespaces: Option<String>,
+    pub(super) namespace_error: Option<String>,
     /// The host's capabilities, cached after a successful probe.
     pub(super) capabilities: Vec<prism_runtime::Capability>,
     pub(super) template: Template,
     pub(super) filter: Vec<Instruction>,
-    pub(super) landlock: u32,
+    pub(super) landlock_abi: u32,
     /// The init binaries for a sandbox without a program and for one with a program.
     pub(super) init_binaries: Option<[OwnedFd; 2]>,
     pub(super) spawners: SpawnerPool,
@@ -143,7 +144,7 @@ fn open_null() -> std::io::Result<std::fs::File> {
         .read(true)
         .write(true)
         .open("/dev/null")?;
-    prism_sys::stdio::copy_above(null.as_fd(), 3).map(Into::into)
+    prism_sys::stdio::dup_at_least(null.as_fd(), 3).map(Into::into)
 }
 
 /// Creates the init binaries. Returns `None` if in-memory executables are not allowed.
@@ -187,43 +188,44 @@ pub fn now() -> TimeMs {
     TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Leaves the starting service's cgroup and sets up this instance's cgroups. Returns the driver, or
-/// the reason why there is none.
+/// Leaves the cgroup of the service that started this process, and sets up the supervisor's own
+/// cgroups. Returns the cgroup driver, or the reason why there is none.
 fn init_cgroups(name: &str) -> (Option<Box<dyn Driver>>, String) {
     cgroup::leave_service();
-    let (driver, no_cgroups) = match cgroup::detect(name) {
+    let (driver, cgroup_error) = match cgroup::detect(name) {
         Ok(driver) => (Some(driver), String::new()),
         Err(why) => (None, why),
     };
     if let Some(driver) = &driver {
         cgroup::remove_stale(driver.as_ref());
     }
-    (driver, no_cgroups)
+    (driver, cgroup_error)
 }
 
-/// Creates the slot pool and root template, or placeholders if `isolates` is false. `user` is true
-/// for a rootless supervisor.
+/// Creates the pool of reusable cgroups and namespaces (slots) and the template for sandbox roots.
+/// Both are placeholders if `can_sandbox` is false.
 fn init_slots_and_template(
     proof: SingleThread,
     home: &SupervisorDir,
-    (isolates, user): (bool, bool),
+    (can_sandbox, rootless): (bool, bool),
     seed: u32,
 ) -> Result<(Slots, Template), String> {
     let err = |what: &str, e: std::io::Error| format!("{what}: {e}");
-    let mut slots = Slots::new(proof, isolates && !user, seed);
-    if !isolates {
-        let none =
+    let mut slots = Slots::new(proof, can_sandbox && !rootless, seed);
+    if !can_sandbox {
+        let placeholder =
             Template::placeholder().map_err(|e| err("open the current mount namespace", e))?;
-        return Ok((slots, none));
+        return Ok((slots, placeholder));
     }
     let owners = slots
         .choose_ownership_mode(&home.dir)
         .map_err(|e| err("create a user namespace", e))?;
     let plan = template::TemplatePlan {
         home: &home.dir,
-        rootless: user,
+        rootless,
         owners,
-        // Must differ from an earlier supervisor's, whose skeleton may have to be retained.
+        // Must differ from an earlier supervisor's number, which names an on-disk root skeleton
+        // that may have to be retained.
         number: now().0,
     };
     plan.remove_stale_skeletons();
@@ -243,7 +245,7 @@ impl Supervisor {
             owners: self.template.owners,
             number: self.template.number + 1,
         };
-        match Template::build(self.proof, &plan) {
+        match Template::build(self.single_thread, &plan) {
             Ok(template) => {
                 self.template = template;
                 if self.by_id.is_empty() {
@@ -261,27 +263,27 @@ impl Supervisor {
 
     /// Initialises the supervisor and cleans up after its predecessor.
     pub fn new(
-        proof: SingleThread,
+        single_thread: SingleThread,
         home: SupervisorDir,
         args: &Arguments,
-        no_namespaces: Option<String>,
+        namespace_error: Option<String>,
         launcher: Option<OwnedFd>,
     ) -> Result<Self, String> {
         let err = |what: &str, e: std::io::Error| format!("{what}: {e}");
         let (name, seed) = bootstrap::instance(&home.dir);
-        let (driver, no_cgroups) = init_cgroups(&name);
+        let (cgroup_driver, cgroup_error) = init_cgroups(&name);
         let (journal, journaled) =
             Journal::open(&home.dir.join("journal")).map_err(|e| err("open the journal", e))?;
-        let kind = (no_namespaces.is_none(), args.user.is_some());
-        let (slots, template) = init_slots_and_template(proof, &home, kind, seed)?;
-        let (launcher, table) = create_status_table(launcher)?;
+        let kind = (namespace_error.is_none(), args.user.is_some());
+        let (slots, template) = init_slots_and_template(single_thread, &home, kind, seed)?;
+        let (launcher, status_table) = create_status_table(launcher)?;
         let mut this = Self {
-            proof,
+            single_thread,
             idle_timeout: args.idle,
             epoll: new_epoll().map_err(|e| err("create an epoll instance", e))?,
             signals: process::child_signals().map_err(|e| err("watch children", e))?,
             wake_fd: new_wake_fd().map_err(|e| err("create an eventfd", e))?,
-            table,
+            status_table,
             launcher,
             runs: DontForkVec::new(MAX_RUNS).map_err(|e| err("reserve memory", e))?,
             free_indexes: Vec::new(),
@@ -301,14 +303,14 @@ impl Supervisor {
             events: Vec::new(),
             peers: Vec::new(),
             slots,
-            shared_limits: SharedLimits::find(driver.is_some()),
-            driver,
-            no_cgroups,
-            no_namespaces,
+            shared_limits: SharedLimits::find(cgroup_driver.is_some()),
+            cgroup_driver,
+            cgroup_error,
+            namespace_error,
             capabilities: Vec::new(),
             template,
             filter: crate::seccomp::program(),
-            landlock: prism_sys::landlock::abi(),
+            landlock_abi: prism_sys::landlock::abi(),
             init_binaries: create_init_binaries(),
             spawners: SpawnerPool::default(),
             relays: Relays::default(),
@@ -378,8 +380,8 @@ impl Supervisor {
         self.runs.get_mut(index).and_then(Option::as_mut)
     }
 
-    /// Whether an id was launched and is not forgotten.
-    pub(super) fn knows(&self, id: &RunId) -> bool {
+    /// Whether the supervisor still has a record of this run, in any state.
+    pub(super) fn has_run(&self, id: &RunId) -> bool {
         self.by_id.contains_key(id)
             || self.queue.contains(id)
             || self.finished.contains_key(id)
@@ -396,9 +398,9 @@ impl Supervisor {
             }
             None => return None,
         };
-        self.table[index].reset();
+        self.status_table[index].reset();
         if self.is_affinity_restricted() {
-            self.table[index].mark_affinity_restricted();
+            self.status_table[index].mark_affinity_restricted();
         }
         Some(index)
     }
@@ -465,16 +467,16 @@ impl Supervisor {
     /// Removes the cgroups and the socket before exiting.
     pub(super) fn clean_up(&mut self) {
         self.clear_reusable();
-        let driver = self.driver.as_deref();
+        let cgroup_driver = self.cgroup_driver.as_deref();
         for _ in 0..200 {
-            if !self.slots.drain(driver) {
+            if !self.slots.drain(cgroup_driver) {
                 break;
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        self.slots.clear(driver);
-        if let Some(driver) = driver {
-            driver.remove_parent();
+        self.slots.clear(cgroup_driver);
+        if let Some(cgroup_driver) = cgroup_driver {
+            cgroup_driver.remove_parent();
         }
         // Any socket at that path now belongs to another supervisor.
         if self.home.is_removed() {

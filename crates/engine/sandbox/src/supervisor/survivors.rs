@@ -35,7 +35,7 @@ impl Supervisor {
         let survivors = self.signal_all(&pids, libc::SIGKILL);
         let (id, pid, program_exit) = (run.id.clone(), run.pid, run.program_exit);
         if survivors.is_empty() {
-            return self.set_timer(id, CHECK_DELAY, TimerAction::Survivors);
+            return self.set_timer(id, CHECK_DELAY, TimerAction::CheckSurvivors);
         }
         if program_exit.is_none() {
             self.by_pid.remove(&pid);

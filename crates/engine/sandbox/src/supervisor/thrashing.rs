@@ -77,7 +77,7 @@ impl Supervisor {
             .as_ref()
             .filter(|run| run.stop_cause.is_none())?;
         let (driver, group) = (
-            self.driver.as_deref()?,
+            self.cgroup_driver.as_deref()?,
             &run.slot.as_ref()?.group.as_ref()?.name,
         );
         let (paging, limit) = (driver.paging(group)?, run.limits.memory.0);

@@ -1,6 +1,8 @@
-//! Loads the Python escape probes. Each starts with `#: name | description`. An optional third
-//! field says when its control run outside the sandbox succeeds: `root` (as host root), `route`
-//! (with an external route) or `none` (never).
+//! Loads the Python probes that try to escape from a sandbox. A control run outside the sandbox
+//! shows that a probe works.
+//!
+//! Each probe starts with `#: name | description`. An optional third field says when its control
+//! run succeeds: `root` (as host root), `route` (with an external route) or `none` (never).
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -12,7 +14,7 @@ pub enum Control {
     Both,
     /// As root only.
     Root,
-    /// As both, on a host with a default route.
+    /// As root and as a normal user, if the host has a default route.
     Route,
     /// Never.
     None,
@@ -47,7 +49,7 @@ const FAMILIES: &[(&str, &str)] = &[
     ("resources", include_str!("resources.py")),
 ];
 
-/// Names of the families.
+/// Names of the probe families, one for each Python file.
 pub fn families() -> impl Iterator<Item = &'static str> {
     FAMILIES.iter().map(|(name, _)| *name)
 }
@@ -116,7 +118,7 @@ pub struct Host {
     child: Child,
     input: Option<ChildStdin>,
     /// The resources that it holds, as JSON.
-    pub facts: String,
+    pub resources: String,
 }
 
 impl Host {
@@ -128,21 +130,24 @@ impl Host {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut facts = String::new();
+        let mut resources = String::new();
         let mut output = BufReader::new(child.stdout.take().unwrap());
-        output.read_line(&mut facts).unwrap();
-        assert!(facts.starts_with('{'), "the host's process did not start");
+        output.read_line(&mut resources).unwrap();
+        assert!(
+            resources.starts_with('{'),
+            "the host's process did not start"
+        );
         Self {
             input: child.stdin.take(),
             child,
-            facts: facts.trim().to_owned(),
+            resources: resources.trim().to_owned(),
         }
     }
 
-    /// Looks up one entry of `facts`.
-    pub fn fact(&self, name: &str) -> serde_json::Value {
-        let facts: serde_json::Value = serde_json::from_str(&self.facts).unwrap();
-        facts[name].clone()
+    /// Looks up one of the resources that the process holds.
+    pub fn resource(&self, name: &str) -> serde_json::Value {
+        let resources: serde_json::Value = serde_json::from_str(&self.resources).unwrap();
+        resources[name].clone()
     }
 }
 

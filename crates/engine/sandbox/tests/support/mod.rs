@@ -201,14 +201,14 @@ impl Node {
         String::from_utf8_lossy(&self.output(name, "stdout")).into_owned()
     }
 
-    /// Waits until a run's standard output holds a text.
-    pub fn wait_output(&self, name: &str, what: &str) {
+    /// Waits until a run's standard output contains `expected`.
+    pub fn wait_output(&self, name: &str, expected: &str) {
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        while !self.stdout(name).contains(what) {
+        while !self.stdout(name).contains(expected) {
             let out = self.stdout(name);
             assert!(
                 Instant::now() < deadline,
-                "no {what:?} in {out:?} of {name}"
+                "no {expected:?} in {out:?} of {name}"
             );
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -276,7 +276,7 @@ pub fn segments(dir: &Path, stream: &str) -> BTreeMap<u64, PathBuf> {
         .collect()
 }
 
-/// The supervisor of a node's directory, by its command line.
+/// Finds the PID of the supervisor for a node's directory by searching command lines.
 pub fn supervisor_of(dir: &Path) -> u32 {
     let dir = std::fs::canonicalize(dir.join("run")).unwrap();
     for entry in std::fs::read_dir("/proc").unwrap().flatten() {

@@ -1,15 +1,15 @@
-//! Bounds the work of a validation in advance. The validator cannot be interrupted, and references
-//! can make its work exponential.
+//! Limits the cost of a JSON Schema validation before it starts. The validator cannot be
+//! interrupted, and `$ref` can make its work exponential.
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 const COST_MAX: usize = 1_000_000;
 const DEPTH_MAX: usize = 400;
-/// Each compiled pattern can take megabytes.
+/// Maximum number of regular expressions in a schema. Each can take megabytes once compiled.
 const PATTERNS_MAX: usize = 32;
 
-/// Refuses the features that [`check_cost`] cannot follow.
+/// Rejects schemas with too many patterns, or with features whose cost [`check_cost`] cannot estimate.
 pub(super) fn check_schema(root: &Value) -> Result<(), String> {
     let (mut pending, mut patterns) = (vec![root], 0);
     while let Some(node) = pending.pop() {
@@ -47,11 +47,12 @@ pub(super) fn check_schema(root: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Visits every pair of subschema and value that the validator might.
+/// Fails if validating `value` could exceed the cost or depth limit. Counts every pair of subschema
+/// and value that the validator might visit.
 pub(super) fn check_cost(root: &Value, value: &Value) -> Result<(), String> {
     let mut estimate = CostEstimate {
         root,
-        left: COST_MAX,
+        remaining_budget: COST_MAX,
     };
     estimate.visit(root, value, 0).ok_or_else(|| {
         "checking it against the schema takes too much work; simplify the schema".to_owned()
@@ -60,12 +61,12 @@ pub(super) fn check_cost(root: &Value, value: &Value) -> Result<(), String> {
 
 struct CostEstimate<'a> {
     root: &'a Value,
-    left: usize,
+    remaining_budget: usize,
 }
 
 impl CostEstimate<'_> {
     fn charge(&mut self, cost: usize) -> Option<()> {
-        self.left = self.left.checked_sub(cost)?;
+        self.remaining_budget = self.remaining_budget.checked_sub(cost)?;
         Some(())
     }
 

@@ -1,4 +1,5 @@
-//! Chooses the next bootstrap step from the server's persisted state and its peers' responses.
+//! Chooses a new server's next step towards forming a cluster, from its persisted state and its
+//! peers' responses. [`crate::bootstrap`] describes the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -228,7 +229,8 @@ pub fn decide(
     }
 }
 
-/// Makes a promise to the agreed set, or waits if the set's founder has promised itself to a different one.
+/// Promises to form a cluster with `set`. Waits instead if the set's founder is unreachable or has
+/// committed to a different set.
 fn promise_step(
     me: &WaitingServer,
     state: &BootstrapState,

@@ -68,6 +68,6 @@ pub struct JoinedServer {
     pub cluster: ClusterId,
     /// The digest of the root CA's public key.
     pub pin: [u8; 32],
-    /// The address at which members connect to this server.
+    /// The address at which cluster nodes connect to this server.
     pub address: String,
 }

@@ -54,8 +54,8 @@ pub struct BootstrapServer {
     callers: Mutex<RecentCallers>,
     /// Last known addresses of the other servers in the promised set.
     peers: Mutex<Vec<String>>,
-    accept: TlsAcceptor,
-    connect: ClientConfig,
+    acceptor: TlsAcceptor,
+    client_config: ClientConfig,
     permits: Arc<Semaphore>,
 }
 
@@ -85,14 +85,14 @@ impl BootstrapServer {
     /// # Errors
     /// Fails if no certificate can be derived from the token, which should not happen.
     pub fn new(token: &BootstrapToken, me: WaitingServer) -> Result<Arc<Self>, MemberError> {
-        let (_, mut connect) = token.tls()?;
-        connect.alpn_protocols = vec![alpn::BOOTSTRAP.to_vec()];
+        let (_, mut client_config) = token.tls()?;
+        client_config.alpn_protocols = vec![alpn::BOOTSTRAP.to_vec()];
         Ok(Arc::new(Self {
             me: Mutex::new(me),
             callers: Mutex::default(),
             peers: Mutex::default(),
-            accept: server_tls_config(token)?.into(),
-            connect,
+            acceptor: server_tls_config(token)?.into(),
+            client_config,
             permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
         }))
     }
@@ -153,7 +153,7 @@ impl BootstrapServer {
     }
 
     async fn handle_connection(&self, stream: TcpStream) -> io::Result<()> {
-        let mut stream = self.accept.accept(stream).await?;
+        let mut stream = self.acceptor.accept(stream).await?;
         let mut me = self.me();
         // Servers that list only this one discover each other through it.
         me.told.extend(self.recent_callers());
@@ -173,43 +173,44 @@ impl BootstrapServer {
         Box::pin(async move {
             let mut round = PollRound::default();
             let me = self.me();
-            let mut boots: BTreeMap<NodeId, u64> = BTreeMap::from([(me.id, me.boot)]);
+            let mut boot_ids: BTreeMap<NodeId, u64> = BTreeMap::from([(me.id, me.boot)]);
             let mut polled: BTreeSet<String> = BTreeSet::from([me.address.clone()]);
-            let mut next: BTreeSet<String> = me.told.iter().cloned().collect();
-            next.extend(self.recent_callers());
-            // Also poll the promised peers. They need not respond, because their addresses may have changed.
+            let mut listed: BTreeSet<String> = me.told.iter().cloned().collect();
+            listed.extend(self.recent_callers());
+            // Also poll the servers that this one promised to form a cluster with. They need not
+            // respond, because their addresses may have changed.
             let peers = self.peers.lock().clone();
             while polled.len() <= POLLED_ADDRESSES_MAX {
                 let remaining = POLLED_ADDRESSES_MAX + 1 - polled.len();
-                let known = next
+                let known = listed
                     .iter()
                     .chain(&peers)
                     .filter(|name| !polled.contains(*name));
-                let fresh: BTreeSet<String> = known.take(remaining).cloned().collect();
-                if fresh.is_empty() {
+                let unpolled: BTreeSet<String> = known.take(remaining).cloned().collect();
+                if unpolled.is_empty() {
                     break;
                 }
                 let mut polls = tokio::task::JoinSet::new();
-                for name in fresh {
+                for name in unpolled {
                     polled.insert(name.clone());
-                    let (connect, from) = (self.connect.clone(), me.address.clone());
+                    let (client_config, from) = (self.client_config.clone(), me.address.clone());
                     polls.spawn(async move {
-                        let reply = poll_host(&name, &connect, &from).await;
+                        let reply = poll_host(&name, &client_config, &from).await;
                         (name, reply)
                     });
                 }
                 while let Some(done) = polls.join_next().await {
                     let Ok((name, reply)) = done else { continue };
-                    record_replies(&mut round, &mut boots, &mut next, name, reply);
+                    record_replies(&mut round, &mut boot_ids, &mut listed, name, reply);
                 }
             }
-            let skipped: Vec<&String> = next.difference(&polled).collect();
+            let skipped: Vec<&String> = listed.difference(&polled).collect();
             if let Some(name) = skipped.first() {
                 let why = format!("more than {POLLED_ADDRESSES_MAX} addresses were listed");
                 round.unreachable.push(((*name).clone(), why));
             }
             round.waiting.remove(&me.id);
-            round.unreachable.retain(|(name, _)| next.contains(name));
+            round.unreachable.retain(|(name, _)| listed.contains(name));
             round.unreachable.sort();
             let mut status = self.lock();
             status.view = round.waiting.keys().copied().chain([me.id]).collect();
@@ -222,8 +223,8 @@ impl BootstrapServer {
 /// Adds the replies from one listed address to the round.
 fn record_replies(
     round: &mut PollRound,
-    boots: &mut BTreeMap<NodeId, u64>,
-    next: &mut BTreeSet<String>,
+    boot_ids: &mut BTreeMap<NodeId, u64>,
+    listed: &mut BTreeSet<String>,
     name: String,
     reply: Result<Vec<PollReply>, String>,
 ) {
@@ -236,11 +237,11 @@ fn record_replies(
             PollReply::Foreign(cluster) => round.foreign.push((name.clone(), cluster)),
             PollReply::Status(BootstrapStatus::Belongs(joined)) => round.joined.push(joined),
             PollReply::Status(BootstrapStatus::Waits(waiting)) => {
-                if *boots.entry(waiting.id).or_insert(waiting.boot) != waiting.boot {
+                if *boot_ids.entry(waiting.id).or_insert(waiting.boot) != waiting.boot {
                     round.duplicate_id = Some(waiting.id);
                 }
                 let fits = |name: &&String| name.len() <= ADDRESS_BYTES_MAX;
-                next.extend(
+                listed.extend(
                     waiting
                         .told
                         .iter()
@@ -257,7 +258,7 @@ fn record_replies(
 /// Polls the IP addresses that `name` resolves to. At least one must respond.
 async fn poll_host(
     name: &str,
-    connect: &ClientConfig,
+    client_config: &ClientConfig,
     from: &str,
 ) -> Result<Vec<PollReply>, String> {
     let found = tokio::time::timeout(CONNECTION_TIMEOUT, tokio::net::lookup_host(name)).await;
@@ -268,7 +269,7 @@ async fn poll_host(
         "its host name resolves to no address".to_owned(),
     );
     for address in found {
-        match poll_address(address, connect, from).await {
+        match poll_address(address, client_config, from).await {
             Ok(reply) => replies.push(reply),
             Err(why) => last_error = why,
         }
@@ -282,10 +283,10 @@ async fn poll_host(
 
 async fn poll_address(
     address: SocketAddr,
-    connect: &ClientConfig,
+    client_config: &ClientConfig,
     from: &str,
 ) -> Result<PollReply, String> {
-    let why = match peer_status(address, connect, from).await {
+    let why = match peer_status(address, client_config, from).await {
         Ok(status) => return Ok(PollReply::Status(status)),
         Err(why) => why,
     };
@@ -296,7 +297,7 @@ async fn poll_address(
         return Err(why);
     };
     // Retry, because the peer may have created the cluster between the two connections.
-    Ok(match peer_status(address, connect, from).await {
+    Ok(match peer_status(address, client_config, from).await {
         Ok(status) => PollReply::Status(status),
         Err(_) => PollReply::Foreign(cluster),
     })
@@ -304,11 +305,11 @@ async fn poll_address(
 
 async fn peer_status(
     address: SocketAddr,
-    connect: &ClientConfig,
+    client_config: &ClientConfig,
     from: &str,
 ) -> Result<BootstrapStatus, String> {
     let result = tokio::time::timeout(CONNECTION_TIMEOUT, async {
-        let mut stream = dial::connect_tls(address, connect.clone(), alpn::BOOTSTRAP).await?;
+        let mut stream = dial::connect_tls(address, client_config.clone(), alpn::BOOTSTRAP).await?;
         let hello = Hello {
             address: from.to_owned(),
         };
@@ -342,8 +343,8 @@ impl WaitingServer {
     /// Creates a server's initial status.
     pub fn new(id: NodeId, name: prism_types::Name, address: String) -> Self {
         let mut boot = [0; 8];
-        // If this fails in two processes, they look like one. On a single machine, the directory
-        // lock still keeps them apart.
+        // If this fails in two processes with the same server ID, the duplicate goes undetected. On
+        // a single machine, the directory lock still prevents it.
         let _ = getrandom::fill(&mut boot);
         Self {
             id,

@@ -55,7 +55,9 @@ impl RoundHost for DaemonHost<'_> {
     }
 
     fn silence(&self, node: NodeId) -> Millis {
-        self.control.sessions().silence(node, self.control.steady())
+        self.control
+            .sessions()
+            .time_since_contact(node, self.control.steady())
     }
 
     fn refresh_views(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> bool {

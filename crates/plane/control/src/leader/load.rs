@@ -49,16 +49,16 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
     })
 }
 
-type Handle = (
+type ControlWithReceivers = (
     Control,
     mpsc::Receiver<Request>,
     mpsc::Receiver<crate::restore::RestoreRequest>,
 );
 
-fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
+fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> ControlWithReceivers {
     let clock = Clock::start(&state);
     let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
-    let (restores, inbox) = mpsc::channel(1);
+    let (restores, restore_requests) = mpsc::channel(1);
     let shared = ControlShared {
         state: CommittedState::new(state),
         store,
@@ -68,7 +68,7 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         restores,
         changed: watch::channel(0).0,
         waits: Arc::default(),
-        holds: crate::retention::RetentionHolds::new(),
+        retention_holds: crate::retention::RetentionHolds::new(),
         admission: watch::channel(0).0,
         sessions: std::sync::Mutex::new(SessionTable::new(clock.steady())),
         wake_leader: Notify::new(),
@@ -89,13 +89,13 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
     let control = Control {
         shared: Arc::new(shared),
     };
-    (control, requests, inbox)
+    (control, requests, restore_requests)
 }
 
-/// A read-only handle on this server's copy of the state, which may be stale.
+/// Opens a read-only handle on this server's copy of the state, which may be stale.
 ///
 /// # Errors
-/// When the store has stopped, or what is stored cannot be read.
+/// Fails if the store has stopped or the stored state cannot be read.
 pub fn open_read_only(store: Arc<dyn Store>) -> BoxFuture<'static, Result<Control, ControlError>> {
     Box::pin(async move {
         let state = load(&*store, State::LOAD_PREFIXES).await?;
@@ -120,7 +120,7 @@ pub async fn open_credentials(store: Arc<dyn Store>) -> Result<Control, ControlE
     Ok(new_control(store, state, fence).0)
 }
 
-/// Loads only the members and revocations from this server's copy of the state.
+/// Loads only the cluster membership and revocations from this server's copy of the state.
 ///
 /// # Errors
 /// See [`open_read_only`].

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Request;
-use crate::steps::{LeaseCheck, ROUND_PROPOSALS, RoundRunner, first_commands, late_nodes};
+use crate::steps::{LeaseCheck, ROUND_PROPOSALS_MAX, RoundRunner, first_commands, late_nodes};
 use crate::{
     Control, ControlError, autoscaler, certificates, retained_inputs, services, transitions,
     volume_removal,
@@ -134,7 +134,7 @@ impl Leader {
             let idle = self.idle_time().await;
             let control = self.control.clone();
             tokio::select! {
-                n = self.requests.recv_many(&mut batch, ROUND_PROPOSALS) => if n == 0 { return Ok(()) },
+                n = self.requests.recv_many(&mut batch, ROUND_PROPOSALS_MAX) => if n == 0 { return Ok(()) },
                 Some(job) = self.restores.recv() => self.restore(job).await?,
                 () = control.shared.wake_leader.notified() => {}
                 () = tokio::time::sleep(idle) => {}
@@ -192,7 +192,9 @@ async fn mark_late_nodes(control: Control, lease: Millis) {
     let steady = control.steady();
     let late = control.read(|state| {
         let sessions = control.sessions();
-        late_nodes(state, lease, |node| sessions.silence(node, steady))
+        late_nodes(state, lease, |node| {
+            sessions.time_since_contact(node, steady)
+        })
     });
     for (id, state) in late.await {
         tracing::warn!(node = %id, %state, "node missed its heartbeats");

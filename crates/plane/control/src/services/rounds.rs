@@ -1,4 +1,5 @@
-//! Updates the table entries that a commit affects.
+//! Updates the table of services and their endpoints after each commit, and queues the changes for
+//! the nodes that subscribe to it.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +10,15 @@ use prism_types::{InstanceId, NodeId, WorkloadId};
 use super::ServicePublisher;
 
 impl ServicePublisher {
-    /// Derives the whole table, for a new leader.
+    /// Builds the whole service table from the cluster state, for a new leader.
     pub(crate) fn load(&mut self, state: &State) {
-        self.derive(state, ServiceChanges::all(state));
+        self.refresh_entries(state, ServiceChanges::all(state));
         for node in state.nodes() {
             self.refresh_peer(state, node.record().id);
         }
     }
 
-    /// Runs under the state lock, before the round's orders are sent.
+    /// Updates the table for the committed `changes`. Runs under the state lock, before `actions` are sent to workers.
     pub(crate) fn after_commit(&mut self, state: &State, changes: &[Change], actions: &[Action]) {
         let had_services = self.has_services();
         for change in changes {
@@ -34,7 +35,7 @@ impl ServicePublisher {
         if had_services || state.workloads().next().is_some() {
             let mut changed = ServiceChanges::default();
             changed.observe(state, changes);
-            self.derive(state, changed);
+            self.refresh_entries(state, changed);
         }
         if had_services != self.has_services() {
             for node in Vec::from_iter(self.subscribers.keys().copied()) {
@@ -46,7 +47,7 @@ impl ServicePublisher {
         }
     }
 
-    fn derive(&mut self, state: &State, changed: ServiceChanges) {
+    fn refresh_entries(&mut self, state: &State, changed: ServiceChanges) {
         let mut hosts = BTreeSet::new();
         for id in changed.services {
             let (old, new) = (self.table.service(id), state.service_entry(id));

@@ -1,4 +1,5 @@
-//! Carries out a session's handshake and catch-up steps.
+//! Resynchronises a worker when it connects. The handshake compares the worker's tasks and
+//! instances with the cluster state; the catch-up then sends the updates that it missed.
 
 use std::time::Duration;
 
@@ -11,14 +12,14 @@ use tokio::sync::mpsc;
 use crate::Control;
 use crate::steps::{CatchUpStep, Handshake, HandshakeStep, WorkerState, job_messages};
 
-/// How long a worker may take to respond to a comparison.
-const ANSWER_WAIT: Duration = Duration::from_secs(30);
+/// Time limit for a worker to list the work that differs from the cluster state.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Control {
     pub(super) async fn run_handshake(
         &self,
         handshake: &mut Handshake,
-        end: &mut ControlEnd,
+        connection: &mut ControlEnd,
     ) -> Result<(), Rejection> {
         let node = handshake.hello().node;
         // Until the session exists, a lease check would otherwise mark the node offline.
@@ -32,11 +33,11 @@ impl Control {
                 }
                 HandshakeStep::Commit(commands) => self.propose_together(commands).await?,
                 HandshakeStep::Compare(summary, items) => {
-                    let Some((question, comparison)) = handshake.compared(compare(summary, items))
+                    let Some((request, comparison)) = handshake.compared(compare(summary, items))
                     else {
                         continue;
                     };
-                    let diff = ask(end, question).await?;
+                    let diff = request_inventory_diff(connection, request).await?;
                     tracing::debug!(%node, buckets = diff.buckets.len(), "the work on a node differs from the cluster state");
                     handshake
                         .answered(comparison, &diff)
@@ -49,12 +50,12 @@ impl Control {
 
     /// Queues all commands before waiting, so that they share commits.
     async fn propose_together(&self, commands: Vec<Command>) -> Result<(), Rejection> {
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for command in commands {
-            answers.push(self.send(command.into()).await?);
+            replies.push(self.send(command.into()).await?);
         }
-        for answer in answers {
-            answer
+        for reply in replies {
+            reply
                 .await
                 .map_err(|_| crate::handle::stopped_in_flight())??;
         }
@@ -65,12 +66,16 @@ impl Control {
     pub(super) async fn catch_up(
         &self,
         node: NodeId,
-        held: &WorkerState,
-        to: &mpsc::Sender<ToWorker>,
+        worker_state: &WorkerState,
+        outbox: &mpsc::Sender<ToWorker>,
     ) {
-        for step in self.read(|s| held.catch_up(s, node)).await {
+        for step in self.read(|s| worker_state.catch_up(s, node)).await {
             // Only waits for capacity: the permits are released at once.
-            if to.reserve_many(to.max_capacity() / 2).await.is_err() {
+            if outbox
+                .reserve_many(outbox.max_capacity() / 2)
+                .await
+                .is_err()
+            {
                 return;
             }
             match step {
@@ -83,11 +88,11 @@ impl Control {
                     for job in &jobs {
                         self.send_job(node, *job).await;
                     }
-                    self.send_current(node, |s| job_messages(s, node, &jobs))
+                    self.send_under_state_lock(node, |s| job_messages(s, node, &jobs))
                         .await;
                 }
                 CatchUpStep::Instances => {
-                    self.send_current(node, |s| held.instances.messages(s, node))
+                    self.send_under_state_lock(node, |s| worker_state.instances.messages(s, node))
                         .await;
                 }
             }
@@ -102,9 +107,10 @@ impl Control {
         }
     }
 
-    /// Returns false if the session has ended.
+    /// Notifies the worker that `jobs` have finished. Returns false if the session has ended.
     fn forget_jobs(&self, node: NodeId, jobs: Vec<JobId>) -> bool {
-        // Removed and sent under one lock, so that a later assignment resends the spec after this.
+        // Remove the job and notify the worker under one lock, so that a spec resent for a later
+        // assignment arrives after the notification.
         let mut sessions = self.sessions();
         let Some(session) = sessions.get_mut(&node) else {
             return false;
@@ -121,17 +127,24 @@ impl Control {
     }
 }
 
-async fn ask(end: &mut ControlEnd, question: ToWorker) -> Result<InventoryDiff, Rejection> {
-    let gone = || {
+async fn request_inventory_diff(
+    connection: &mut ControlEnd,
+    request: ToWorker,
+) -> Result<InventoryDiff, Rejection> {
+    let disconnected = || {
         Rejection::retryable(
             Reason::Lost,
             "the worker disconnected during the session handshake",
         )
     };
-    end.to_worker.send(question).await.map_err(|_| gone())?;
-    match tokio::time::timeout(ANSWER_WAIT, end.from_worker.recv()).await {
+    connection
+        .to_worker
+        .send(request)
+        .await
+        .map_err(|_| disconnected())?;
+    match tokio::time::timeout(RESPONSE_TIMEOUT, connection.from_worker.recv()).await {
         Ok(Some(ToControl::Held(diff))) => Ok(*diff),
-        Ok(None) => Err(gone()),
+        Ok(None) => Err(disconnected()),
         Ok(Some(_)) => Err(invalid("it sent an unexpected message")),
         Err(_) => Err(invalid("it did not respond in time")),
     }

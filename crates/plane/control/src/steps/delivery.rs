@@ -1,4 +1,4 @@
-//! Groups and orders the actions of a committed round into messages for workers.
+//! Converts the actions of a round (one committed batch of commands) into an ordered list of messages for workers.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use prism_protocol::{AssignedTask, StopWhy, ToWorker};
 use prism_state::Action;
 use prism_types::{InstanceId, JobId, NodeId, Reason};
 
-/// Something to send to one worker.
+/// An item to send to one worker.
 #[derive(Debug, PartialEq)]
 pub enum Delivery {
     /// A complete message.
@@ -20,8 +20,8 @@ pub enum Delivery {
         /// The new tasks, without their inputs.
         tasks: Vec<AssignedTask>,
     },
-    /// The [`super::instance_resume::instance_orders`] for these instances.
-    Orders(Vec<InstanceId>),
+    /// The desired state of these instances, as built by [`super::instance_resume::instance_orders`].
+    InstanceUpdates(Vec<InstanceId>),
 }
 
 /// The deliveries of one round, in order.
@@ -38,11 +38,11 @@ pub struct Deliveries {
 type OpenAssignments = BTreeMap<(NodeId, JobId), usize>;
 
 impl Deliveries {
-    /// Translates a round's actions.
+    /// Groups a round's actions into deliveries.
     pub fn new(actions: Vec<Action>) -> Self {
-        let mut all = Self::default();
+        let mut deliveries = Self::default();
         let mut open = OpenAssignments::new();
-        let mut orders: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
+        let mut instance_updates: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
         let mut removed_logs: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         let message = |message: ToWorker| Delivery::Message(Box::new(message));
         for action in actions {
@@ -52,9 +52,9 @@ impl Deliveries {
                     job,
                     slots,
                     tasks,
-                } => all.assign(&mut open, (node, job), slots, &tasks),
+                } => deliveries.assign(&mut open, (node, job), slots, &tasks),
                 Action::SetSlots { node, job, slots } => {
-                    all.assign(&mut open, (node, job), slots, &[])
+                    deliveries.assign(&mut open, (node, job), slots, &[])
                 }
                 Action::StopTasks {
                     node,
@@ -67,33 +67,38 @@ impl Deliveries {
                     };
                     let stop = (node, message(ToWorker::Stop { tasks, why }));
                     if reason == Reason::TooManyFailures {
-                        all.before_responses.push(stop);
+                        deliveries.before_responses.push(stop);
                     } else {
                         // No later assignment may move ahead of the stop.
                         open.clear();
-                        all.after_responses.push(stop);
+                        deliveries.after_responses.push(stop);
                     }
                 }
-                Action::Recall { node, job } => all
+                Action::Recall { node, job } => deliveries
                     .after_responses
                     .push((node, message(ToWorker::Recall(job)))),
                 Action::RemoveLogs { node, id } => {
                     removed_logs.entry(node).or_default().push((id, None))
                 }
-                Action::ApplyInstance { node, id } => orders.entry(node).or_default().push(id),
+                Action::ApplyInstance { node, id } => {
+                    instance_updates.entry(node).or_default().push(id)
+                }
             }
         }
-        for (node, ids) in orders {
-            all.after_responses.push((node, Delivery::Orders(ids)));
+        for (node, ids) in instance_updates {
+            deliveries
+                .after_responses
+                .push((node, Delivery::InstanceUpdates(ids)));
         }
         for (node, ids) in removed_logs {
-            all.after_responses
+            deliveries
+                .after_responses
                 .push((node, message(ToWorker::LogOwners(ids))));
         }
-        all
+        deliveries
     }
 
-    /// Merges the assignments of one job to one node. The last concurrency applies.
+    /// Merges the assignments of one job to one node. The most recent slot count applies.
     fn assign(
         &mut self,
         open: &mut OpenAssignments,

@@ -1,4 +1,5 @@
-//! The interface between a round and the program that runs it.
+//! The interface between a round and its host. A round is one batch of commands that the leader
+//! applies and commits together. The host is the program that runs it and supplies time and I/O.
 
 use std::collections::BTreeMap;
 
@@ -15,34 +16,34 @@ pub enum RoundStage {
     Proposal,
     /// A format upgrade, a timer tick or a clock step.
     Maintenance,
-    /// A controller's visit to a parent.
+    /// A controller's reconciliation of one parent object, such as a workload.
     Controller,
     /// The scheduler's plan.
     Placement,
 }
 
-/// Gives a round its clock and sessions, and wraps its calls into the core so that the host can
-/// observe them. No method may block.
+/// Gives a round its clock and worker sessions, and wraps its calls into the state machine so that
+/// the host can observe them. No method may block.
 pub trait RoundHost {
     /// A queued proposal with the host's data about its sender.
     type Request: AsRef<Proposal>;
 
-    /// The time for leases, which never jumps.
+    /// The monotonic time used for leases.
     fn steady_time(&self) -> TimeMs;
 
-    /// The time in new ids, which never goes back.
+    /// The timestamp for new IDs, which never decreases.
     fn id_time(&self) -> TimeMs;
 
     /// Follows a jump of the wall clock, and returns its size in milliseconds.
     fn follow_clock(&mut self) -> Option<i64>;
 
-    /// See [`super::SessionTable::silence`].
+    /// Time since the last contact with `node`. See [`super::SessionTable::time_since_contact`].
     fn silence(&self, node: NodeId) -> Millis;
 
-    /// See [`super::SessionTable::refresh_views`].
+    /// Updates the scheduler's view of the nodes. See [`super::SessionTable::refresh_views`].
     fn refresh_views(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> bool;
 
-    /// Whether every server reads the named data format.
+    /// Whether every server can read the data format to which the cluster would upgrade.
     fn can_upgrade_format(&self, state: &State) -> bool;
 
     /// Calls [`prism_state::propose`].
@@ -67,10 +68,10 @@ pub trait RoundHost {
         changes: &[Change],
     );
 
-    /// Reports that the core rejected one of the leader's own commands.
+    /// Reports that the state machine rejected one of the leader's own commands.
     fn rejected(&mut self, stage: RoundStage, command: &Command, error: &Rejection);
 
-    /// Starts measuring one proposal, controller visit or placement.
+    /// Starts timing one proposal, reconciliation or scheduling pass.
     fn timer(&self, _stage: RoundStage) -> Option<Timer<0>> {
         None
     }

@@ -1,4 +1,6 @@
-//! Synchronises a worker's instances with the state. At the start of a session, the leader:
+//! Synchronises a worker's instances (sandboxes and workload replicas) with the cluster state. An
+//! order ([`InstanceOrder`]) gives the worker the desired state of one instance. At the start of a
+//! session, the leader:
 //!
 //! 1. compares the worker's summary with [`digest_items`] and builds [`HeldInstances`];
 //! 2. commits [`HeldInstances::reports`];
@@ -19,13 +21,15 @@ use prism_types::{
 /// Bounds the size of a handshake message, in which every start order has its own spec.
 const ORDERS_PER_MESSAGE: usize = 256;
 
-/// Whether registering the node would adopt instances. The leader then commits their reports
-/// first, so that no controller stops a healthy instance in favour of one that has since died.
+/// Whether the node has disconnected instances, which its registration would adopt again. The
+/// leader then commits their reports first, so that no controller stops a healthy instance in
+/// favour of one that has since died.
 pub fn has_disconnected(state: &State, node: NodeId) -> bool {
     active_on(state, node).any(|record| record.disconnected)
 }
 
-/// These orders precede starts, which the worker then delays until ports and volumes are free.
+/// Whether `order` stops a workload replica. Stops are sent before starts, so that the worker can
+/// delay the starts until ports and volumes are free.
 fn stops_replica(order: &InstanceOrder) -> bool {
     order.replica.is_some() && order.desired != DesiredState::Running
 }
@@ -63,8 +67,8 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
     order
 }
 
-/// An older worker ignores the port check. A health check that never runs out of retries makes it
-/// wait for one of the ports.
+/// Emulates the port check for older workers, which ignore it. Adds a TCP health check on the first
+/// required port that never runs out of retries.
 fn probe_required_port(order: &mut InstanceOrder) {
     if let Some(check) = order.ports.as_ref().filter(|check| check.strict)
         && let Some(&port) = check.required.first()
@@ -78,7 +82,8 @@ fn probe_required_port(order: &mut InstanceOrder) {
     }
 }
 
-/// The orders for one round's actions on one node. `ids` has an entry for each action.
+/// Builds the orders to send to one node after a commit. `ids` has an entry for each action, so it
+/// may contain duplicates.
 pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> {
     let (mut seen, mut orders) = (BTreeSet::new(), Vec::new());
     for id in ids {
@@ -106,7 +111,7 @@ pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> 
     orders
 }
 
-/// The leader's digest items for the instances on a node.
+/// Summarises the instances that the leader expects on a node, for comparison with the worker's summary.
 pub fn digest_items(state: &State, node: NodeId) -> Vec<SyncItem> {
     active_on(state, node).map(digest_item).collect()
 }
@@ -133,7 +138,7 @@ fn active_on(state: &State, node: NodeId) -> impl Iterator<Item = &InstanceRecor
 }
 
 #[derive(Clone, Debug)]
-enum HeldStatus {
+enum ReportedStatus {
     /// The first run is starting.
     Starting,
     /// The status matches the leader's digest, so the worker did not send it.
@@ -143,20 +148,21 @@ enum HeldStatus {
 
 /// The instances on a worker at the start of its session.
 #[derive(Clone, Debug, Default)]
-pub struct HeldInstances(BTreeMap<InstanceId, HeldStatus>);
+pub struct HeldInstances(BTreeMap<InstanceId, ReportedStatus>);
 
 impl HeldInstances {
-    /// From a greeting that lists the instances.
-    pub fn listed(instances: &[(InstanceId, InstanceStatus)]) -> Self {
+    /// Builds the set from a hello message that lists every instance.
+    pub fn from_list(instances: &[(InstanceId, InstanceStatus)]) -> Self {
         let held = instances
             .iter()
-            .map(|(id, status)| (*id, HeldStatus::Listed(Box::new(status.clone()))));
+            .map(|(id, status)| (*id, ReportedStatus::Listed(Box::new(status.clone()))));
         Self(held.collect())
     }
 
-    /// From a comparison. `items` is the worker's complete state. `differing` holds the instances
-    /// in its [`prism_protocol::resume::InventoryDiff`], and is empty if none was needed.
-    pub fn summed(
+    /// Builds the set from a digest comparison. `items` is the worker's complete state. `differing`
+    /// holds the instances in its [`prism_protocol::resume::InventoryDiff`], and is empty if none
+    /// was needed.
+    pub fn from_comparison(
         items: &BTreeSet<SyncItem>,
         differing: &[(InstanceId, Option<InstanceStatus>)],
     ) -> Self {
@@ -164,21 +170,21 @@ impl HeldInstances {
         for item in items {
             if let SyncItem::Instance(id, phase, run) = *item {
                 let status = match phase {
-                    SyncPhase::Waiting if !run.backoff => HeldStatus::Starting,
-                    _ => HeldStatus::Matching,
+                    SyncPhase::Waiting if !run.backoff => ReportedStatus::Starting,
+                    _ => ReportedStatus::Matching,
                 };
                 held.insert(id, status);
             }
         }
         for (id, status) in differing {
             if let Some(status) = status {
-                held.insert(*id, HeldStatus::Listed(Box::new(status.clone())));
+                held.insert(*id, ReportedStatus::Listed(Box::new(status.clone())));
             }
         }
         Self(held)
     }
 
-    /// Reports for the statuses that the leader missed and the instances that the worker lost.
+    /// Commands that record the statuses that the leader missed and the instances that the worker lost.
     pub fn reports(&self, state: &State, node: NodeId) -> Vec<Command> {
         let reports = active_on(state, node).filter_map(|record| {
             let (id, status) = (record.id, self.missed_status(record)?);
@@ -193,30 +199,31 @@ impl HeldInstances {
 
     fn missed_status(&self, record: &InstanceRecord) -> Option<InstanceStatus> {
         match self.0.get(&record.id) {
-            Some(HeldStatus::Matching) => None,
-            Some(HeldStatus::Listed(status)) => {
+            Some(ReportedStatus::Matching) => None,
+            Some(ReportedStatus::Listed(status)) => {
                 let status: &InstanceStatus = status;
                 let differs = SyncItem::instance(record.id, Some(status)) != digest_item(record);
                 differs.then(|| status.clone())
             }
             // A replacement may need the instance's ports or volumes, so wait for the worker.
-            Some(HeldStatus::Starting) if !record.is_sandbox() => None,
-            // An instance that never started gets its order again instead.
-            Some(HeldStatus::Starting) | None => {
+            Some(ReportedStatus::Starting) if !record.is_sandbox() => None,
+            // An instance that never started is not reported as gone. Its start order is resent.
+            Some(ReportedStatus::Starting) | None => {
                 let is_gone = record.started.is_some() || record.state == InstanceState::Stopping;
                 is_gone.then(|| InstanceStatus::new(record.generation, InstancePhase::Gone))
             }
         }
     }
 
-    /// The held instances that are not active on this node according to the state.
+    /// The worker's instances that are not active on this node according to the cluster state.
     pub fn unwanted(&self, state: &State, node: NodeId) -> Vec<InstanceId> {
         let is_wanted =
             |id: &InstanceId| state.node(node).is_some_and(|n| n.instances().contains(id));
         self.0.keys().copied().filter(|id| !is_wanted(id)).collect()
     }
 
-    /// The orders and the kept list that complete the handshake.
+    /// The messages that complete the handshake: start and stop orders, and the list of non-running
+    /// instances that the worker must retain.
     pub fn messages(&self, state: &State, node: NodeId) -> Vec<ToWorker> {
         let (mut starts, mut stops) = (Vec::new(), Vec::new());
         let mut kept: Vec<InstanceId> = state.instances_kept(node).collect();
@@ -235,25 +242,26 @@ impl HeldInstances {
             kept.push(id);
             stops.push(instance_order(state, id));
         }
-        let (mut first, last): (Vec<_>, Vec<_>) = stops.into_iter().partition(stops_replica);
-        first.append(&mut starts);
-        let mut messages: Vec<ToWorker> = first
+        let (mut early_orders, late_stops): (Vec<_>, Vec<_>) =
+            stops.into_iter().partition(stops_replica);
+        early_orders.append(&mut starts);
+        let mut messages: Vec<ToWorker> = early_orders
             .chunks(ORDERS_PER_MESSAGE)
             .map(|orders| ToWorker::Apply(orders.to_vec()))
             .collect();
         messages.push(ToWorker::InstancesKept(kept));
-        if !last.is_empty() {
-            messages.push(ToWorker::Apply(last));
+        if !late_stops.is_empty() {
+            messages.push(ToWorker::Apply(late_stops));
         }
         messages
     }
 
     fn needs_start_order(&self, record: &InstanceRecord) -> bool {
         match self.0.get(&record.id) {
-            None | Some(HeldStatus::Starting) => true,
-            Some(HeldStatus::Matching) => false,
+            None | Some(ReportedStatus::Starting) => true,
+            Some(ReportedStatus::Matching) => false,
             // The record is still active after the reports, so an exit belongs to an earlier start.
-            Some(HeldStatus::Listed(status)) => {
+            Some(ReportedStatus::Listed(status)) => {
                 status.phase.is_final()
                     || (status.generation != 0 && status.generation != record.generation)
             }

@@ -5,7 +5,7 @@ use prism_types::{Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 const CHECK_INTERVAL: Millis = Millis(1_000);
 /// A gap this long between checks means that the leader was stopped or waited for a slow disk.
-pub const STALL: Millis = Millis(3_000);
+pub const STALL_THRESHOLD: Millis = Millis(3_000);
 
 /// Whether to check the leases now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum LeaseCheck {
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct LeaseTimer {
-    checked: TimeMs,
+    last_check: TimeMs,
     was_postponed: bool,
 }
 
@@ -29,13 +29,13 @@ impl LeaseTimer {
     #[doc(hidden)]
     pub fn new(steady: TimeMs) -> Self {
         Self {
-            checked: steady,
+            last_check: steady,
             was_postponed: false,
         }
     }
 
     pub(super) fn due(&self) -> TimeMs {
-        self.checked.after(CHECK_INTERVAL)
+        self.last_check.after(CHECK_INTERVAL)
     }
 
     #[doc(hidden)]
@@ -43,9 +43,9 @@ impl LeaseTimer {
         if steady < self.due() {
             return LeaseCheck::NotDue;
         }
-        let gap = steady.since(self.checked);
-        self.checked = steady;
-        self.was_postponed = gap >= STALL && !self.was_postponed;
+        let gap = steady.since(self.last_check);
+        self.last_check = steady;
+        self.was_postponed = gap >= STALL_THRESHOLD && !self.was_postponed;
         match self.was_postponed {
             true => LeaseCheck::Postponed(gap),
             false => LeaseCheck::Due,
@@ -53,18 +53,20 @@ impl LeaseTimer {
     }
 }
 
-/// The nodes that have been silent for too long, with their new states.
+/// The nodes whose heartbeats are overdue, each with its new state (suspect or offline).
 pub fn late_nodes(
     state: &State,
     lease: Millis,
-    silence: impl Fn(NodeId) -> Millis,
+    since_contact: impl Fn(NodeId) -> Millis,
 ) -> Vec<(NodeId, NodeState)> {
     let mut late = Vec::new();
     for node in state.nodes() {
         let record = node.record();
-        let new_state = match silence(record.id).0 {
-            silent if silent < lease.0 * 2 / 5 => continue,
-            silent if silent < state.offline_after(record.id, lease).0 => NodeState::Suspect,
+        let new_state = match since_contact(record.id).0 {
+            elapsed_ms if elapsed_ms < lease.0 * 2 / 5 => continue,
+            elapsed_ms if elapsed_ms < state.offline_after(record.id, lease).0 => {
+                NodeState::Suspect
+            }
             _ => NodeState::Offline,
         };
         if record.state < new_state {
@@ -74,17 +76,18 @@ pub fn late_nodes(
     late
 }
 
-/// A node may have renewed its lease while the proposal to mark it offline was queued.
+/// Fails unless the node's lease has expired. The node may have renewed it while the proposal to
+/// mark it offline was queued.
 pub(super) fn require_expired(
     state: &State,
     node: NodeId,
     lease: Millis,
-    silence: Millis,
+    since_contact: Millis,
 ) -> Result<(), Rejection> {
-    if silence >= state.offline_after(node, lease) {
+    if since_contact >= state.offline_after(node, lease) {
         return Ok(());
     }
-    let ms = silence.0;
+    let ms = since_contact.0;
     let why = format!("node {node} was last seen {ms} ms ago, so it is not marked offline");
     Err(Rejection::new(Reason::WrongState, why))
 }
@@ -109,9 +112,9 @@ pub fn heartbeat_effect(state: &State, node: NodeId) -> Option<HeartbeatEffect> 
 
 /// Whether a node may extend the lease on work that must not run twice.
 ///
-/// The order makes a renewal safe. First the host records the contact, which prevents
+/// A renewal is safe only in this sequence. First the leader records the contact, which prevents
 /// [`NodeState::Offline`] for a whole lease. Then it calls this on the committed state. Last, it
-/// confirms that it still leads.
+/// confirms that it is still the leader.
 pub fn may_renew(state: &State, node: NodeId) -> bool {
     state
         .node(node)

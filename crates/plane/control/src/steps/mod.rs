@@ -23,7 +23,7 @@ pub use host::{RoundHost, RoundStage};
 pub use leases::{HeartbeatEffect, LeaseCheck, heartbeat_effect, late_nodes, may_renew};
 pub use outcome::RoundOutcome;
 pub use reports::{REPORT_BATCH, ReportCommand, registration, report_command};
-pub use round::{ROUND_PROPOSALS, RoundConfig, RoundRunner, first_commands};
+pub use round::{ROUND_PROPOSALS_MAX, RoundConfig, RoundRunner, first_commands};
 pub use session::{LinkStatus, Session, SessionLink};
 pub use session_table::SessionTable;
 pub use worker_state::WorkerState;

@@ -1,4 +1,4 @@
-//! Translates a worker's greeting and reports into commands.
+//! Translates a worker's hello message and status reports into state machine commands.
 
 use prism_protocol::{Hello, ToControl};
 use prism_state::{
@@ -18,10 +18,10 @@ pub struct ReportCommand {
     pub acknowledge: Vec<TaskRef>,
 }
 
-/// Translates a report that changes the state. The host handles other messages itself.
+/// Translates a report that changes the cluster state. The caller handles other messages itself.
 ///
 /// # Errors
-/// For any other message. The session must then end.
+/// Fails for any other message. The session must then be closed.
 pub fn report_command(node: NodeId, report: ToControl) -> Result<ReportCommand, Rejection> {
     let mut acknowledge = Vec::new();
     let command = match report {
@@ -40,7 +40,7 @@ pub fn report_command(node: NodeId, report: ToControl) -> Result<ReportCommand, 
             Command::Job(JobCommand::Progress { node, metrics })
         }
         ToControl::Finished(outcomes) => {
-            acknowledge.extend(outcomes.iter().map(|o| o.task));
+            acknowledge.extend(outcomes.iter().map(|outcome| outcome.task));
             let results = outcomes.into_iter().map(task_result).collect();
             Command::Job(JobCommand::Finished { node, results })
         }
@@ -61,12 +61,12 @@ pub fn report_command(node: NodeId, report: ToControl) -> Result<ReportCommand, 
     })
 }
 
-/// The command that registers a node, and whether the node only reports and takes no new work.
+/// Returns the command that registers a node, and whether the node is connecting only to report results.
 ///
 /// Such a node offers no capacity but still has tasks. It keeps its recorded capacity, because its
 /// finished tasks would otherwise be rescheduled before their results arrive.
 pub fn registration(state: &State, hello: &Hello) -> (Command, bool) {
-    let kept = state
+    let recorded_capacity = state
         .node(hello.node)
         .filter(|node| hello.capacity == Resources::default() && node.tasks() > 0)
         .map(|node| node.record().capacity);
@@ -88,30 +88,33 @@ pub fn registration(state: &State, hello: &Hello) -> (Command, bool) {
         name: hello.name.clone(),
         labels: hello.labels.clone(),
         offers: hello.offers.clone(),
-        capacity: kept.unwrap_or(hello.capacity),
-        allow_plain: f.allow_plain,
+        capacity: recorded_capacity.unwrap_or(hello.capacity),
+        allow_unsandboxed: f.allow_plain,
         facts,
     };
     (
         Command::Cluster(ClusterCommand::RegisterNode(Box::new(registration))),
-        kept.is_some(),
+        recorded_capacity.is_some(),
     )
 }
 
-fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
-    let error_summary = o.report.failure().map_or_else(String::new, |_| {
+fn task_result(outcome: prism_protocol::TaskOutcome) -> TaskResult {
+    let error_summary = outcome.report.failure().map_or_else(String::new, |_| {
         // Summarise only the part that the state keeps.
-        let excess = o.tail.len().saturating_sub(prism_state::STDERR_TAIL_MAX);
-        let kept = &o.tail[o.tail.ceil_char_boundary(excess)..];
-        prism_diagnostics::error_summary::summarize_tail(kept, o.report.notes)
+        let excess = outcome
+            .tail
+            .len()
+            .saturating_sub(prism_state::STDERR_TAIL_MAX);
+        let stored_tail = &outcome.tail[outcome.tail.ceil_char_boundary(excess)..];
+        prism_diagnostics::error_summary::summarize_tail(stored_tail, outcome.report.notes)
     });
     TaskResult {
-        task: o.task,
-        report: o.report,
-        result: o.result.map(Into::into),
-        stderr_tail: o.tail.into(),
+        task: outcome.task,
+        report: outcome.report,
+        result: outcome.result.map(Into::into),
+        stderr_tail: outcome.tail.into(),
         error_summary,
         output: None,
-        digests: o.digests,
+        digests: outcome.digests,
     }
 }

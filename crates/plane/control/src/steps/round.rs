@@ -1,4 +1,5 @@
-//! One round of the leader, up to its commit: proposals, timers, controllers and placement.
+//! Runs one round of the leader loop: applies queued proposals, fires timers, runs controllers and
+//! schedules work. The caller (the host) then commits all resulting changes together.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +15,8 @@ use super::leases::{LeaseTimer, require_expired};
 use super::{LeaseCheck, RoundHost, RoundOutcome, RoundStage};
 
 /// Maximum number of proposals in one round.
-pub const ROUND_PROPOSALS: usize = 1024;
-/// Delay before the next plan while a node's outbox is congested. It drains without notice.
+pub const ROUND_PROPOSALS_MAX: usize = 1024;
+/// Delay before scheduling again while a node's outbox is congested. No event signals that it has drained.
 const REPLAN_DELAY: Millis = Millis(10);
 
 /// The settings of a leader's rounds.
@@ -23,15 +24,15 @@ const REPLAN_DELAY: Millis = Millis(10);
 pub struct RoundConfig {
     /// A node that is silent for this long is marked offline.
     pub node_lease: Millis,
-    /// The limit for [`ReconcileQueue::take_due`] in each round.
-    pub parents: usize,
+    /// Maximum number of parent objects, such as workloads, to reconcile in one round.
+    pub max_reconciles: usize,
 }
 
 impl Default for RoundConfig {
     fn default() -> Self {
         Self {
             node_lease: LEASE,
-            parents: 16,
+            max_reconciles: 16,
         }
     }
 }
@@ -45,21 +46,21 @@ pub fn first_commands(state: &State, cluster: Id) -> Vec<Command> {
     commands
 }
 
-/// Runs rounds, and keeps the leader's memory between them.
+/// Runs rounds, and holds the leader's in-memory state between them.
 #[derive(Debug)]
 pub struct RoundRunner {
-    /// The settings.
+    /// The lease duration and the reconciliation limit.
     pub config: RoundConfig,
-    /// Kept between rounds, so that a round reads only the sessions that changed.
+    /// The scheduler's view of each node. Cached so that a round reads only the sessions that changed.
     views: BTreeMap<NodeId, NodeView>,
     reconcile_queue: ReconcileQueue,
-    /// The steady time at which to plan again even if nothing changes.
+    /// The monotonic time at which to run the scheduler again even if nothing changes.
     replan_at: Option<TimeMs>,
     lease_timer: LeaseTimer,
 }
 
 impl RoundRunner {
-    /// Starts a leadership, with every parent queued for a visit.
+    /// Creates the runner for a new leader, with every parent object queued for reconciliation.
     pub fn new(state: &State, config: RoundConfig, steady: TimeMs) -> Self {
         let mut reconcile_queue = ReconcileQueue::default();
         reconcile_queue.visit_all(state);
@@ -110,12 +111,12 @@ impl RoundRunner {
                 &Command::Cluster(ClusterCommand::UpgradeFormat),
             );
         }
-        for request in requests.iter().take(ROUND_PROPOSALS) {
+        for request in requests.iter().take(ROUND_PROPOSALS_MAX) {
             if round.outcome.is_full() {
                 break;
             }
-            let answer = round.propose(request, self.config.node_lease);
-            round.outcome.answers.push(answer);
+            let response = round.propose(request, self.config.node_lease);
+            round.outcome.answers.push(response);
         }
         if round.state.next_timer().is_some_and(|t| t <= now) {
             round.execute(
@@ -126,12 +127,12 @@ impl RoundRunner {
         let queue = &mut self.reconcile_queue;
         queue.observe(round.state, &round.outcome.changes);
         let observed = round.outcome.changes.len();
-        for parent in queue.take_due(now, self.config.parents) {
+        for parent in queue.take_due(now, self.config.max_reconciles) {
             if let Some(time) = round.reconcile(parent) {
                 queue.wake_at(parent, time);
             }
         }
-        self.replan_at = round.place(&mut self.views);
+        self.replan_at = round.schedule(&mut self.views);
         // Last, because the deadlines in this round's requests were computed before the jump.
         if let Some(by) = round.host.follow_clock() {
             round.now = now.stepped(by);
@@ -165,7 +166,8 @@ impl<H: RoundHost> Round<'_, H> {
             require_expired(self.state, *id, node_lease, self.host.silence(*id))?;
         }
         let now = match command {
-            // The time in ids separates a namespace's objects from those of an earlier namesake.
+            // Use the ID clock: timestamps in IDs distinguish a namespace's objects from those of
+            // an earlier namespace with the same name.
             Command::Access(AccessCommand::PutNamespace { .. }) => self.host.id_time(),
             _ => self.now,
         };
@@ -178,7 +180,7 @@ impl<H: RoundHost> Round<'_, H> {
         Ok(self.outcome.record(decided))
     }
 
-    /// Applies one of the leader's own commands. Returns whether the core accepted it.
+    /// Applies one of the leader's own commands. Returns whether the state machine accepted it.
     fn execute(&mut self, stage: RoundStage, command: &Command) -> bool {
         match prism_state::decide(self.state, command, self.now) {
             Ok(decided) => {
@@ -194,7 +196,7 @@ impl<H: RoundHost> Round<'_, H> {
         }
     }
 
-    /// Applies a controller's commands, and returns the time of the parent's next visit.
+    /// Runs the controller for `parent` and applies its commands. Returns when to reconcile it next.
     fn reconcile(&mut self, parent: ParentId) -> Option<TimeMs> {
         let _timer = self.host.timer(RoundStage::Controller);
         let reconciled = self.host.reconcile(self.state, parent, self.now);
@@ -208,9 +210,9 @@ impl<H: RoundHost> Round<'_, H> {
         reconciled.wake_at
     }
 
-    /// Schedules pending work. Returns the steady time at which another plan may place more.
-    fn place(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> Option<TimeMs> {
-        let is_any_behind = self.host.refresh_views(views);
+    /// Schedules pending work. Returns the monotonic time at which another pass may schedule more.
+    fn schedule(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> Option<TimeMs> {
+        let any_congested = self.host.refresh_views(views);
         if !prism_scheduler::has_work(self.state) {
             return None;
         }
@@ -219,7 +221,7 @@ impl<H: RoundHost> Round<'_, H> {
         let plan = prism_scheduler::plan(self.state, views, &config);
         let replan_at = match prism_scheduler::is_truncated(self.state, &plan, &config) {
             true => Some(self.host.steady_time()),
-            false => is_any_behind.then(|| self.host.steady_time().after(REPLAN_DELAY)),
+            false => any_congested.then(|| self.host.steady_time().after(REPLAN_DELAY)),
         };
         if !plan.is_empty() {
             self.execute(

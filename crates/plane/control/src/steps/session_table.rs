@@ -25,11 +25,11 @@ impl Default for NodeHistory {
     }
 }
 
-/// The sessions of one leader. All times are steady times.
+/// The worker sessions of one leader. All times come from its monotonic ("steady") clock.
 #[derive(Debug)]
 pub struct SessionTable<L> {
     sessions: BTreeMap<NodeId, Session<L>>,
-    stale: BTreeSet<NodeId>,
+    stale_views: BTreeSet<NodeId>,
     history: BTreeMap<NodeId, NodeHistory>,
     started: TimeMs,
 }
@@ -47,16 +47,17 @@ impl<L: SessionLink> SessionTable<L> {
     pub fn new(started: TimeMs) -> Self {
         Self {
             sessions: BTreeMap::new(),
-            stale: BTreeSet::new(),
+            stale_views: BTreeSet::new(),
             history: BTreeMap::new(),
             started,
         }
     }
 
-    /// Marks the node's view as stale. Sending to its outbox must use this access too.
+    /// Returns the node's session and marks the scheduler's view of it as stale. Also use this to
+    /// send to its outbox, whose backlog is part of the view.
     pub fn get_mut(&mut self, node: &NodeId) -> Option<&mut Session<L>> {
         let session = self.sessions.get_mut(node)?;
-        self.stale.insert(*node);
+        self.stale_views.insert(*node);
         Some(session)
     }
 
@@ -64,7 +65,7 @@ impl<L: SessionLink> SessionTable<L> {
     pub fn open(&mut self, node: NodeId, mut session: Session<L>) -> Option<L> {
         let replaced = self.close(node);
         session.reliability = self.history.entry(node).or_default().reliability;
-        self.stale.insert(node);
+        self.stale_views.insert(node);
         self.sessions.insert(node, session);
         replaced
     }
@@ -72,7 +73,7 @@ impl<L: SessionLink> SessionTable<L> {
     /// Ends a node's session. Returns its link, for the caller to close.
     pub fn close(&mut self, node: NodeId) -> Option<L> {
         let session = self.sessions.remove(&node)?;
-        self.stale.insert(node);
+        self.stale_views.insert(node);
         self.record_contact(node, session.live.last_heartbeat);
         self.history.entry(node).or_default().reliability = session.reliability;
         Some(session.link)
@@ -95,11 +96,11 @@ impl<L: SessionLink> SessionTable<L> {
     }
 
     /// The time since the last contact with a node, or since this leader took over.
-    pub fn silence(&self, node: NodeId, steady: TimeMs) -> Millis {
+    pub fn time_since_contact(&self, node: NodeId, steady: TimeMs) -> Millis {
         steady.since(self.last_contact(node).unwrap_or(self.started))
     }
 
-    /// Lowers the reliability of a node that is going offline, by the tasks that it loses.
+    /// Lowers the reliability score of a node that is going offline, according to the number of tasks that it loses.
     pub fn record_loss(&mut self, state: &State, node: NodeId) {
         let tasks = state.node(node).map_or(0, Node::tasks).clamp(1, 1_000);
         let factor = (1.0 - RELIABILITY_STEP).powi(tasks.cast_signed());
@@ -117,17 +118,17 @@ impl<L: SessionLink> SessionTable<L> {
             .collect()
     }
 
-    /// Updates the stale entries of the leader's `views`. Returns whether any node is behind.
+    /// Updates the stale entries of the scheduler's `views`. Returns whether any node's outbox is backlogged.
     pub fn refresh_views(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> bool {
-        self.stale.retain(|node| {
+        self.stale_views.retain(|node| {
             let Some(view) = self.sessions.get(node).map(Session::view) else {
                 views.remove(node);
                 return false;
             };
             views.insert(*node, view);
-            // An outbox drains without notice, so this node stays stale.
+            // No event signals that an outbox has drained, so recheck a backlogged node next time.
             view.backlogged
         });
-        !self.stale.is_empty()
+        !self.stale_views.is_empty()
     }
 }

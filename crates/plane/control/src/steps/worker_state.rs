@@ -32,7 +32,7 @@ impl WorkerState {
         Self {
             tasks: hello.tasks.iter().map(|(task, _)| *task).collect(),
             started: hello.tasks.iter().filter_map(running).collect(),
-            instances: HeldInstances::listed(&hello.instances),
+            instances: HeldInstances::from_list(&hello.instances),
             ..Self::default()
         }
     }
@@ -41,7 +41,7 @@ impl WorkerState {
     pub(super) fn from_summary(items: BTreeSet<SyncItem>, differing: &WorkerInventory) -> Self {
         let mut worker = Self {
             from_summary: true,
-            instances: HeldInstances::summed(&items, &differing.instances),
+            instances: HeldInstances::from_comparison(&items, &differing.instances),
             ..Self::default()
         };
         for item in items {

@@ -1,6 +1,6 @@
 //! Tests of the `steps::leases` module.
 
-use prism_control::internals::{LeaseTimer, STALL};
+use prism_control::internals::{LeaseTimer, STALL_THRESHOLD};
 use prism_control::steps::LeaseCheck;
 use prism_types::TimeMs;
 
@@ -15,6 +15,9 @@ fn leases_are_checked_once_per_interval() {
 #[test]
 fn stalls_never_postpone_two_checks_in_a_row() {
     let mut timer = LeaseTimer::new(TimeMs(0));
-    assert_eq!(timer.poll(TimeMs(3_000)), LeaseCheck::Postponed(STALL));
+    assert_eq!(
+        timer.poll(TimeMs(3_000)),
+        LeaseCheck::Postponed(STALL_THRESHOLD)
+    );
     assert_eq!(timer.poll(TimeMs(6_000)), LeaseCheck::Due);
 }

@@ -21,7 +21,7 @@ fn with_sandbox() -> (TestCluster, FakeHost) {
     let host = cluster.add_worker("first", "container");
     post(&cluster, "/nodes/server/cordon");
     let spec = json!({"name": "box", "resources": {"memory": "32Mi"}});
-    cluster.succeed("POST", "/sandboxes", Some(spec));
+    cluster.request_ok("POST", "/sandboxes", Some(spec));
     cluster.wait_for("/sandboxes/box", |_, view| view["status"] == "RUNNING");
     (cluster, host)
 }
@@ -35,7 +35,7 @@ fn with_workload() -> (TestCluster, FakeHost) {
 
 #[track_caller]
 fn post(cluster: &TestCluster, path: &str) -> Value {
-    cluster.succeed("POST", path, None)
+    cluster.request_ok("POST", path, None)
 }
 
 #[track_caller]
@@ -67,7 +67,7 @@ fn a_failed_pause_returns_the_drivers_error() {
     let (_, error) = cluster.request("POST", "/sandboxes/box/pause", None);
     assert!(error.to_string().contains("injected failure"), "{error}");
     assert_eq!(
-        cluster.succeed("GET", "/sandboxes/box", None)["paused"],
+        cluster.request_ok("GET", "/sandboxes/box", None)["paused"],
         false
     );
 }
@@ -90,7 +90,7 @@ fn a_memory_snapshot_sets_the_size_of_new_sandboxes() {
     let snapshot = post(&cluster, "/sandboxes/box/snapshots?memory=true");
     assert_eq!(snapshot["memory"], true);
     let spec = json!({"snapshot": snapshot["id"]});
-    let view = cluster.succeed("POST", "/sandboxes", Some(spec));
+    let view = cluster.request_ok("POST", "/sandboxes", Some(spec));
     assert_eq!(view["resources"]["memory"], "32Mi");
 }
 
@@ -98,8 +98,11 @@ fn a_console_takes_input_until_it_is_closed() {
     let (cluster, _) = with_workload();
     let console = post(&cluster, "/workloads/web/console");
     let path = format!("{WORKLOAD}/console/{}", console["id"].as_str().unwrap());
-    assert_eq!(cluster.succeed("POST", &path, Some(json!(123)))["bytes"], 3);
-    cluster.succeed("DELETE", &path, None);
+    assert_eq!(
+        cluster.request_ok("POST", &path, Some(json!(123)))["bytes"],
+        3
+    );
+    cluster.request_ok("DELETE", &path, None);
     assert_eq!(cluster.request("GET", &path, None).0, 404);
     expect_audit(&cluster, "workload_console_open");
 }
@@ -125,8 +128,8 @@ fn a_disk_snapshot_holds_its_name_until_it_is_deleted() {
     let path = "/workloads/web/snapshots/clean";
     post(&cluster, path);
     assert_eq!(cluster.request("POST", path, None).0, 409);
-    cluster.succeed("DELETE", path, None);
+    cluster.request_ok("DELETE", path, None);
     let created = post(&cluster, path);
-    let page = cluster.succeed("GET", "/workloads/web/snapshots", None);
+    let page = cluster.request_ok("GET", "/workloads/web/snapshots", None);
     assert_eq!(page["items"], json!([created]));
 }

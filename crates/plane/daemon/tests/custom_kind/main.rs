@@ -86,7 +86,7 @@ fn a_drain_moves_the_instance() {
     let first = cluster.add_worker("first", KIND);
     cluster.apply(1);
     let second = cluster.add_worker("second", KIND);
-    cluster.succeed("POST", "/nodes/first/drain", Some(json!({})));
+    cluster.request_ok("POST", "/nodes/first/drain", Some(json!({})));
     cluster.wait_for(WORKLOAD, |_, view| {
         assert_eq!(
             view["ready"], 1,
@@ -102,7 +102,7 @@ fn deleting_the_workload_destroys_its_instances() {
     let host = cluster.add_worker("first", KIND);
     cluster.apply(2);
     assert_eq!(host.instances().len(), 2);
-    cluster.succeed("DELETE", WORKLOAD, None);
+    cluster.request_ok("DELETE", WORKLOAD, None);
     cluster.wait_for(WORKLOAD, |status, _| {
         status == 404 && host.instances().is_empty()
     });
@@ -136,7 +136,7 @@ impl TestCluster {
             dir: tempfile::tempdir().unwrap(),
         };
         let mut config = cluster.node_config("server");
-        config.serf = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
+        config.cluster_listen = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
         cluster.server = Some(
             cluster
                 .runtime
@@ -161,10 +161,10 @@ impl TestCluster {
     fn add_worker(&mut self, name: &str, kind: &str) -> FakeHost {
         let host = FakeHost::with_system_clock();
         let mut config = self.node_config(name);
-        config
-            .extra_drivers
-            .push(Arc::new(FakeDriver::new(&host, &[kind]).with_facets()));
-        let created = self.succeed("POST", "/join-tokens", Some(json!({})));
+        config.extra_drivers.push(Arc::new(
+            FakeDriver::new(&host, &[kind]).with_optional_features(),
+        ));
+        let created = self.request_ok("POST", "/join-tokens", Some(json!({})));
         let join = JoinConfig {
             servers: vec![created["address"].as_str().unwrap().to_owned()],
             token: Some(created["token"].as_str().unwrap().parse().unwrap()),
@@ -181,7 +181,7 @@ impl TestCluster {
 
     /// Applies the workload and waits until all replicas are ready.
     fn apply(&self, replicas: u32) -> Value {
-        self.succeed("PUT", WORKLOAD, Some(workload(replicas)));
+        self.request_ok("PUT", WORKLOAD, Some(workload(replicas)));
         self.wait_for(WORKLOAD, |_, view| view["ready"] == replicas)
     }
 
@@ -202,7 +202,7 @@ impl TestCluster {
     }
 
     #[track_caller]
-    fn succeed(&self, method: &str, path: &str, body: Option<Value>) -> Value {
+    fn request_ok(&self, method: &str, path: &str, body: Option<Value>) -> Value {
         let (status, body) = self.request(method, path, body);
         assert!(
             (200..300).contains(&status),
@@ -211,7 +211,7 @@ impl TestCluster {
         body
     }
 
-    /// Uses HTTP/1.0, so that the response is never chunked.
+    /// Sends an API request and returns its status and body. Uses HTTP/1.0, so that the response is never chunked.
     fn request(&self, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
         let server = self.server.as_ref().unwrap();
         let body = body.map(|body| body.to_string()).unwrap_or_default();

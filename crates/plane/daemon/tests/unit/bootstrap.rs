@@ -1,4 +1,4 @@
-//! Tests of `bootstrap`.
+//! Tests saving and loading the state that servers persist while they form a new cluster.
 
 use std::fs;
 

@@ -15,7 +15,7 @@ fn configuration_errors_advise_the_flag_to_change() {
         why: String::new(),
     };
     for (error, flag) in [
-        (NodeError::NoSerf("data".to_owned()), "--serf"),
+        (NodeError::NoClusterListen("data".to_owned()), "--serf"),
         (NodeError::NoToken, "--token-file"),
         (NodeError::NoServer, "--join"),
         (NodeError::Advertise(String::new()), "--advertise"),

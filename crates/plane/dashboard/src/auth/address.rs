@@ -6,7 +6,7 @@
 use axum::http::{HeaderMap, StatusCode};
 use url::Url;
 
-use super::Refusal;
+use super::AuthError;
 use super::headers::text;
 use super::public_url::{PublicUrl, is_base_path};
 
@@ -66,7 +66,7 @@ impl Address {
 
     /// Prevents cross-site request forgery. `SameSite` cookies alone would trust the ports that
     /// workloads publish on this host.
-    pub(super) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+    pub(super) fn check_origin(&self, headers: &HeaderMap) -> Result<(), AuthError> {
         let origin = text(headers, "origin");
         let is_own = match text(headers, "sec-fetch-site") {
             Some("same-origin") => true,
@@ -84,7 +84,7 @@ impl Address {
             ),
             None => format!("This request needs the header `Origin: {own}`. Nothing was changed."),
         };
-        Err(Refusal::new(StatusCode::FORBIDDEN, message))
+        Err(AuthError::new(StatusCode::FORBIDDEN, message))
     }
 
     fn is_own(&self, origin: &str) -> bool {

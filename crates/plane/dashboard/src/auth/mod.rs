@@ -1,4 +1,5 @@
-//! The guard around all pages: base path, origin check, session and security headers.
+//! Middleware around all dashboard pages. It strips the base path, checks the origin, requires a
+//! login session and adds security headers.
 
 mod address;
 mod cookie;
@@ -35,22 +36,22 @@ pub(crate) struct BasePath(pub String);
 pub(crate) fn protect(pages: Router, public_url: Option<PublicUrl>) -> Arc<dyn Frontend> {
     // Converts the handlers to services once instead of for every request.
     let pages = pages.with_state(());
-    Arc::new(Guard { pages, public_url })
+    Arc::new(AuthGuard { pages, public_url })
 }
 
 #[derive(Debug)]
-struct Guard {
+struct AuthGuard {
     pages: Router,
     public_url: Option<PublicUrl>,
 }
 
-impl Guard {
+impl AuthGuard {
     fn strip_base(&self, target: &str) -> Option<String> {
         self.public_url.as_ref()?.strip_base(target)
     }
 }
 
-impl Frontend for Guard {
+impl Frontend for AuthGuard {
     fn handles(&self, path: &str) -> bool {
         let stripped = self.strip_base(path);
         is_page(stripped.as_deref().unwrap_or(path))
@@ -71,16 +72,16 @@ impl Frontend for Guard {
         }
         let address = Address::of(&head.headers, self.public_url.as_ref(), tls);
         head.extensions.insert(BasePath(address.base.clone()));
-        let visit = Visit {
+        let incoming = IncomingRequest {
             head,
             address,
             api,
             pages: self.pages.clone(),
         };
         Box::pin(async move {
-            let result = visit.respond(body).await;
-            let response = result.unwrap_or_else(|refusal| login::refused(&visit, &refusal));
-            headers::secure(response, &visit.head.headers)
+            let result = incoming.respond(body).await;
+            let response = result.unwrap_or_else(|error| login::error_response(&incoming, &error));
+            headers::secure(response, &incoming.head.headers)
         })
     }
 }
@@ -89,30 +90,30 @@ fn is_page(path: &str) -> bool {
     matches!(path, "/" | "/ui") || path.starts_with("/ui/")
 }
 
-/// Why a request does not reach its page.
+/// An error that stops a request before it reaches its page handler.
 #[derive(Debug)]
-struct Refusal {
+struct AuthError {
     status: StatusCode,
     message: String,
 }
 
-impl Refusal {
+impl AuthError {
     fn new(status: StatusCode, message: impl ToString) -> Self {
         let message = message.to_string();
         Self { status, message }
     }
 }
 
-/// A request whose caller is not yet known. Its URI excludes the base path.
-struct Visit {
+/// An HTTP request that has not been authenticated yet. Its URI excludes the base path.
+struct IncomingRequest {
     head: Parts,
     address: Address,
     api: ApiConnection,
     pages: Router,
 }
 
-impl Visit {
-    async fn respond(&self, body: Body) -> Result<Response, Refusal> {
+impl IncomingRequest {
+    async fn respond(&self, body: Body) -> Result<Response, AuthError> {
         let Parts {
             method,
             uri,
@@ -131,19 +132,21 @@ impl Visit {
             LOGIN_PATH if is_read => login::show(self).await,
             LOGIN_PATH => login::submit(self, body).await,
             "/ui/logout" if !is_read => login::log_out(self).await,
-            path if path.starts_with("/ui/assets/") => Ok(self.page(self.head.clone(), body).await),
+            path if path.starts_with("/ui/assets/") => {
+                Ok(self.dispatch(self.head.clone(), body).await)
+            }
             _ => match Session::find(self).await? {
                 Some(session) => {
                     let mut head = self.head.clone();
                     head.extensions.insert(session);
-                    Ok(self.page(head, body).await)
+                    Ok(self.dispatch(head, body).await)
                 }
-                None => login::require(self, body).await,
+                None => login::require_login(self, body).await,
             },
         }
     }
 
-    fn page(&self, head: Parts, body: Body) -> BoxFuture<'static, Response> {
+    fn dispatch(&self, head: Parts, body: Body) -> BoxFuture<'static, Response> {
         let request = Request::from_parts(head, body);
         let response = TowerToHyperService::new(self.pages.clone()).call(request);
         Box::pin(async move {

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use prism_api::LOGIN_PATH;
 use url::{Position, Url};
 
-use super::{Refusal, headers, is_page};
+use super::{AuthError, headers, is_page};
 
 /// Maximum size of an interrupted form. Anyone can send one, so the limit is low.
 pub(super) const FORM_MAX: usize = 256 << 10;
@@ -44,7 +44,7 @@ impl Resume {
         }
     }
 
-    pub(super) async fn capture(head: &Parts, body: Body) -> Result<Self, Refusal> {
+    pub(super) async fn capture(head: &Parts, body: Body) -> Result<Self, AuthError> {
         let mut resume = Self::page(
             head.uri
                 .path_and_query()
@@ -78,7 +78,7 @@ impl Resume {
     }
 }
 
-pub(super) async fn read_form(body: Body, limit: usize) -> Result<Bytes, Refusal> {
+pub(super) async fn read_form(body: Body, limit: usize) -> Result<Bytes, AuthError> {
     if let Ok(Ok(bytes)) = tokio::time::timeout(READ_TIMEOUT, to_bytes(body, limit)).await {
         return Ok(bytes);
     }
@@ -86,7 +86,7 @@ pub(super) async fn read_form(body: Body, limit: usize) -> Result<Bytes, Refusal
         "The form was incomplete or larger than {} KiB. Log in, then send it again.",
         limit >> 10
     );
-    Err(Refusal::new(StatusCode::BAD_REQUEST, message))
+    Err(AuthError::new(StatusCode::BAD_REQUEST, message))
 }
 
 #[cfg(test)]

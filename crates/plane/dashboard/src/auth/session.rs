@@ -1,12 +1,12 @@
-//! Starts, finds and ends sessions through the API.
+//! Creates, looks up and deletes dashboard login sessions through the API.
 
 use axum::http::StatusCode;
 use prism_api::{CallerView, SessionCreated, routes};
 use prism_frontend::{ApiClient, ApiConnection, ApiError};
 
-use super::{Refusal, Visit, cookie};
+use super::{AuthError, IncomingRequest, cookie};
 
-type Client = ApiClient<Refusal>;
+type Client = ApiClient<AuthError>;
 
 /// Request extension with the logged-in caller.
 #[derive(Clone, Debug)]
@@ -18,55 +18,58 @@ pub(crate) struct Session {
 
 impl Session {
     /// Finds the session of a request's cookie. An unavailable API is an error, not a logout.
-    pub(super) async fn find(visit: &Visit) -> Result<Option<Self>, Refusal> {
-        for secret in cookie::read(&visit.address, &visit.head.headers) {
-            match Self::load(visit.api.with_login(&secret)).await {
-                Err(refusal) if refusal.status == StatusCode::UNAUTHORIZED => {}
+    pub(super) async fn find(incoming: &IncomingRequest) -> Result<Option<Self>, AuthError> {
+        for secret in cookie::read(&incoming.address, &incoming.head.headers) {
+            match Self::load(incoming.api.with_login(&secret)).await {
+                Err(error) if error.status == StatusCode::UNAUTHORIZED => {}
                 result => return result.map(Some),
             }
         }
         Ok(None)
     }
 
-    pub(super) async fn load(api: ApiConnection) -> Result<Self, Refusal> {
+    pub(super) async fn load(api: ApiConnection) -> Result<Self, AuthError> {
         let caller = routes::CallerGet.call(&Client::new(api.clone())).await?;
         Ok(Self { api, caller })
     }
 }
 
 pub(super) async fn start_with_token(
-    visit: &Visit,
+    incoming: &IncomingRequest,
     token: &str,
-) -> Result<SessionCreated, Refusal> {
+) -> Result<SessionCreated, AuthError> {
     let token = token.trim_start_matches('\u{feff}').trim();
     if prism_frontend::read_token(token).is_none() {
         let message = "This token is incomplete or mistyped. Paste all of it, starting with pt_.";
-        return Err(Refusal::new(StatusCode::UNAUTHORIZED, message));
+        return Err(AuthError::new(StatusCode::UNAUTHORIZED, message));
     }
     let request = routes::SessionCreate.header("authorization", format!("Bearer {token}"));
-    request.call(&Client::new(visit.api.clone())).await
+    request.call(&Client::new(incoming.api.clone())).await
 }
 
-pub(super) async fn start_with_link(visit: &Visit, code: &str) -> Result<SessionCreated, Refusal> {
+pub(super) async fn start_with_link(
+    incoming: &IncomingRequest,
+    code: &str,
+) -> Result<SessionCreated, AuthError> {
     routes::SessionCreate
-        .call(&Client::new(visit.api.with_login(code)))
+        .call(&Client::new(incoming.api.with_login(code)))
         .await
 }
 
-pub(super) async fn end(visit: &Visit) -> Result<(), Refusal> {
-    for secret in cookie::read(&visit.address, &visit.head.headers) {
-        if let Err(refusal) = Client::new(visit.api.with_login(&secret))
+pub(super) async fn end(incoming: &IncomingRequest) -> Result<(), AuthError> {
+    for secret in cookie::read(&incoming.address, &incoming.head.headers) {
+        if let Err(error) = Client::new(incoming.api.with_login(&secret))
             .open(routes::SessionDelete)
             .await
-            && refusal.status != StatusCode::UNAUTHORIZED
+            && error.status != StatusCode::UNAUTHORIZED
         {
-            return Err(refusal);
+            return Err(error);
         }
     }
     Ok(())
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for AuthError {
     fn from(error: ApiError) -> Self {
         match error.status {
             StatusCode::NOT_FOUND => {

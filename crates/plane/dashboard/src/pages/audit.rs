@@ -1,4 +1,4 @@
-//! The audit log and the check of its hash chain.
+//! Dashboard pages that list the audit log and verify its hash chain.
 
 use axum::Router;
 use axum::routing::get;

@@ -16,7 +16,7 @@ pub(crate) fn routes() -> Router {
     Router::new().route("/ui/events", get(list))
 }
 
-/// One page of a log, newest first.
+/// One page of the event or audit log, newest first.
 #[derive(Template)]
 #[template(path = "events/list.html")]
 pub(super) struct EventLog {
@@ -31,7 +31,8 @@ impl EventLog {
         filters: Filters,
         build: fn(&PageContext, &[EventView]) -> Table,
     ) -> PageResult<Self> {
-        // A token with one namespace cannot deselect it, and some events have no namespace.
+        // A token limited to one namespace cannot clear the namespace filter. Clear it here, so
+        // that events without a namespace appear.
         let request = if cx.namespace() == cx.only_namespace() {
             request.query("namespace", "")
         } else {
@@ -61,7 +62,8 @@ impl EventLog {
 
 async fn list(cx: PageContext) -> PageResult {
     let families: BTreeSet<&str> = EVENT_KINDS.iter().copied().map(family).collect();
-    // Naming every family leaves out audit events, which have their own page.
+    // Request every event family (the part of a kind before the dot) by name. This excludes audit
+    // events, which have their own page.
     let all = Vec::from_iter(families.iter().copied()).join(",");
     let request = routes::EventList.query("kind", cx.query("kind").unwrap_or(&all));
     let filters = Filters::new(&cx).select("kind", "Kind", families);

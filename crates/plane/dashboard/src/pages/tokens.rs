@@ -120,7 +120,8 @@ async fn create(cx: PageContext, form: FormData) -> PageResult {
     Layout::new("Token created").render(&cx, &page)
 }
 
-/// Leaves validation to the API. Only a blank field means no limit.
+/// Builds the request that creates a token, leaving validation to the API. A scope is unlimited
+/// only if its field is blank.
 fn request_body(form: &FormData) -> Value {
     let text = |name: &str| Some(form.get(name).trim()).filter(|text| !text.is_empty());
     let words = |name: &str| {

@@ -1,11 +1,11 @@
-//! States and their colours.
+//! Coloured badges that show resource states in the dashboard.
 
 use askama::Template;
 use askama::filters::HtmlSafe;
 
 use crate::format;
 
-/// The meaning of a colour. Displays as its CSS class.
+/// A semantic colour, such as good or warning. Displays as its CSS class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
     Good,
@@ -16,7 +16,7 @@ pub(crate) enum Tone {
 }
 
 impl Tone {
-    /// Maps a state of any API resource, so that one word has one colour on all pages.
+    /// Returns the colour for a state of any API resource, so that it is the same on all pages.
     pub(crate) fn of_state(state: &str) -> Self {
         match state.to_ascii_uppercase().as_str() {
             "AVAILABLE" | "COMPLETE" | "COMPLETED" | "DONE" | "HEALTHY" | "READY" => Self::Good,
@@ -54,7 +54,7 @@ impl std::fmt::Display for Tone {
     }
 }
 
-/// A state as a coloured word.
+/// A coloured label that shows a state.
 #[derive(Clone, Debug, Template)]
 #[template(path = "ui/badge.html")]
 pub(crate) struct Badge {

@@ -1,4 +1,4 @@
-//! One value in a table or a list of facts.
+//! One value in a dashboard table or key-value list: text, a link, a badge, a progress bar or a button.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use prism_types::TimeMs;
 use super::{Action, Badge, Tone};
 use crate::{PageContext, format};
 
-/// The narrowest part of a bar in percent, so that one failure among thousands stays visible.
+/// Minimum width of a bar segment in percent, so that one failure among thousands stays visible.
 const SEGMENT_MIN: f64 = 2.0;
 
 #[derive(Clone, Debug, Default, Template)]

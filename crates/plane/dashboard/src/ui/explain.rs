@@ -8,10 +8,10 @@ use super::Tone;
 use crate::api::PageRequest;
 use crate::{PageContext, PageResult};
 
-/// Most nodes whose scheduling verdict is listed.
+/// Maximum number of nodes whose scheduling verdict is listed.
 const CANDIDATES_MAX: usize = 20;
 
-/// The default value renders as nothing.
+/// The explanation panel of a dashboard page. The default value renders nothing.
 #[derive(Clone, Debug, Default, Template)]
 #[template(path = "ui/explain.html")]
 pub(crate) struct Explain {

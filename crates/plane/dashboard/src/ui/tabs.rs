@@ -1,4 +1,4 @@
-//! A row of links of which one is selected.
+//! The dashboard's tab bar: a row of links, one of which is selected.
 
 use askama::Template;
 use askama::filters::HtmlSafe;

@@ -68,7 +68,7 @@ pub(crate) async fn get(app: &Arc<App>) -> ApiResult<Response<Body>> {
             api: api.map(|pin| hex::encode(pin.0)),
             address: app
                 .config
-                .joining
+                .join_endpoint
                 .as_ref()
                 .map(|joining| joining.address.to_string()),
             rotation: s.rotation().map(|r| certificates::rotation(s, r)),

@@ -58,12 +58,12 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     let request = parse_pem_request(body.request.as_bytes()).map_err(invalid_csr)?;
     let key = request_pin(&request).map_err(invalid_csr)?;
     let (ms, entropy) = app.control.new_id_parts();
-    let minted = TokenId::new(ms, entropy);
+    let new_id = TokenId::new(ms, entropy);
     let until = i64::try_from(expires.0 / 1000).unwrap_or(i64::MAX);
     // Sign before creating the token. Neither is usable without the other.
-    let mut chain = authority.sign_client(&request, minted, until)?;
+    let mut chain = authority.sign_client(&request, new_id, until)?;
     let command = Command::Access(AccessCommand::CreateToken {
-        id: minted,
+        id: new_id,
         name: body.name.clone(),
         role: auth::state_role(body.role),
         scope: Box::new(scope),
@@ -76,7 +76,7 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
     };
-    if id != minted {
+    if id != new_id {
         // An idempotent retry with the same key: sign for the existing token.
         chain = authority.sign_client(&request, id, until)?;
     }
@@ -107,7 +107,7 @@ pub(crate) fn rotation(state: &State, rotation: &RotationRecord) -> RotationView
     }
 }
 
-fn record(certificate: Vec<u8>) -> ApiResult<Box<RootRecord>> {
+fn root_record(certificate: Vec<u8>) -> ApiResult<Box<RootRecord>> {
     let pins = certificate_pins(std::slice::from_ref(&certificate));
     let pin = pins.ok().and_then(|pins| pins.into_iter().next());
     let pin =
@@ -150,8 +150,8 @@ pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
     let authority = authority(app)?;
     let (old, new) = (authority.root()?, authority.next_root().await?);
     let start = Command::Cluster(ClusterCommand::Rotate {
-        old: record(old)?,
-        new: record(new)?,
+        old: root_record(old)?,
+        new: root_record(new)?,
         restart: again,
     });
     app.propose(&api_request, start).await?;

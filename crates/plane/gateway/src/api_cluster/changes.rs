@@ -61,7 +61,7 @@ async fn follow(app: Arc<App>, visibility: Visibility, readable: Vec<ChangeTopic
         let mut topics = readable.clone();
         // The first notice lists everything, because the reader may have missed any change.
         if last_sent.is_some() {
-            topics.retain(|topic| changed.contains(&Route::of(list_op(*topic)).noun));
+            topics.retain(|topic| changed.contains(&Route::of(list_op(*topic)).resource_type));
         }
         if !topics.is_empty() || last_sent.is_none_or(|at| at.elapsed() >= KEEPALIVE) {
             if sink.send(notice(&app, topics)).await.is_err() {

@@ -111,7 +111,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 cautions: request
                     .is_admin_everywhere()
                     .then(|| crate::api_cluster::warnings::collect(s, app.config.tls, now)),
-                allow_plain: Some(request.may_run_plain(s)),
+                allow_plain: Some(request.may_access_host(s)),
                 revision: store.revision.0,
                 started: app.started,
                 now,

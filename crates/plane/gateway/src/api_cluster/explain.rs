@@ -89,8 +89,8 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
             }
             let head = text.split('.').next().unwrap_or(text);
             state.lookup_job(head, visibility)?;
-            let mut nouns = ["job", "sandbox", "snapshot"].into_iter();
-            let removed = nouns.find_map(|noun| state.find_removed(noun, head, visibility));
+            let mut kinds = ["job", "sandbox", "snapshot"].into_iter();
+            let removed = kinds.find_map(|kind| state.find_removed(kind, head, visibility));
             let why = format!("there is no job, task (JOB.INDEX), sandbox or node {text:?}");
             Err(removed.map_or(
                 Rejection::new(Reason::NotFound, why),
@@ -109,7 +109,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     {
         return response::json(&view);
     }
-    let blank = |kind: &str| ExplainView {
+    let empty_view = |kind: &str| ExplainView {
         subject: text.to_owned(),
         kind: kind.to_owned(),
         status: status.clone(),
@@ -123,19 +123,19 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let mut view = match subject {
         Subject::Job(id) => {
             let found = app.control.explain(&id.to_string()).await?;
-            job(app, id, with_explanation(blank("job"), found)).await?
+            job(app, id, with_explanation(empty_view("job"), found)).await?
         }
         Subject::Sandbox(id) => {
             let found = app.control.explain(&id).await?;
-            with_explanation(blank("sandbox"), found)
+            with_explanation(empty_view("sandbox"), found)
         }
         Subject::Workload(id) => return response::json(&workloads::explanation(app, id).await?),
         Subject::Instance(id) => {
             return response::json(&workloads::instance_explanation(app, id).await?);
         }
-        Subject::Task(job, index) => task(app, job, index, blank("task")).await?,
-        Subject::Agent(id) => agent::explain(app, request, id, blank("agent")).await?,
-        Subject::Node => node(app, text, blank("node")).await?,
+        Subject::Task(job, index) => task(app, job, index, empty_view("task")).await?,
+        Subject::Agent(id) => agent::explain(app, request, id, empty_view("agent")).await?,
+        Subject::Node => node(app, text, empty_view("node")).await?,
     };
     // The error code leads to the documentation page for the reason.
     view.details["code"] = reason.map_or(Value::Null, |r| r.as_code().into());
@@ -150,7 +150,7 @@ fn with_explanation(mut view: ExplainView, found: Explanation) -> ExplainView {
 
 /// Adds why and where the job's tasks fail, and a note from one of the first completed tasks.
 async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainView> {
-    let (completed, bad, details, cause) = app
+    let (completed, failing_nodes, details, cause) = app
         .control
         .read(|s| {
             let record = s.job(id).map(prism_state::Job::record);
@@ -163,7 +163,7 @@ async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainVi
             (completed, history::bad_nodes(s, id), details, cause)
         })
         .await;
-    let last = match cause {
+    let last_failure = match cause {
         _ if completed => None,
         Some((first, name)) => {
             let failure = history::failure(app, first).await?;
@@ -174,15 +174,15 @@ async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainVi
     let first = tasks::records(app, id, 0, tasks::PAGE_BYTES).await?;
     let note = first.with_notes().next();
     let note = note.map(|r| format!("task {} completed: {}", r.index, r.report.detail));
-    for more in bad.into_iter().chain(note).chain(last) {
-        view.summary = format!("{}; {more}", view.summary);
+    for detail in failing_nodes.into_iter().chain(note).chain(last_failure) {
+        view.summary = format!("{}; {detail}", view.summary);
     }
     view.details = details;
     app.control.read(|s| add_offload(s, id, &mut view)).await;
     Ok(view)
 }
 
-/// Adds the job's pools and cluster.
+/// Adds the explanations for running the job on autoscaling pools or a remote cluster.
 fn add_offload(state: &State, id: JobId, view: &mut ExplainView) {
     let Some(job) = state.job(id) else {
         return;
@@ -209,7 +209,7 @@ fn add_offload(state: &State, id: JobId, view: &mut ExplainView) {
 async fn earlier_attempts(app: &App, job: JobId, row: &tasks::TaskRow) -> ApiResult<String> {
     let task = &row.task;
     let mut parts = Vec::from_iter(attempts::last_interruption(task, &row.earlier_attempts));
-    // The second test covers `job retry`, which resets the failure count.
+    // The second condition covers `job retry`, which resets the failure count.
     if task.failures > 0 || task.attempt > 1 + task.losses {
         parts.extend(history::last_failure(app, job, task).await?);
     }
@@ -334,43 +334,43 @@ fn last_lines(text: &str) -> Vec<&str> {
 }
 
 /// Describes a node's outages and task failures in the last hour.
-async fn recent_trouble(app: &App, id: NodeId) -> ApiResult<Vec<String>> {
+async fn recent_problems(app: &App, id: NodeId) -> ApiResult<Vec<String>> {
     let since = now().0.saturating_sub(HOUR.0);
     let outages = |event: &prism_state::EventRecord| {
         let is_outage = &*event.kind == "node.offline" && event.at.0 >= since;
         is_outage && event.subject == prism_state::Subject::Node(id)
     };
     let outages = history::newest(app, 100, outages).await?.len();
-    let ended = app
+    let outcomes = app
         .control
         .read(|s| {
             let is_recent = |job: &&Job| job.record().finished.is_none_or(|at| at.0 >= since);
             let jobs = || s.jobs().rev().take(JOBS_SCANNED).filter(is_recent);
-            let mut ended = history::outcomes_by_node(s, jobs().map(Job::id))
+            let mut outcomes = history::outcomes_by_node(s, jobs().map(Job::id))
                 .remove(&id)
                 .unwrap_or_default();
-            let seen = s.node(id).map(|node| {
+            let counted_failures = s.node(id).map(|node| {
                 jobs()
                     .map(|job| job.stats().failures_on(node.record().no))
                     .fold(0, u32::saturating_add)
             });
-            ended.failed = ended.failed.max(seen.unwrap_or(0));
-            ended
+            outcomes.failed = outcomes.failed.max(counted_failures.unwrap_or(0));
+            outcomes
         })
         .await;
-    let mut trouble = Vec::new();
+    let mut problems = Vec::new();
     if outages > 0 {
-        trouble.push(format!(
+        problems.push(format!(
             "the node went offline {outages} times in the last hour"
         ));
     }
-    if ended.failed > 0 {
-        let (failed, completed) = (ended.failed, ended.completed);
-        trouble.push(format!(
+    if outcomes.failed > 0 {
+        let (failed, completed) = (outcomes.failed, outcomes.completed);
+        problems.push(format!(
             "in the last hour, {failed} attempts failed on this node and {completed} completed"
         ));
     }
-    Ok(trouble)
+    Ok(problems)
 }
 
 async fn node(app: &App, text: &str, mut view: ExplainView) -> ApiResult<ExplainView> {
@@ -391,13 +391,13 @@ async fn node(app: &App, text: &str, mut view: ExplainView) -> ApiResult<Explain
     if app.control.read(is_failing).await {
         view.summary += &format!("; {}", crate::api_cluster::nodes::FAILING_MESSAGE);
     }
-    let trouble = recent_trouble(app, id).await?;
+    let problems = recent_problems(app, id).await?;
     view.summary
-        .extend(trouble.iter().map(|part| format!("; {part}")));
+        .extend(problems.iter().map(|part| format!("; {part}")));
     if health.state == NodeState::Offline {
         view.advice = "restart prismd on the node".to_owned();
     }
     view.details = serde_json::to_value(&health).unwrap_or(Value::Null);
-    view.details[RECENT_TROUBLE] = json!(trouble);
+    view.details[RECENT_TROUBLE] = json!(problems);
     Ok(view)
 }

@@ -115,7 +115,7 @@ async fn of_volume(app: &App, request: &ApiRequest) -> Entries {
     let key = NamedVolume::key(&app.namespace(request).await?, &name, None);
     let copy = app
         .control
-        .read(|s| crate::api_data::volumes::select(s, request, &key))
+        .read(|s| crate::api_data::volumes::select_copy(s, request, &key))
         .await?;
     visible(
         app,

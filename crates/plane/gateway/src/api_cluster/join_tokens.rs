@@ -41,7 +41,7 @@ fn view(record: &JoinTokenRecord) -> JoinTokenView {
 
 pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: JoinTokenCreate = request.json()?;
-    let Some(joining) = &app.config.joining else {
+    let Some(joining) = &app.config.join_endpoint else {
         return Err(ApiError::new(
             Reason::Unsupported,
             "nodes cannot join this server because it was started without --serf",

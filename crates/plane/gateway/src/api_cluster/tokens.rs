@@ -32,7 +32,7 @@ fn view(state: &State, record: &TokenRecord) -> TokenView {
         verbs: to_list(record.scope.verbs.as_ref()),
         owner: state.owner(record.id.0).map(|owner| owner.name.to_string()),
         owner_token: state.owner(record.id.0).map(|owner| owner.token),
-        allow_plain: Some(state.may_run_plain(record)),
+        allow_plain: Some(state.may_run_unsandboxed(record)),
         created: record.created,
         expires: record.expires,
     }

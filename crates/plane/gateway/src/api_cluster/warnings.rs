@@ -26,7 +26,7 @@ pub(crate) fn collect(state: &State, is_on_network: bool, now: TimeMs) -> Vec<St
     };
     let nodes = state.nodes().map(|n| n.record()).filter(|n| n.allow_plain);
     let unsandboxed = name_list(nodes.map(|n| n.name.as_str())).map(|nodes| {
-        let allowed = issued_tokens().filter(|t| t.role > Role::Viewer && state.may_run_plain(t));
+        let allowed = issued_tokens().filter(|t| t.role > Role::Viewer && state.may_run_unsandboxed(t));
         let token_names = name_list(allowed.map(|t| t.name.as_str()));
         let token_names = token_names.map_or(String::new(), |token_names| format!(", as can {token_names}"));
         format!("--allow-plain on {nodes}: unsandboxed tasks have the permissions of the node's user account and can read its tokens; a server's own token can run such tasks{token_names}")

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
 use prism_state::{
-    NodeMisfit, NodeRecord, State, instance_misfit, lacks_attached, lacks_isolation_or_image,
+    NodeMismatch, NodeRecord, State, instance_mismatch, lacks_attached, lacks_isolation_or_image,
     lacks_shared_volumes, unmet_constraint,
 };
 use prism_types::{Bytes, FailureCause, Id, Name, NodeId, Rejection, Resources};
@@ -17,7 +17,7 @@ use crate::handler::api_error::{ApiError, ApiResult};
 /// The parts of a job, sandbox or workload that admission checks.
 pub(crate) struct AdmissionRequest<'a> {
     /// `job`, `sandbox` or `workload`, for messages.
-    pub noun: &'static str,
+    pub kind_name: &'static str,
     pub id: Id,
     pub namespace: &'a Name,
     pub image: &'a mut ImageRef,
@@ -29,7 +29,7 @@ pub(crate) struct AdmissionRequest<'a> {
     /// The node for new volumes. Default: the eligible node with the most free disk.
     pub volume_node: Option<NodeId>,
     pub resources: Resources,
-    pub may_run_plain: bool,
+    pub may_access_host: bool,
 }
 
 /// Whether admission creates and grows volumes, or only checks that it could.
@@ -37,7 +37,7 @@ pub(crate) struct AdmissionRequest<'a> {
 pub(crate) enum AdmissionMode {
     Apply,
     DryRun,
-    /// A dry run that counts lost volumes as new. The caller gets consent before it applies.
+    /// A dry run that treats lost volumes as new. The caller must get the user's consent before applying.
     DryRunReplacingLost,
 }
 
@@ -85,13 +85,13 @@ impl AdmissionRequest<'_> {
         fit: Option<bool>,
         mode: AdmissionMode,
     ) -> ApiResult<Vec<VolumeChange>> {
-        // The state will reject this work, so create nothing for it.
-        if !self.may_run_plain
+        // The caller may not access the host, so the state machine will reject this work. Create nothing for it.
+        if !self.may_access_host
             && prism_state::reaches_node(self.isolation, self.paths, self.attached).is_some()
         {
             return Ok(Vec::new());
         }
-        // A workload has checked its secrets, some of which its stack may be about to store.
+        // A workload's secrets are checked separately, because its stack may be about to store some of them.
         if self.instance.is_none() && !self.attached.secrets.is_empty() {
             app.control
                 .read(|s| secrets::versions(s, self.namespace, self.attached))
@@ -139,7 +139,7 @@ impl AdmissionRequest<'_> {
         Ok(changes)
     }
 
-    /// Refuses work that no node could run, and a verified job that only one could.
+    /// Rejects work that no node could run. A job with `verify: 2` needs two such nodes.
     fn check_fit(&self, state: &State) -> ApiResult<()> {
         let nodes = self.nodes(state, 1 + usize::from(self.attached.verify))?;
         let only = match nodes[..] {
@@ -155,7 +155,7 @@ impl AdmissionRequest<'_> {
         })
     }
 
-    /// Refuses a verified job with a managed volume, before that volume is created.
+    /// Rejects a job that combines `verify: 2` with a managed volume, before that volume is created.
     fn check_verified_volumes(&self) -> ApiResult<()> {
         let mut volumes = self.attached.volumes.iter();
         match volumes.find(|volume| self.attached.verify && volume.size.is_some()) {
@@ -299,17 +299,19 @@ impl AdmissionRequest<'_> {
                 let message = format!(
                     "has only {} in total, but the {} requests {} (`resources`)",
                     prism_scheduler::lacking(&self.resources, &capacity),
-                    self.noun,
+                    self.kind_name,
                     prism_scheduler::exceeding(&self.resources, &capacity)
                 );
-                NodeMisfit::new(FailureCause::NodeTooSmall, message)
+                NodeMismatch::new(FailureCause::NodeTooSmall, message)
             });
-            let misfit = match &instance {
-                Some(spec) => instance_misfit(node, spec),
+            let mismatch = match &instance {
+                Some(spec) => instance_mismatch(node, spec),
                 None => lacks_isolation_or_image(node, self.image, self.isolation)
                     .or_else(|| lacks_attached(node, &attached)),
             };
-            misfit.or_else(|| self.mount_misfit(state, node)).or(size)
+            mismatch
+                .or_else(|| self.mount_mismatch(state, node))
+                .or(size)
         };
         // A pool's nodes are temporary, so `pool_admission::reconsider` checks the pool instead.
         let all = || {
@@ -337,11 +339,11 @@ impl AdmissionRequest<'_> {
             .unwrap_or(FailureCause::NoSuitableNode);
         let message = format!(
             "no node can run this {}: {}; nothing was submitted",
-            self.noun,
+            self.kind_name,
             reasons.join("; ")
         );
         let field = match all().find(|node| unmet_constraint(node, &attached).is_none()) {
-            Some(node) => infeasible_reason(node).and_then(|misfit| self.field_of(&misfit)),
+            Some(node) => infeasible_reason(node).and_then(|mismatch| self.field_of(&mismatch)),
             None => Some("constraints"),
         };
         let mut error = ApiError::invalid(message).with_cause(cause);
@@ -351,12 +353,13 @@ impl AdmissionRequest<'_> {
         Err(error)
     }
 
-    /// Includes the volumes that do not exist yet, because they would pin the work to their node.
-    fn mount_misfit(&self, state: &State, node: &NodeRecord) -> Option<NodeMisfit> {
+    /// Why `node` cannot mount the volumes, if it cannot. Includes volumes that do not exist yet,
+    /// because they would pin the work to their node.
+    fn mount_mismatch(&self, state: &State, node: &NodeRecord) -> Option<NodeMismatch> {
         for volume in self.attached.volumes.iter().filter(|it| it.keep) {
             let key = NamedVolume::key(self.namespace, &volume.name, None);
-            if let Some(misfit) = volumes::replacement_misfit(state, &key, node.id) {
-                return Some(misfit);
+            if let Some(mismatch) = volumes::replacement_conflict(state, &key, node.id) {
+                return Some(mismatch);
             }
         }
         let kind = match self.instance {
@@ -367,9 +370,9 @@ impl AdmissionRequest<'_> {
     }
 
     /// The field of a workload that rules out a node.
-    fn field_of(&self, misfit: &NodeMisfit) -> Option<&'static str> {
+    fn field_of(&self, mismatch: &NodeMismatch) -> Option<&'static str> {
         let spec = self.instance?;
-        Some(match misfit.cause {
+        Some(match mismatch.cause {
             Some(FailureCause::NodeTooSmall) => "resources",
             Some(FailureCause::ImageMissing) => "image",
             Some(FailureCause::DeviceMissing) => "devices",

@@ -9,7 +9,9 @@ use axum::http::Response;
 use prism_api::VolumeCreate;
 use prism_protocol::DataCall;
 use prism_spec::NamedVolume;
-use prism_state::{Command, NodeMisfit, State, Subject, VolumeCommand, VolumeRecord, VolumeState};
+use prism_state::{
+    Command, NodeMismatch, State, Subject, VolumeCommand, VolumeRecord, VolumeState,
+};
 use prism_types::{Bytes, Name, NodeId, NodeState, Outcome, Reason, Rejection};
 
 use crate::app::App;
@@ -39,8 +41,13 @@ pub(crate) fn find(state: &State, key: &str) -> Option<(NodeId, Bytes)> {
     Some((volume.node, volume.size))
 }
 
-/// The copy that a request names. An old copy needs `node`, so that a repeated removal spares it.
-pub(crate) fn select(state: &State, request: &ApiRequest, key: &str) -> ApiResult<VolumeRecord> {
+/// Finds the copy of a volume that a request refers to. A replaced copy is selected only by the
+/// `node` parameter, so that a retried removal does not delete it.
+pub(crate) fn select_copy(
+    state: &State,
+    request: &ApiRequest,
+    key: &str,
+) -> ApiResult<VolumeRecord> {
     let found = match request.query.text("node") {
         Some(node) => state
             .volume_copies(key)
@@ -73,15 +80,18 @@ pub(crate) fn reject_lost(state: &State, key: &str) -> ApiResult<()> {
     })
 }
 
-/// Why a node cannot get a new volume that takes the place of an earlier one.
-pub(crate) fn replacement_misfit(state: &State, key: &str, node: NodeId) -> Option<NodeMisfit> {
+/// Explains why `node` cannot host a replacement volume, if it still has the replaced copy.
+pub(crate) fn replacement_conflict(state: &State, key: &str, node: NodeId) -> Option<NodeMismatch> {
     let old = state
         .volume_on(key, node)
         .filter(|it| it.state == VolumeState::Replaced)?;
-    Some(NodeMisfit::old_copy(state.node(node)?.record(), old.name()))
+    Some(NodeMismatch::old_copy(
+        state.node(node)?.record(),
+        old.name(),
+    ))
 }
 
-/// Narrows `nodes` to the one on which users wait for a replacement of the volume, if there is one.
+/// Restricts `nodes` to the node on which work is waiting for the volume's replacement, if there is one.
 pub(crate) fn prefer_users_node(state: &State, key: &str, nodes: &mut Vec<NodeId>) {
     if let Some(node) = state
         .volume_replacement_node(key)
@@ -314,12 +324,12 @@ fn choose_node(
             body.size.0.saturating_sub(known.size.0),
         );
     }
-    let misfit = candidates
+    let mismatch = candidates
         .first()
-        .and_then(|id| replacement_misfit(state, key, *id));
-    candidates.retain(|id| replacement_misfit(state, key, *id).is_none());
-    if let Some(misfit) = misfit.filter(|_| candidates.is_empty()) {
-        return conflict(format!("the node {misfit}"));
+        .and_then(|id| replacement_conflict(state, key, *id));
+    candidates.retain(|id| replacement_conflict(state, key, *id).is_none());
+    if let Some(mismatch) = mismatch.filter(|_| candidates.is_empty()) {
+        return conflict(format!("the node {mismatch}"));
     }
     prefer_users_node(state, key, &mut candidates);
     place(state, &candidates, namespace, body.size.0)
@@ -345,7 +355,7 @@ fn check(request: &ApiRequest, namespace: &Name, body: &VolumeCreate) -> ApiResu
     Ok(())
 }
 
-/// The nodes that are not borrowed.
+/// The nodes that do not belong to an autoscaling pool.
 fn permanent_nodes(state: &prism_state::State) -> Vec<NodeId> {
     let all = state.nodes().map(|node| node.record().id);
     all.filter(|id| state.pool_of(*id).is_none()).collect()

@@ -46,7 +46,7 @@ impl Channel {
     }
 
     async fn from_request(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
-        let instance = match request.route.noun {
+        let instance = match request.route.resource_type {
             Noun::Workloads => locate::for_exec(app, request, true).await?,
             _ => locate(app, request, true).await?,
         };

@@ -35,7 +35,7 @@ async fn locate_instance(
     request: &ApiRequest,
     may_have_stopped: bool,
 ) -> ApiResult<LocatedInstance> {
-    match request.route.noun {
+    match request.route.resource_type {
         Noun::Workloads => workloads::locate::for_exec(app, request, may_have_stopped).await,
         _ => sandboxes::locate(app, request, may_have_stopped).await,
     }
@@ -150,7 +150,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     // A client-supplied ID already makes the exec idempotent, without a commit.
     let key = api_request.key.as_ref().filter(|_| body.id.is_none());
     let request = validate::request(&api_request, body)?;
-    let noun = api_request.route.noun;
+    let noun = api_request.route.resource_type;
     let mut started = None;
     let first = async {
         let (located, info) = started.insert(start_once(app, &api_request, key, request).await?);

@@ -64,7 +64,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
     let id = InstanceId::new(ms, entropy);
     if is_new_request(app, request.key.as_ref()).await {
         let work = AdmissionRequest {
-            noun: "sandbox",
+            kind_name: "sandbox",
             id: id.0,
             namespace: &spec.namespace,
             image: &mut spec.image,
@@ -74,7 +74,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
             instance: None,
             volume_node: None,
             resources: spec.isolation.reserves(spec.resources),
-            may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
+            may_access_host: app.control.read(|s| request.may_access_host(s)).await,
         };
         work.admit(app, request.query.optional_flag("fit")).await?;
     }

@@ -53,7 +53,7 @@ pub(crate) fn non_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
-/// The jobs that the names in `after` selected, if there are any.
+/// The dependencies to which the job names in the spec's `after` field resolved, if any.
 pub(crate) fn after_jobs(state: &State, job: &Job) -> Option<Vec<SelectedJobView>> {
     let names = &job.record().resolved.names;
     let views = names.iter().map(|selected| SelectedJobView {
@@ -104,7 +104,7 @@ pub(crate) fn view(state: &State, job: &Job, detailed: bool) -> JobView {
     }
 }
 
-/// The spec as JSON, with only the first of its listed tasks or lines (they can be many).
+/// The spec as JSON, truncated to its first 100 listed tasks or input lines.
 fn shown_spec(job: &Job) -> Option<serde_json::Value> {
     let shown = job.spec().truncated(100);
     let mut json = serde_json::to_value(&shown).ok()?;
@@ -130,12 +130,12 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     if let Some(limit) = request.query.duration("wait")
         && !found.status.is_final()
     {
-        let _hold = app.control.hold(found.id);
+        let _retention_hold = app.control.hold(found.id);
         watch::job_end(app, request, found.id, limit).await?;
         // Look up by ID, because the name may refer to a newer job by now.
         let id = found.id.to_string();
-        let again = |s: &State| s.find_job(&id, &visibility).map(|job| view(s, job, true));
-        found = app.control.read(again).await?;
+        let reload = |s: &State| s.find_job(&id, &visibility).map(|job| view(s, job, true));
+        found = app.control.read(reload).await?;
     }
     if let Some(seconds) = request.query.number("hold") {
         app.control
@@ -180,7 +180,7 @@ pub(crate) async fn streamed_job(
     app.control.read(find).await
 }
 
-/// Finds a job; with `sweep`, only if it is one.
+/// Finds a job by ID or name. If `sweep` is true, the job must be a sweep.
 pub(crate) fn find<'a>(
     state: &'a State,
     text: &str,
@@ -296,11 +296,11 @@ pub(crate) async fn handle_change(
     request: ApiRequest,
 ) -> ApiResult<Response<Body>> {
     let id = change(app, &request, false).await?;
-    by_id(app, id).await
+    job_response(app, id).await
 }
 
 /// Builds the response for a job that was just changed.
-pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>> {
+pub(crate) async fn job_response(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>> {
     let found = |s: &State| by_id_in(s, id).map(|job| view(s, job, false));
     response::json(&app.control.read(found).await?)
 }

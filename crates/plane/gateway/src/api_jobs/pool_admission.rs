@@ -1,7 +1,7 @@
 //! Admits jobs that only a pool's future machines can run.
 
 use prism_spec::JobSpec;
-use prism_state::{State, pool_misfit};
+use prism_state::{State, pool_mismatch};
 use prism_types::{FailureCause, nearest};
 
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -51,7 +51,7 @@ pub(crate) fn reconsider(state: &State, spec: &JobSpec, mut refusal: ApiError) -
         Some(format!(
             "pool {} {}; ",
             pool.spec.name,
-            pool_misfit(pool, spec)?
+            pool_mismatch(pool, spec)?
         ))
     });
     let Some(misfits) = misfits.collect::<Option<Vec<String>>>() else {

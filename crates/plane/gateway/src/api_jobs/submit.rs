@@ -25,10 +25,10 @@ pub(crate) const INLINE_PARSE_BYTES_MAX: usize = 16 << 10;
 impl From<SpecError> for ApiError {
     fn from(error: SpecError) -> Self {
         let mut api_error = Self::invalid(error.to_string());
-        if error.place.line > 0 {
+        if error.position.line > 0 {
             api_error = api_error
-                .detail("line", error.place.line)
-                .detail("column", error.place.column);
+                .detail("line", error.position.line)
+                .detail("column", error.position.column);
         }
         if !error.field.is_empty() {
             api_error = api_error.detail("field", error.field);
@@ -48,7 +48,7 @@ pub(crate) fn unexpected(reply: &Reply) -> ApiError {
 async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResult<JobId> {
     let (key, origin, visibility) = (request.key.clone(), request.origin(), request.visibility());
     let fit = request.query.optional_flag("fit");
-    let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
+    let may_run_plain = app.control.read(|s| request.may_access_host(s)).await;
     let ApiRequest {
         body,
         memory: permit,
@@ -132,7 +132,7 @@ pub(crate) async fn admit_job(
         false => fit,
     };
     let work = AdmissionRequest {
-        noun: "job",
+        kind_name: "job",
         id: id.0,
         namespace: &spec.namespace,
         image: &mut spec.image,
@@ -142,7 +142,7 @@ pub(crate) async fn admit_job(
         instance: None,
         volume_node: None,
         resources: spec.isolation.reserves(spec.resources),
-        may_run_plain,
+        may_access_host: may_run_plain,
     };
     match work.admit(app, fit).await {
         Err(rejection) => {
@@ -223,7 +223,7 @@ pub(crate) fn seed(entropy: u128) -> u64 {
 
 pub(crate) async fn job(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let id = submit(app, request, WireKind::Job).await?;
-    jobs::by_id(app, id).await
+    jobs::job_response(app, id).await
 }
 
 pub(crate) async fn sweep(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {

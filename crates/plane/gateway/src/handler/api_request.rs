@@ -84,11 +84,11 @@ impl ApiRequest {
     }
 
     /// Whether the caller may run work with direct access to the host.
-    pub(crate) fn may_run_plain(&self, state: &prism_state::State) -> bool {
+    pub(crate) fn may_access_host(&self, state: &prism_state::State) -> bool {
         self.caller.as_ref().is_none_or(|caller| {
             state
                 .token(caller.token)
-                .is_some_and(|token| state.may_run_plain(token))
+                .is_some_and(|token| state.may_run_unsandboxed(token))
         })
     }
 
@@ -100,7 +100,7 @@ impl ApiRequest {
                 id: caller.token,
                 name: caller.name.as_str().into(),
             },
-            op: snake(self.route.op.name()).into(),
+            op: snake_case(self.route.op.name()).into(),
             from: self.from.as_str().into(),
             request_id: self.request_id.as_str().into(),
         })
@@ -121,7 +121,7 @@ impl ApiRequest {
 
     /// Deserializes the JSON body.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> ApiResult<T> {
-        self.json_of(&self.body)
+        self.parse_json(&self.body)
     }
 
     /// Deserializes the JSON body without the response-only fields in `ignored`, so that clients
@@ -129,10 +129,10 @@ impl ApiRequest {
     pub(crate) fn json_without<T: DeserializeOwned>(&self, ignored: &[&str]) -> ApiResult<T> {
         let mut fields: serde_json::Map<String, serde_json::Value> = self.json()?;
         fields.retain(|name, _| !ignored.contains(&name.as_str()));
-        self.json_of(&crate::handler::response::line(&fields))
+        self.parse_json(&crate::handler::response::line(&fields))
     }
 
-    fn json_of<T: DeserializeOwned>(&self, body: &[u8]) -> ApiResult<T> {
+    fn parse_json<T: DeserializeOwned>(&self, body: &[u8]) -> ApiResult<T> {
         if body.is_empty() {
             return Err(ApiError::invalid(format!(
                 "{} {} needs a JSON body",
@@ -147,13 +147,13 @@ impl ApiRequest {
         }
         serde_json::from_slice(body).map_err(|e| {
             let text = e.to_string();
-            let near = near_miss(&text);
-            let hint = near.map_or_else(String::new, |n| format!("; did you mean {n}"));
+            let suggestion = suggested_name(&text);
+            let hint = suggestion.map_or_else(String::new, |n| format!("; did you mean {n}"));
             let error = ApiError::invalid(format!("invalid request body: {text}{hint}"))
                 .detail("line", e.line())
                 .detail("column", e.column());
-            match near {
-                Some(near) => error.detail("nearest", near),
+            match suggestion {
+                Some(suggestion) => error.detail("nearest", suggestion),
                 None => error,
             }
         })
@@ -213,7 +213,7 @@ impl ApiRequest {
 }
 
 /// Converts `JobSubmit` to `job_submit`.
-pub(crate) fn snake(name: &str) -> String {
+pub(crate) fn snake_case(name: &str) -> String {
     let mut text = String::with_capacity(name.len() + 4);
     for (i, letter) in name.char_indices() {
         if letter.is_ascii_uppercase() && i > 0 {
@@ -225,7 +225,7 @@ pub(crate) fn snake(name: &str) -> String {
 }
 
 /// Picks the closest expected name from a serde "unknown field" or "unknown variant" error.
-fn near_miss(error: &str) -> Option<&str> {
+fn suggested_name(error: &str) -> Option<&str> {
     if !error.starts_with("unknown ") {
         return None;
     }

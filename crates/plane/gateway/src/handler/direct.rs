@@ -1,8 +1,10 @@
-//! Sends a response's bulk data from a worker straight to the follower that took the request.
+//! Streams a response's bulk data from a worker directly to the follower server that received the
+//! client's request, bypassing the leader.
 //!
-//! The follower offers a ticket with each forwarded request. The leader handles the request as
-//! usual, but leaves the stream out of its response body, and the follower inserts it. The leader's
-//! body stays open meanwhile, so aborting it also ends the stream.
+//! The follower adds a ticket, with which a worker can connect to it, to each request that it
+//! forwards. The leader handles the request as usual, but leaves the stream out of its response
+//! body, and the follower inserts it. The leader's body stays open meanwhile, so aborting it also
+//! ends the stream.
 
 pub(crate) mod events;
 pub(crate) mod upload;
@@ -29,7 +31,7 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::output_event;
 use crate::handler::stream::{self, Sink};
 
-/// A [`DirectTarget`] in a request, and a [`Splice`] in a response.
+/// The header that carries a [`DirectTarget`] in a request, and a [`Splice`] in a response.
 pub(crate) const X_STREAM: &str = "x-prism-stream";
 
 /// Issues tickets for streams that a worker opens to this server.
@@ -188,7 +190,7 @@ impl StreamDelivery {
         )
     }
 
-    /// Call this before sending more than the prefix through the leader.
+    /// Routes later streams through the leader. Call this before the leader sends more than the prefix itself.
     pub fn disable_direct(&mut self) {
         self.target = None;
     }
@@ -275,7 +277,7 @@ impl SplicedBody {
                 biased;
                 // The stream has failed or is going through the leader.
                 data = self.leader.next() => return data,
-                // The worker tells the leader whether the stream was complete.
+                // Errors can be ignored here: the worker reports to the leader whether the stream was complete.
                 item = items.next() => if let Some(Ok(item)) = item {
                     self.items = Some(items);
                     return Some(Ok(self.splice.encode(item)));

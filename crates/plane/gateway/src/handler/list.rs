@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::str::FromStr;
 
-use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Op, Page, Reach};
+use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Op, Page, RouteScope};
 use prism_state::{State, Visibility};
 use prism_types::{Id, Labels, Name, TimeMs, nearest};
 
@@ -90,7 +90,7 @@ pub(crate) fn paginate<T>(
 pub(crate) async fn reject_unmatchable(app: &App, request: &ApiRequest) -> ApiResult<()> {
     let route = request.route;
     if route.is_mutating()
-        || route.reach != Reach::Namespaced
+        || route.scope != RouteScope::Namespaced
         || route.path_params().next().is_some()
     {
         return Ok(());

@@ -37,7 +37,7 @@ impl Query {
                     .unwrap_or(&name),
             )?;
             let value = decode(value)?;
-            // A client's loop has no cursor in its first iteration.
+            // Ignore an empty cursor, which a client's pagination loop may send for the first page.
             if value.is_empty() && matches!(param.name, "cursor" | "last_event_id") {
                 continue;
             }
@@ -158,9 +158,9 @@ fn find_param<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
     }
     let name: String = name.chars().take(40).collect();
     let names: Vec<&str> = route.query.iter().map(|p| p.name).collect();
-    let near = nearest(&name, names.iter().copied());
-    let hint = match near {
-        Some(near) => format!("; did you mean {near}"),
+    let suggestion = nearest(&name, names.iter().copied());
+    let hint = match suggestion {
+        Some(suggestion) => format!("; did you mean {suggestion}"),
         None if route.op == Op::SweepResults => {
             "; GET /api/v1/jobs/ID/results also works for sweeps, and accepts state and follow"
                 .to_owned()
@@ -173,8 +173,8 @@ fn find_param<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
     };
     let error = ApiError::invalid(format!("unknown query parameter {name:?}{hint}"))
         .with_cause(FailureCause::UnknownParameter);
-    Err(match near {
-        Some(near) => error.detail("nearest", near),
+    Err(match suggestion {
+        Some(suggestion) => error.detail("nearest", suggestion),
         None => error,
     }
     .detail("field", name))
@@ -235,7 +235,7 @@ fn parse_choice(param: &Param, words: &[&'static str], input: &str) -> ApiResult
         .copied()
         .find(|word| word.eq_ignore_ascii_case(input));
     found.ok_or_else(|| {
-        let near = [input.to_uppercase(), input.to_lowercase()]
+        let suggestion = [input.to_uppercase(), input.to_lowercase()]
             .iter()
             .find_map(|input| nearest(input, words.iter().copied()));
         let shown: String = input.chars().take(40).collect();
@@ -243,7 +243,7 @@ fn parse_choice(param: &Param, words: &[&'static str], input: &str) -> ApiResult
             param.name,
             &format!("is {shown:?}; expected {}", words.join(", ")),
         )
-        .nearest(near)
+        .nearest(suggestion)
     })
 }
 

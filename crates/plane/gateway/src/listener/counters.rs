@@ -1,4 +1,4 @@
-//! Counts requests and refused connections.
+//! Metrics for API requests and rejected connections.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,28 +16,28 @@ fn route_name(route: Option<&'static Route>) -> &'static str {
 
 impl Metrics {
     /// Counts a response, with the time until its headers were ready.
-    pub(crate) fn observe(&self, route: Option<&'static Route>, status: u16, took: Duration) {
+    pub(crate) fn observe(&self, route: Option<&'static Route>, status: u16, elapsed: Duration) {
         let (route, status) = (route_name(route), status.to_string());
         self.0
             .add(&catalog::HTTP_REQUESTS, [route, status.as_str()], 1);
         self.0
-            .observe(&catalog::HTTP_REQUEST_DURATION, [route], took);
+            .observe(&catalog::HTTP_REQUEST_DURATION, [route], elapsed);
     }
 
     /// Counts a request that was denied.
-    pub(crate) fn denied(&self, route: Option<&'static Route>, reason: &'static str) {
+    pub(crate) fn count_denied(&self, route: Option<&'static Route>, reason: &'static str) {
         self.0.add(&catalog::DENIED, [route_name(route), reason], 1);
     }
 
     /// Counts a connection that was refused before its first request.
-    pub(crate) fn refused(&self, reason: &'static str) {
+    pub(crate) fn count_refused(&self, reason: &'static str) {
         self.0.add(&catalog::REFUSED, ["api", reason], 1);
     }
 
     /// Counts a connection that ended because its request was invalid HTTP or incomplete.
     ///
-    /// If `had_request` is set, an idle connection is only a keep-alive, and a close means that the
-    /// client stopped waiting for a response.
+    /// An early close is not counted if `had_request` is set: the client only dropped a keep-alive
+    /// connection or stopped waiting for a response.
     pub(crate) fn connection_failed(
         &self,
         from: SocketAddr,
@@ -63,7 +63,7 @@ impl Metrics {
         reason: &'static str,
         why: &dyn std::fmt::Display,
     ) {
-        self.refused(reason);
+        self.count_refused(reason);
         tracing::info!(%from, reason, %why, "refused a connection to the API");
     }
 }

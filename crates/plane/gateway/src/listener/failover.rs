@@ -126,7 +126,7 @@ async fn send(
             // An error response has no ID. The long poll itself will get the same error.
             Ok(body) => {
                 if let Ok(IdBody { id }) = serde_json::from_slice(&body) {
-                    waiting.pin(id);
+                    waiting.replace_name_with_id(id);
                 }
             }
             Err(why) => return Err(ForwardError::Unsent(why.to_string(), Some(waiting))),

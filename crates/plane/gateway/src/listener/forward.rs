@@ -48,8 +48,8 @@ pub(crate) struct ReplayableRequest {
     /// Whether it is safe to resend to the next leader: the request is a read, or its idempotency
     /// key prevents a repeat.
     is_idempotent: bool,
-    /// The id that has replaced the name in its path.
-    pub(crate) pinned: Option<Id>,
+    /// The resource ID that replaced the name in the path, so that a retry targets the same resource.
+    pub(crate) resolved_id: Option<Id>,
 }
 
 impl ReplayableRequest {
@@ -73,7 +73,7 @@ impl ReplayableRequest {
         let is_idempotent = !route.is_mutating() || has_key && !route.policy.no_failover;
         let replay = Self {
             is_idempotent,
-            pinned: None,
+            resolved_id: None,
             head,
             body: body.to_bytes(),
         };
@@ -97,7 +97,7 @@ impl ReplayableRequest {
 
     /// Builds a request that resolves the name in the path. Returns `None` if the path has an ID.
     pub(crate) fn lookup(&self) -> Option<Request<Body>> {
-        let (list, name) = self
+        let (collection, name) = self
             .subject()
             .filter(|(_, name)| name.parse::<Id>().is_err())?;
         let namespace = self
@@ -107,25 +107,29 @@ impl ReplayableRequest {
             .split('&')
             .filter(|pair| pair.starts_with("namespace="));
         let query: Vec<_> = namespace
-            .chain((list == "sweeps").then_some("summary=true"))
+            .chain((collection == "sweeps").then_some("summary=true"))
             .collect();
         let mut request = self.request();
-        *request.uri_mut() = format!("/api/v1/{list}/{name}?{}", query.join("&"))
+        *request.uri_mut() = format!("/api/v1/{collection}/{name}?{}", query.join("&"))
             .parse()
             .ok()?;
         Some(request)
     }
 
-    pub(crate) fn pin(&mut self, id: Id) {
-        if let Some((list, name)) = self.subject()
+    pub(crate) fn replace_name_with_id(&mut self, id: Id) {
+        if let Some((collection, name)) = self.subject()
             && let Ok(uri) = self
                 .head
                 .uri
                 .to_string()
-                .replacen(&format!("/{list}/{name}"), &format!("/{list}/{id}"), 1)
+                .replacen(
+                    &format!("/{collection}/{name}"),
+                    &format!("/{collection}/{id}"),
+                    1,
+                )
                 .parse()
         {
-            (self.head.uri, self.pinned) = (uri, Some(id));
+            (self.head.uri, self.resolved_id) = (uri, Some(id));
         }
     }
 
@@ -134,7 +138,7 @@ impl ReplayableRequest {
         let Some(query) = self.head.uri.query().filter(|_| self.head.method.is_safe()) else {
             return;
         };
-        let rest = |pair: &str| {
+        let remaining_ms = |pair: &str| {
             Some(
                 prism_types::parse_duration(pair.strip_prefix("wait=")?)
                     .ok()?
@@ -145,7 +149,8 @@ impl ReplayableRequest {
         let pairs: Vec<_> = query
             .split('&')
             .map(|pair| {
-                rest(pair).map_or(pair.to_owned(), |ms| format!("wait={}", ms.div_ceil(1000)))
+                remaining_ms(pair)
+                    .map_or(pair.to_owned(), |ms| format!("wait={}", ms.div_ceil(1000)))
             })
             .collect();
         if let Ok(uri) = format!("{}?{}", self.head.uri.path(), pairs.join("&")).parse() {
@@ -268,7 +273,7 @@ impl Forwarder {
             *response.body_mut() = Body::from_stream(Body::empty().into_data_stream());
         }
         strip_hop_by_hop(response.headers_mut());
-        Ok(direct::splice(response, offered))
+        Ok(direct::splice(response, direct_stream))
     }
 
     async fn connection(&self, leader: &str) -> Result<LeaderConnection, String> {

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
 use crate::app::{App, GatewayShared};
-use crate::config::StoreTrouble;
+use crate::config::StoreFailure;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::listener::follower_metrics::FollowerMetrics;
 use crate::listener::forward::Forwarder;
@@ -143,8 +143,8 @@ impl LeaderRouter {
             }
         };
         // Do not wait if the store is full, because that will not clear soon.
-        let wait = match self.trouble() {
-            Some(StoreTrouble::Full(_)) => Duration::ZERO,
+        let wait = match self.store_failure() {
+            Some(StoreFailure::Full(_)) => Duration::ZERO,
             _ => ELECTION_TIMEOUT,
         };
         let settled = tokio::time::timeout(wait, settled).await;
@@ -152,20 +152,20 @@ impl LeaderRouter {
     }
 
     /// Why no server can lead, if the external store reports a cause.
-    fn trouble(&self) -> Option<StoreTrouble> {
-        self.common.config.store.as_ref()?.read().trouble
+    fn store_failure(&self) -> Option<StoreFailure> {
+        self.common.config.store.as_ref()?.read().failure
     }
 
     /// The error for a cluster without a leader, including the cause if known.
     pub(crate) fn no_leader(&self) -> ApiError {
-        match self.trouble() {
+        match self.store_failure() {
             None => no_quorum(),
-            Some(StoreTrouble::Unavailable(why)) => ApiError::new(
+            Some(StoreFailure::Unavailable(why)) => ApiError::new(
                 Reason::NotLeader,
                 format!("the cluster has no leader: {why}. Running work continues. To read this server's last known state, add ?stale=true"),
             )
             .retryable(),
-            Some(StoreTrouble::Full(why)) => {
+            Some(StoreFailure::Full(why)) => {
                 ApiError::new(Reason::Pressure, format!("{why}. Running work continues"))
                     .with_status(507)
                     .retryable()
@@ -216,7 +216,7 @@ impl LeaderRouter {
         ))
     }
 
-    /// Returns handler state for open routes, with an empty cluster state.
+    /// Returns handler state for routes that need no authentication, with an empty cluster state.
     pub(crate) fn stateless_app(&self) -> Arc<App> {
         let control = prism_control::open_without_state(self.deps.store.clone());
         App::new(control, self.common.clone(), self.stop.child_token())

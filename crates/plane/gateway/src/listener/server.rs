@@ -128,7 +128,7 @@ async fn accept(
     http2: Option<Router>,
 ) {
     let (config, shutdown) = (&gateway.router.common.config, gateway.shutdown.clone());
-    let drain = config.drain;
+    let drain = config.drain_timeout;
     // HTTP/2 clients multiplex their requests, so they need fewer file descriptors.
     let divisor = if http2.is_some() { 8 } else { 1 };
     let connections = Connections::new(config.connections_max / divisor);
@@ -207,7 +207,7 @@ impl AcceptedClient {
         let context = (&common.metrics, write_timeout);
         let tls_connection = tokio::select! {
             tls_connection = tls::handshake(stream, self.peer, &tls_provider, context) => tls_connection,
-            () = self.slot.evicted() => return common.metrics.refused("too_many"),
+            () = self.slot.evicted() => return common.metrics.count_refused("too_many"),
             () = self.gateway.shutdown.cancelled() => return,
         };
         if let Some(tls_connection) = tls_connection {

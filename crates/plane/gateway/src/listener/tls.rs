@@ -62,7 +62,7 @@ pub(crate) async fn handshake(
         }
         TlsRejection::Tls(why) => (handshake_kind(&why), why.to_string()),
     };
-    metrics.refused(kind);
+    metrics.count_refused(kind);
     tracing::info!(%from, reason = kind, %why, "refused a connection to the API");
     None
 }

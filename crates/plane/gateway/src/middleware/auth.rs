@@ -148,7 +148,7 @@ fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Ap
         }
         Denied::Scope => format!(
             "the scope of token {name:?} does not allow this request: it needs {} access to {}",
-            route.verb, route.noun
+            route.verb, route.resource_type
         ),
         Denied::Namespaces => {
             format!(
@@ -160,7 +160,7 @@ fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Ap
     match why {
         Denied::Role(needed) => error.detail("needed", needed.as_str()),
         Denied::Scope => error
-            .detail("resource", route.noun.as_str())
+            .detail("resource", route.resource_type.as_str())
             .detail("verb", route.verb.as_str()),
         Denied::Namespaces => error,
     }

@@ -32,7 +32,7 @@ enum Resource {
 
 impl Resource {
     async fn of(app: &App, request: &ApiRequest) -> ApiResult<Self> {
-        let noun = request.route.noun;
+        let noun = request.route.resource_type;
         Ok(match noun {
             Noun::Sandboxes => {
                 let (sandbox, path) = (app.areas.locate_file)(app, request).await?;
@@ -209,12 +209,12 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
             "this resource has no ETag, so conditional requests are not supported: use an Idempotency-Key to apply a request only once",
         ));
     }
-    let is_hidden = route.noun == Noun::Namespaces
+    let is_hidden = route.resource_type == Noun::Namespaces
         && request
             .param("name")
             .is_ok_and(|name| name.parse().is_ok_and(|name| !request.can_see(&name)));
     // Workload handlers check their own conditions, so that no lock is held through a wait or a pull.
-    if !route.policy.etag || is_hidden || route.noun == Noun::Workloads {
+    if !route.policy.etag || is_hidden || route.resource_type == Noun::Workloads {
         return (app.areas.dispatch_or_relay)(app, request).await;
     }
     let (resource, app) = (Resource::of(app, &request).await?, app.clone());

@@ -188,7 +188,7 @@ async fn pin_subject(app: &App, request: &mut ApiRequest) {
     };
     let first = |s: &prism_state::State| {
         let then = s.key_used_at(&key.key, app.control.now())?;
-        match request.route.noun {
+        match request.route.resource_type {
             Noun::Jobs | Noun::Sweeps => s.job_as_of(name, &request.visibility(), then),
             Noun::Sandboxes => s.sandbox_as_of(name, &request.visibility(), then),
             _ => None,

@@ -161,7 +161,11 @@ async fn respond(
             ) {
                 // Counted and logged, never stored: a flood of them must not grow the store.
                 let reason = error.rejection.reason;
-                entry.router.common.metrics.denied(route, reason.as_str());
+                entry
+                    .router
+                    .common
+                    .metrics
+                    .count_denied(route, reason.as_str());
                 let why = &error.rejection.message;
                 let name = route.map_or("unknown", |r| r.op.name());
                 tracing::info!(%request_id, route = name, from, %why, "denied");
@@ -190,7 +194,7 @@ async fn reject_on_shutdown(
 ) -> ApiResult<Response<Body>> {
     let deadline = async {
         entry.router.stop.cancelled().await;
-        tokio::time::sleep(entry.router.common.config.drain * 5 / 6).await;
+        tokio::time::sleep(entry.router.common.config.drain_timeout * 5 / 6).await;
     };
     tokio::select! {
         biased;
@@ -243,7 +247,7 @@ async fn serve_or_forward(
             match forward_to_leader(router, matched_route, leader, request, origin).await? {
                 ForwardOutcome::Response(response) => return Ok(response),
                 ForwardOutcome::Local(app, held) => {
-                    if let (Ok(params), Some(id)) = (&mut params, held.pinned) {
+                    if let (Ok(params), Some(id)) = (&mut params, held.resolved_id) {
                         params.insert(0, ("id".to_owned(), id.to_string()));
                     }
                     (app, held.request())

@@ -1,4 +1,4 @@
-//! The results of checking another cluster.
+//! Health check results for a remote (federated) cluster.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use prism_state::Reachability;
 use prism_types::{Resources, TimeMs};
 use serde::Deserialize;
 
-/// The fields of `GET /cluster` that are used.
+/// The fields that the health check reads from the remote cluster's `GET /cluster` response.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ClusterSummary {
     /// Prism version.

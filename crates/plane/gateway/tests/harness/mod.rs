@@ -43,7 +43,7 @@ pub fn config() -> GatewayConfig {
     GatewayConfig {
         start_wait: Duration::from_secs(10),
         keep_alive: Duration::from_millis(50),
-        drain: Duration::from_millis(200),
+        drain_timeout: Duration::from_millis(200),
         federation: Some(prism_federation::remote_clusters),
         ..GatewayConfig::new("n1", "1.2.3")
     }

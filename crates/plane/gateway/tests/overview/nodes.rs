@@ -24,7 +24,7 @@ async fn cluster() -> (Server, String) {
                 memory: Bytes::mib(1_024),
                 ..Resources::default()
             },
-            allow_plain: false,
+            allow_unsandboxed: false,
             facts: Default::default(),
         };
         server

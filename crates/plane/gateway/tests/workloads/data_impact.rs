@@ -26,7 +26,7 @@ async fn swap(client: &TestClient) -> Value {
 }
 
 fn first(body: &Value) -> Value {
-    pick(&body["data_impact"][0], "effect name")
+    select_fields(&body["data_impact"][0], "effect name")
 }
 
 #[tokio::test]

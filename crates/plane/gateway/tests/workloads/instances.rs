@@ -1,8 +1,8 @@
-//! Rollout status, waits, instance lists and execs.
+//! Tests the workload routes for rollout status, long polling, instance lists and running commands.
 
 use super::*;
 
-const SAY: &str = r#"{"argv": ["say", "hello"]}"#;
+const PRINT_HELLO_BODY: &str = r#"{"argv": ["say", "hello"]}"#;
 
 #[tokio::test]
 async fn a_failed_rollout_keeps_the_old_instance_and_the_failed_output() {
@@ -11,7 +11,10 @@ async fn a_failed_rollout_keeps_the_old_instance_and_the_failed_output() {
     let view = client
         .deploy(json!({"restart": "never", "env": {"EXIT": "3"}}))
         .await;
-    assert_eq!(pick(&view, "status revision"), json!(["RUNNING", 1]));
+    assert_eq!(
+        select_fields(&view, "status revision"),
+        json!(["RUNNING", 1])
+    );
     assert_eq!(view["rollout"]["phase"], "ROLLED_BACK");
     let failed = view["rollout"]["failure"]["instance"].as_str().unwrap();
     for (selector, id) in [(failed, failed), ("0", first_instance(&old))] {
@@ -30,7 +33,7 @@ async fn a_failed_first_hook_is_the_default_log() {
         .deploy(json!({"env": {"EXIT": "3"}, "update": {"before": ["migrate"]}}))
         .await;
     assert_eq!(
-        pick(&view, "status cause"),
+        select_fields(&view, "status cause"),
         json!(["FAILED", "hook_failed"])
     );
     assert_eq!(view["instances"][0]["role"], "HOOK");
@@ -42,10 +45,16 @@ async fn a_failed_first_hook_is_the_default_log() {
 async fn a_stopped_workload_refuses_execs_until_it_is_started() {
     let client = TestClient::new().await;
     client.deploy(json!({})).await;
-    assert_eq!(client.act("stop", "").await["status"], "STOPPED");
-    client.send(post_web("exec", SAY)).await.error(409);
-    let view = client.act("start", "").await;
-    let exec = client.send(post_web("exec?stream=true", SAY)).await.ok();
+    assert_eq!(client.run_action("stop", "").await["status"], "STOPPED");
+    client
+        .send(post_web("exec", PRINT_HELLO_BODY))
+        .await
+        .error(409);
+    let view = client.run_action("start", "").await;
+    let exec = client
+        .send(post_web("exec?stream=true", PRINT_HELLO_BODY))
+        .await
+        .ok();
     assert_eq!(exec.header("x-instance"), Some(first_instance(&view)));
     assert!(exec.text().contains("hello"));
 }
@@ -56,7 +65,7 @@ async fn a_repeated_exec_runs_once() {
     client.deploy(json!({})).await;
     for _ in 0..2 {
         client
-            .send(post_web("exec", SAY).header("idempotency-key", "k"))
+            .send(post_web("exec", PRINT_HELLO_BODY).header("idempotency-key", "k"))
             .await
             .ok();
     }
@@ -64,11 +73,14 @@ async fn a_repeated_exec_runs_once() {
 }
 
 #[tokio::test]
-async fn exec_with_host_access_needs_allow_plain() {
+async fn exec_in_a_workload_with_published_ports_needs_host_access() {
     let mut client = TestClient::new().await;
     client.deploy(json!({"publish": [8080]})).await;
-    client.drop_allow_plain().await;
-    client.send(post_web("exec", SAY)).await.error(403);
+    client.use_token_without_host_access().await;
+    client
+        .send(post_web("exec", PRINT_HELLO_BODY))
+        .await
+        .error(403);
     client.send(post_web("execs/e/input", "x")).await.error(403);
     assert_eq!(client.server.node.started(), 0);
 }
@@ -77,7 +89,7 @@ async fn exec_with_host_access_needs_allow_plain() {
 async fn a_wait_for_a_change_does_not_block_that_change() {
     let client = TestClient::new().await;
     let view = client.deploy(json!({})).await;
-    let (next, _) = tokio::join!(client.next_change(&view), client.act("stop", ""));
+    let (next, _) = tokio::join!(client.next_change(&view), client.run_action("stop", ""));
     assert_eq!(next["stopped"], true);
 }
 
@@ -94,7 +106,10 @@ async fn instances_beyond_the_inline_limit_are_paged() {
     let view = client
         .deploy(json!({"replicas": 101, "resources": {"memory": "32Mi"}}))
         .await;
-    assert_eq!(pick(&view, "ready instances_total"), json!([101, 101]));
+    assert_eq!(
+        select_fields(&view, "ready instances_total"),
+        json!([101, 101])
+    );
     assert_eq!(view["instances"].as_array().unwrap().len(), 100);
     let first = client.json("workloads/web/instances?limit=100").await;
     let rest = client
@@ -182,7 +197,7 @@ async fn a_driver_error_is_reported_on_the_node_and_by_apply() {
         .wait_until(|_| async move { node().await["drivers"][2]["kind"] == "docker" })
         .await;
     assert_eq!(
-        pick(&node().await["drivers"][2], "available error"),
+        select_fields(&node().await["drivers"][2], "available error"),
         json!([false, "connection refused"])
     );
     let refused = client

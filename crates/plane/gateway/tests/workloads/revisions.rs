@@ -8,15 +8,15 @@ async fn a_moved_tag_is_a_new_revision_but_restarts_and_rollbacks_keep_their_dig
     let first = client.deploy(json!({"image": "app"})).await;
     *client.server.node.data.digest.lock().unwrap() = 1;
     assert_eq!(
-        client.act("restart", "").await["pinned_image"],
+        client.run_action("restart", "").await["pinned_image"],
         first["pinned_image"]
     );
     let moved = client.deploy(json!({"image": "app"})).await;
     assert_eq!(moved["revision"], 3);
     assert_ne!(moved["pinned_image"], first["pinned_image"]);
-    let back = client.act("rollback", "").await;
+    let back = client.run_action("rollback", "").await;
     assert_eq!(
-        pick(&back, "revision pinned_image"),
+        select_fields(&back, "revision pinned_image"),
         json!([2, first["pinned_image"]])
     );
 }
@@ -27,7 +27,10 @@ async fn a_repeated_revision_id_is_skipped_without_a_pull() {
     client.deploy(json!({"revision_id": "r1"})).await;
     let again = put_web(json!({"revision_id": "r1", "image": "missing"}));
     let applied = client.send(again).await.ok().json();
-    assert_eq!(pick(&applied, "changed revision"), json!([false, 1]));
+    assert_eq!(
+        select_fields(&applied, "changed revision"),
+        json!([false, 1])
+    );
     assert!(applied["warnings"][0].is_string());
     assert_eq!(client.lookups(), 0);
 }
@@ -82,12 +85,15 @@ async fn a_changed_secret_is_stale_until_an_apply_or_restart() {
     client.set_secret().await;
     assert_eq!(client.settled().await["stale_secrets"], json!(["KEY"]));
     assert_eq!(
-        pick(&client.deploy(spec()).await, "revision stale_secrets"),
+        select_fields(&client.deploy(spec()).await, "revision stale_secrets"),
         json!([2, []])
     );
     client.set_secret().await;
     assert_eq!(
-        pick(&client.act("restart", "").await, "revision stale_secrets"),
+        select_fields(
+            &client.run_action("restart", "").await,
+            "revision stale_secrets"
+        ),
         json!([3, []])
     );
 }
@@ -96,7 +102,7 @@ async fn a_changed_secret_is_stale_until_an_apply_or_restart() {
 async fn an_outdated_or_malformed_tag_is_refused_before_a_pull() {
     let client = TestClient::new().await;
     client.deploy(json!({})).await;
-    client.act("scale", r#"{"replicas": 2}"#).await;
+    client.run_action("scale", r#"{"replicas": 2}"#).await;
     for tag in ["\"1.1\"", "\"11.21\"", "\"2\"", "x"] {
         for request in [
             put_web(json!({"image": "app"})),
@@ -160,7 +166,7 @@ async fn history_shows_viewers_which_fields_changed_but_no_values() {
         .json(&format!("{path}&cursor={}", page["next"].as_str().unwrap()))
         .await;
     assert_eq!(
-        pick(&next["items"][0], "revision current"),
+        select_fields(&next["items"][0], "revision current"),
         json!([1, false])
     );
 }

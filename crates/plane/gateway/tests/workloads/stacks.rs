@@ -1,4 +1,4 @@
-//! Tests the stack routes with a fake node.
+//! Tests the routes for stacks (deployed Compose projects) with a fake node.
 
 use std::path::Path;
 
@@ -6,12 +6,12 @@ use super::*;
 
 const SHOP: &str = "/api/v1/stacks/shop";
 
-/// A project whose service `web` has these additional keys.
+/// Returns a Compose file whose service `web` has these additional keys.
 fn compose(keys: &str) -> String {
     format!("services:\n  web:\n    image: web\n    command: [serve]\n    {keys}\n")
 }
 
-async fn up(client: &TestClient, body: Value) -> HttpResponse {
+async fn apply_stack(client: &TestClient, body: Value) -> HttpResponse {
     client.send(Request::put(SHOP, body.to_string())).await
 }
 
@@ -50,7 +50,7 @@ async fn only_a_changed_secret_updates_its_service() {
     let client = TestClient::new().await;
     let text = compose("secrets: [key]\nsecrets: {key: {file: key.txt}}");
     for (value, action) in [("a", "create"), ("a", "unchanged"), ("b", "update")] {
-        let applied = up(
+        let applied = apply_stack(
             &client,
             json!({"compose": text, "files": {"key.txt": value}}),
         )
@@ -63,7 +63,7 @@ async fn only_a_changed_secret_updates_its_service() {
 async fn a_repeated_revision_id_is_skipped() {
     let client = TestClient::new().await;
     for (keys, changed) in [("", true), ("environment: [A=b]", false)] {
-        let applied = up(
+        let applied = apply_stack(
             &client,
             json!({"compose": compose(keys), "revision_id": "1"}),
         )
@@ -78,22 +78,22 @@ async fn a_memory_quota_requires_a_limit() {
     let admin = client.server.token(Role::Admin).await;
     let quota = Request::put("/api/v1/namespaces/default", r#"{"memory": "1Gi"}"#);
     client.server.send(quota.token(&admin)).await.ok();
-    up(&client, json!({"compose": compose("")}))
+    apply_stack(&client, json!({"compose": compose("")}))
         .await
         .error(400);
-    up(&client, json!({"compose": compose("mem_limit: 64m")}))
+    apply_stack(&client, json!({"compose": compose("mem_limit: 64m")}))
         .await
         .ok();
 }
 
 #[tokio::test]
-async fn ports_and_repositories_need_allow_plain() {
+async fn ports_and_repositories_need_host_access() {
     let (mut client, repository) = (TestClient::new().await, tempfile::tempdir().unwrap());
-    client.drop_allow_plain().await;
-    up(&client, json!({"compose": compose("ports: ['8080:80']")}))
+    client.use_token_without_host_access().await;
+    apply_stack(&client, json!({"compose": compose("ports: ['8080:80']")}))
         .await
         .error(403);
-    up(&client, json!({"git": {"url": repository.path()}}))
+    apply_stack(&client, json!({"git": {"url": repository.path()}}))
         .await
         .error(403);
 }
@@ -101,10 +101,10 @@ async fn ports_and_repositories_need_allow_plain() {
 #[tokio::test]
 async fn the_engine_in_the_file_overrides_a_preference_for_docker() {
     let mut client = TestClient::new().await;
-    client.drop_allow_plain().await;
+    client.use_token_without_host_access().await;
     let body = |keys: &str| json!({"compose": compose(keys), "prefer_docker": true});
-    up(&client, body("")).await.error(403);
-    let applied = up(&client, body("\nx-prism: {engine: prism}")).await;
+    apply_stack(&client, body("")).await.error(403);
+    let applied = apply_stack(&client, body("\nx-prism: {engine: prism}")).await;
     assert_eq!(applied.ok().json()["stack"]["engine"], "prism");
 }
 
@@ -186,7 +186,7 @@ pub fn commit(repository: &Path, keys: &str) {
     }
 }
 
-/// Delivers a push, and returns the stack after the redeploy.
+/// Delivers a Git push webhook, and returns the stack after the redeploy.
 async fn push(client: &TestClient) -> Value {
     let hook = client.json("stacks/shop/webhook").await;
     let request = Request::post(
@@ -235,10 +235,10 @@ async fn a_push_redeploys_until_the_author_is_revoked() {
 }
 
 #[tokio::test]
-async fn the_plan_of_a_renamed_service_has_a_gap_and_no_new_public_port() {
+async fn renaming_a_service_plans_downtime_and_no_new_public_port() {
     let client = TestClient::new().await;
     let text = compose("ports: ['8080:80']");
-    up(&client, json!({"compose": text})).await.ok();
+    apply_stack(&client, json!({"compose": text})).await.ok();
     let request = Request::post(&format!("{SHOP}/plan"), text.replace("web:", "site:"));
     let plan = client.send(request).await.ok().json();
     assert!(!plan["public"].to_string().contains("8080"), "{plan}");

@@ -33,10 +33,13 @@ async fn a_plan_places_instances_and_creates_nothing() {
     let client = TestClient::new().await;
     let plan = client.plan(with_volume(json!({"replicas": 2}))).await;
     assert_eq!(
-        pick(&plan, "action revision unplaced"),
+        select_fields(&plan, "action revision unplaced"),
         json!(["create", 1, 0])
     );
-    assert_eq!(pick(&plan["nodes"][0], "node start"), json!(["n1", 2]));
+    assert_eq!(
+        select_fields(&plan["nodes"][0], "node start"),
+        json!(["n1", 2])
+    );
     assert_eq!(plan["steps"][0], "Create volume data (1Gi) on n1.");
     assert_eq!(client.volume_count().await, 0);
     client.get("workloads/web").await.error(404);
@@ -78,7 +81,7 @@ async fn plan_and_apply_announce_the_gap_for_a_new_or_shared_volume() {
 #[tokio::test]
 async fn a_forbidden_apply_pulls_no_image_and_creates_no_volume() {
     let mut client = TestClient::new().await;
-    client.drop_allow_plain().await;
+    client.use_token_without_host_access().await;
     let spec = with_volume(json!({"kind": "docker", "image": "app"}));
     client.send(put_web(spec)).await.error(403);
     assert_eq!((client.lookups(), client.volume_count().await), (0, 0));
@@ -122,9 +125,9 @@ async fn the_image_volume_of_a_stopped_slot_stays_until_the_slot_is_removed() {
         ))
         .await
         .ok();
-    client.act("stop", "").await;
+    client.run_action("stop", "").await;
     client.delete(&path).await.error(409);
-    client.act("scale", r#"{"replicas": 0}"#).await;
+    client.run_action("scale", r#"{"replicas": 0}"#).await;
     client.watch(|view| view["instances_total"] == 0).await;
     client.delete(&path).await.ok();
 }
@@ -180,7 +183,7 @@ async fn deleting_volumes_needs_access_to_volumes() {
 async fn a_replica_with_data_names_the_node_that_it_waits_for() {
     let client = TestClient::admin().await;
     client.deploy(json!({"image": "database"})).await;
-    client.act("stop", "").await;
+    client.run_action("stop", "").await;
     client
         .send(Request::post("/api/v1/nodes/n1/cordon", ""))
         .await

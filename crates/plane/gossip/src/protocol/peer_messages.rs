@@ -1,4 +1,7 @@
-//! Handles the messages that introduce nodes and synchronize their member lists.
+//! Handles the gossip messages that introduce nodes and synchronize their member lists.
+//!
+//! A member is a node in the gossip group. A profile is the versioned metadata that a member
+//! publishes, and a digest lists the profile versions that a node holds.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -151,7 +154,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Handles the reply to a hello, and has the detector request the peer's member list.
+    /// Handles the reply to a hello, and has the SWIM failure detector request the peer's member list.
     fn handle_welcome(
         &mut self,
         from: Peer,
@@ -184,8 +187,11 @@ impl Engine {
         if self.leaving {
             return;
         }
-        let lacking = active.iter().filter(|p| !self.profiles.contains_key(&p.id));
-        let mut ids: Vec<NodeId> = lacking.map(|p| p.id).take(MAX_DIGEST_ENTRIES - 1).collect();
+        let without_profile = active.iter().filter(|p| !self.profiles.contains_key(&p.id));
+        let mut ids: Vec<NodeId> = without_profile
+            .map(|p| p.id)
+            .take(MAX_DIGEST_ENTRIES - 1)
+            .collect();
         let start = self.rng.next_u64();
         let known: Vec<NodeId> = self.profiles.keys().copied().collect();
         let start = usize::try_from(start % known.len().max(1) as u64).unwrap_or(0);
@@ -266,8 +272,8 @@ impl Engine {
     pub(crate) fn push_profile(&mut self) {
         let mut active = self.active();
         while active.len() > PUSH_FANOUT {
-            let out = self.rng.next_u64() % active.len() as u64;
-            active.swap_remove(usize::try_from(out).unwrap_or(0));
+            let dropped_index = self.rng.next_u64() % active.len() as u64;
+            active.swap_remove(usize::try_from(dropped_index).unwrap_or(0));
         }
         let own_profile = self.own_profile.clone();
         for peer in active {

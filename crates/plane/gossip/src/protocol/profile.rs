@@ -1,4 +1,4 @@
-//! Versioned metadata that a member publishes about itself. The highest version wins.
+//! Profiles: the versioned metadata that each node (a gossip member) publishes about itself. The highest version wins.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ pub enum ProfileError {
     #[error("at most {max} addresses are allowed, and each must be a valid unicast address", max = MemberIdentity::MAX_ADDRESSES)]
     Addresses,
     /// Too many roles, or a role name that is too long.
-    #[error("at most {max} roles of up to {length} characters are allowed", max = MemberIdentity::MAX_ROLES, length = MemberIdentity::MAX_ROLE)]
+    #[error("at most {max} roles of up to {length} characters are allowed", max = MemberIdentity::MAX_ROLES, length = MemberIdentity::MAX_ROLE_BYTES)]
     Roles,
     /// An incarnation or version out of range.
     #[error("an incarnation or version is out of range")]
@@ -115,7 +115,7 @@ impl MemberIdentity {
     /// Maximum number of roles.
     pub const MAX_ROLES: usize = 4;
     /// Maximum length of a role name, in bytes.
-    pub const MAX_ROLE: usize = 16;
+    pub const MAX_ROLE_BYTES: usize = 16;
 
     /// Validates the addresses and roles.
     pub fn check(&self) -> Result<(), ProfileError> {
@@ -123,7 +123,7 @@ impl MemberIdentity {
         if too_many || self.addresses.iter().any(|a| address_problem(*a).is_some()) {
             return Err(ProfileError::Addresses);
         }
-        let is_too_long = |r: &Name| r.as_str().len() > Self::MAX_ROLE;
+        let is_too_long = |r: &Name| r.as_str().len() > Self::MAX_ROLE_BYTES;
         if self.roles.len() > Self::MAX_ROLES || self.roles.iter().any(is_too_long) {
             return Err(ProfileError::Roles);
         }

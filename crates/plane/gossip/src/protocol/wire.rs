@@ -57,8 +57,8 @@ pub enum PeerMsg {
         /// Whether that incarnation is down or has left.
         over: bool,
     },
-    /// The recipient's identity as known to the sender. It is either down or newer than the one
-    /// that the recipient used.
+    /// Corrects the recipient's identity: the sender knows it as down, or with a newer incarnation
+    /// than the recipient used.
     Known(Peer),
     /// The sender's profile versions. The recipient sends newer profiles and requests those that it lacks.
     Digest(#[serde(deserialize_with = "haves")] Vec<ProfileVersion>),

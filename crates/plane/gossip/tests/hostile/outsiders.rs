@@ -205,8 +205,8 @@ fn foreign_keys_clusters_and_versions_are_dropped() {
                 DropReason::Cluster,
             ));
             let mut forged = sealed;
-            let ours = fixture.encrypt(&[1]);
-            forged[1..5].copy_from_slice(&ours[1..5]);
+            let own_datagram = fixture.encrypt(&[1]);
+            forged[1..5].copy_from_slice(&own_datagram[1..5]);
             cases.push(case(
                 format!("{label} of a cluster by a false name"),
                 forged,
@@ -230,7 +230,7 @@ fn foreign_keys_clusters_and_versions_are_dropped() {
 fn a_removed_key_no_longer_decrypts() {
     let mut fixture = Fixture::new();
     let old = KeyRing::new(key(5));
-    let mut holder = sealer(999, CLUSTER, &old);
+    let mut old_key_sealer = sealer(999, CLUSTER, &old);
     let body = |fixture: &mut Fixture, n| {
         let (from, to) = (fixture.peer(1), Some(fixture.me()));
         let message = PeerMsg::Ask {
@@ -249,10 +249,14 @@ fn a_removed_key_no_longer_decrypts() {
     let mut install = key_query(&mut fixture, 1, Op::Install(key(5)));
     assert_eq!(fixture.world.engine(0).receive(now, &mut install), Ok(()));
     let text = body(&mut fixture, 2);
-    let mut valid = holder.seal(&old, &text);
+    let mut valid = old_key_sealer.seal(&old, &text);
     assert_eq!(fixture.world.engine(0).receive(now, &mut valid), Ok(()));
     let mut remove = key_query(&mut fixture, 3, Op::Remove(key(5).id()));
     assert_eq!(fixture.world.engine(0).receive(now, &mut remove), Ok(()));
     let text = body(&mut fixture, 4);
-    fixture.assert_dropped(&case("of a removed key", holder.seal(&old, &text), NO_KEY));
+    fixture.assert_dropped(&case(
+        "of a removed key",
+        old_key_sealer.seal(&old, &text),
+        NO_KEY,
+    ));
 }

@@ -26,7 +26,7 @@ fn largest_profile() -> Profile {
             addresses: vec![address; MemberIdentity::MAX_ADDRESSES],
             raft: u64::MAX,
             roles: vec![
-                "r".repeat(MemberIdentity::MAX_ROLE).parse().unwrap();
+                "r".repeat(MemberIdentity::MAX_ROLE_BYTES).parse().unwrap();
                 MemberIdentity::MAX_ROLES
             ],
         },

@@ -1,4 +1,7 @@
-//! The frozen layout of messages to a worker.
+//! Converts control-plane-to-worker messages to and from the frozen layout of protocol versions 3 and 9 (`STAGING`).
+//!
+//! The variants keep their original names: `lanes` is the number of task slots, `JobOver` reports a
+//! finished job, and `Given` is the response to a worker's data request.
 
 use std::sync::Arc;
 
@@ -57,7 +60,15 @@ impl ToWorker {
                 instances: sandboxes,
             } => Self::Desired { tasks, sandboxes },
             Current::Job(bundle) => return encode_job(&bundle, version),
-            Current::Assign { job, lanes, tasks } => Self::Assign { job, lanes, tasks },
+            Current::Assign {
+                job,
+                lanes: task_slots,
+                tasks,
+            } => Self::Assign {
+                job,
+                lanes: task_slots,
+                tasks,
+            },
             Current::Stop { tasks, why } => Self::Stop { tasks, why },
             Current::Ack(tasks) => Self::Ack(tasks),
             Current::Recall(job) => Self::Recall(job),
@@ -71,7 +82,7 @@ impl ToWorker {
             } => Self::Unwanted { tasks, sandboxes },
             Current::InstancesKept(ids) => Self::SandboxesKept(ids),
             Current::LogOwners(owners) => Self::LogOwners(owners),
-            Current::Given(number, response) => Self::Given(number, response),
+            Current::Given(request_id, response) => Self::Given(request_id, response),
             Current::Services(_)
             | Current::ServicesKept(_)
             | Current::ServiceScope(_)
@@ -93,7 +104,15 @@ impl ToWorker {
                 instances: sandboxes,
             },
             Self::Job(job) => Current::Job(Box::new(decode_job(job, rest, version)?)),
-            Self::Assign { job, lanes, tasks } => Current::Assign { job, lanes, tasks },
+            Self::Assign {
+                job,
+                lanes: task_slots,
+                tasks,
+            } => Current::Assign {
+                job,
+                lanes: task_slots,
+                tasks,
+            },
             Self::Stop { tasks, why } => Current::Stop { tasks, why },
             Self::Ack(tasks) => Current::Ack(tasks),
             Self::Recall(job) => Current::Recall(job),
@@ -109,11 +128,12 @@ impl ToWorker {
             Self::SandboxHalt(ids) => stop_orders(ids, DesiredState::Stopped),
             Self::SandboxesKept(ids) => Current::InstancesKept(ids),
             Self::LogOwners(owners) => Current::LogOwners(owners),
-            Self::Given(number, response) => Current::Given(number, response),
+            Self::Given(request_id, response) => Current::Given(request_id, response),
         })
     }
 
-    /// Converts orders that share one desired state. Only sandboxes can be started.
+    /// Converts instance orders (desired-state updates) to one legacy message. All must have the
+    /// same desired state, and only sandboxes can be started.
     fn from_orders(orders: &[InstanceOrder], version: u16) -> Option<Self> {
         let desired = orders.first()?.desired;
         if orders.iter().any(|order| order.desired != desired) {

@@ -73,7 +73,7 @@ async fn protocol_violations_close_the_connection() {
     let newer = b"PRSM\x61\0\x63\0".to_vec();
     assert!(matches!(
         control_error(newer).await,
-        WireError::Version { theirs_min: 97, .. }
+        WireError::Version { peer_min: 97, .. }
     ));
 }
 

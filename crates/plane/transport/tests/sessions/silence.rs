@@ -40,7 +40,7 @@ async fn a_peer_that_only_reads_is_disconnected() {
         while peer.read(&mut sink).await.unwrap() > 0 {}
     });
     let (_link, relay) = relay_control(local, worker_far).await.unwrap();
-    assert!(matches!(relay.await, WireError::Silent(15)));
+    assert!(matches!(relay.await, WireError::IdleTimeout(15)));
     silent.await.unwrap();
 }
 
@@ -90,7 +90,7 @@ async fn calls_to_a_silent_node_fail() {
         "{rejection}"
     );
     // No further calls are sent, and the idle timeout closes the connection.
-    assert!(matches!(relay.await.unwrap(), WireError::Silent(15)));
+    assert!(matches!(relay.await.unwrap(), WireError::IdleTimeout(15)));
     drop((peer, control));
 }
 
@@ -98,7 +98,7 @@ async fn a_missing_handshake_times_out() {
     let (local, _peer) = duplex(4096);
     let (_control, worker_far) = pair();
     let rejection = relay_control(local, worker_far).await.map(drop);
-    assert!(matches!(rejection, Err(WireError::Silent(10))));
+    assert!(matches!(rejection, Err(WireError::IdleTimeout(10))));
 }
 
 /// The keepalive queue bounds memory use, however many pings arrive.
@@ -116,6 +116,6 @@ async fn a_peer_that_floods_pings_without_reading_is_disconnected() {
         peer
     });
     let (_link, relay) = relay_control(local, worker_far).await.unwrap();
-    assert!(matches!(relay.await, WireError::Silent(15)));
+    assert!(matches!(relay.await, WireError::IdleTimeout(15)));
     flood.await.unwrap();
 }

@@ -5,10 +5,10 @@ use prism_transport::WireError;
 #[test]
 fn a_version_mismatch_reports_both_ranges() {
     let error = WireError::Version {
-        theirs_min: 9,
-        theirs_max: 9,
-        ours_min: 7,
-        ours_max: 8,
+        peer_min: 9,
+        peer_max: 9,
+        local_min: 7,
+        local_max: 8,
     };
     let message = error.to_string();
     assert!(

@@ -1,11 +1,11 @@
-//! Tests of the `greet` module.
+//! Tests protocol detection and version negotiation in the connection handshake.
 
 use prism_transport::WireError;
 use prism_transport::internals::{OURS, choose_version, greeting};
 
 #[test]
 fn the_newest_common_version_is_chosen() {
-    for (ours, theirs, chosen) in [
+    for (local_range, peer_range, chosen) in [
         (OURS, (1, 3), Some(3)),
         (OURS, (1, 9), Some(9)),
         (OURS, (3, 10), Some(10)),
@@ -18,9 +18,9 @@ fn the_newest_common_version_is_chosen() {
         (OURS, (12, 13), None),
     ] {
         assert_eq!(
-            choose_version(ours, greeting(theirs)).ok(),
+            choose_version(local_range, greeting(peer_range)).ok(),
             chosen,
-            "{ours:?} {theirs:?}"
+            "{local_range:?} {peer_range:?}"
         );
     }
 }

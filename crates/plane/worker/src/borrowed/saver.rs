@@ -136,7 +136,7 @@ fn save(
         for item in &unsaved {
             logs.add_logs(&shared.config, item.outcome.task)?;
         }
-        logs.send(&shared.wants)?;
+        logs.send(&shared.data_requester)?;
         // Only a task's last attempt has readable outputs, and an interrupted one runs again.
         let mut outputs = Upload::new(job, slot);
         for item in unsaved
@@ -145,7 +145,7 @@ fn save(
         {
             outputs.add_outputs(&shared.config, item.outcome.task)?;
         }
-        outputs.send(&shared.wants)
+        outputs.send(&shared.data_requester)
     };
     let mut result = try_once();
     for seconds in RETRY_SECONDS {

@@ -1,4 +1,5 @@
-//! Feeds the instance manager and dispatches its effects.
+//! The event loop that runs a node's sandboxes and workload instances. It passes messages and
+//! driver events to the `InstanceManager` state machine, and executes the effects that it returns.
 
 mod agents;
 mod pausing;
@@ -43,7 +44,7 @@ pub(super) struct InstanceExecutor {
     starts: BTreeMap<InstanceId, CancellationToken>,
     /// Runs that were stopped for overfilling a volume, with the explanation.
     volume_kills: BTreeMap<InstanceId, String>,
-    /// Stops that the manager did not order.
+    /// Stops in progress that the executor started without a request from the manager.
     forced_stops: BTreeMap<InstanceId, JoinHandle<()>>,
     pause_requests: Vec<pausing::PauseRequest>,
     agent_tasks: BTreeMap<InstanceId, agents::AgentTask>,
@@ -52,7 +53,8 @@ pub(super) struct InstanceExecutor {
     /// Drift reports that wait for a session.
     unsent_drift: VecDeque<DriftReport>,
     last_spec: Option<Arc<InstanceSpec>>,
-    /// The starts that wait for a handshake. `Some` while the node is out of its cluster.
+    /// Starts that are deferred until the next handshake with a leader. `Some` while the node is
+    /// suspended because it is out of its cluster.
     suspended: Option<Vec<StartRequest>>,
     /// Whether a run has started or exited since a suspended node last chose what to stop.
     has_due_stops: bool,
@@ -76,7 +78,7 @@ impl InstanceExecutor {
             self.shared.clone(),
             self.inbox.clone(),
         ));
-        let mut upkeep = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
+        let mut maintenance = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
         let mut dependencies = ticker(DEPENDENCY_INTERVAL);
         let mut router = self.shared.membership.watch_router(0);
         let mut batch = Vec::new();
@@ -86,7 +88,7 @@ impl InstanceExecutor {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return self.shared.agents.host.shut_down(),
-                _ = upkeep.tick() => self.on_upkeep(),
+                _ = maintenance.tick() => self.run_maintenance(),
                 Some(_) = router.next() => self.on_router_lost(),
                 _ = dependencies.tick(), if self.manager.has_gated_starts() => self.check_dependencies(),
                 _ = messages.recv_many(&mut batch, MESSAGE_BATCH) => {
@@ -103,7 +105,7 @@ impl InstanceExecutor {
         }
     }
 
-    fn on_upkeep(&mut self) {
+    fn run_maintenance(&mut self) {
         let shared = self.shared.clone();
         // Also keeps a pool thread alive. Without one, `spawn_blocking` panics at the process limit.
         prism_spawn::blocking(move || crate::service::sweep_forks(&shared));
@@ -156,7 +158,8 @@ impl InstanceExecutor {
         }
     }
 
-    /// Orders from the network each carry a copy of the spec, which replicas can share.
+    /// Reuses the previous spec if it is equal. Each message from the network carries its own copy,
+    /// which replicas can share.
     fn share_spec(&mut self, spec: Arc<InstanceSpec>) -> Arc<InstanceSpec> {
         self.last_spec.take_if(|last| *last != spec);
         self.last_spec.get_or_insert(spec).clone()
@@ -226,7 +229,7 @@ impl InstanceExecutor {
         for request in self.suspended.take().unwrap_or_default() {
             let id = request.id;
             if self.manager.record(id).map(|record| record.desired) == Some(DesiredState::Running) {
-                self.begin_start(request);
+                self.spawn_start(request);
             } else {
                 let result = Err("the instance was stopped before it started".to_owned());
                 self.step(Input::Completed { id, result });
@@ -248,7 +251,7 @@ impl InstanceExecutor {
             Effect::Forget(id) => self.shared.table.forget(id),
             Effect::Start(request) => match &mut self.suspended {
                 Some(waiting) => waiting.push(request),
-                None => self.begin_start(request),
+                None => self.spawn_start(request),
             },
             Effect::CancelStart(id) => {
                 if let Some(start) = self.starts.get(&id) {
@@ -256,7 +259,7 @@ impl InstanceExecutor {
                 }
             }
             Effect::Stop { id, grace } => {
-                self.begin(id, OperationKind::Stop, |shared, record| {
+                self.spawn_operation(id, OperationKind::Stop, |shared, record| {
                     operations::stop(shared, record, grace)
                 });
             }
@@ -268,9 +271,11 @@ impl InstanceExecutor {
                 if let Some(stop) = self.forced_stops.remove(&id) {
                     stop.abort();
                 }
-                self.begin(id, OperationKind::Release, operations::release);
+                self.spawn_operation(id, OperationKind::Release, operations::release);
             }
-            Effect::Destroy(id) => self.begin(id, OperationKind::Destroy, operations::destroy),
+            Effect::Destroy(id) => {
+                self.spawn_operation(id, OperationKind::Destroy, operations::destroy)
+            }
             Effect::Probe {
                 id,
                 token,
@@ -288,7 +293,7 @@ impl InstanceExecutor {
                 discover,
             } => self.scan_ports(id, token, discover),
             Effect::Report { id, status } => {
-                // Without its queue the session ends, and the next greeting has the status.
+                // Dropping the queue ends the session. The opening message of the next session includes this status.
                 let message = ToControl::Status { id, status };
                 self.session
                     .take_if(|queue| queue.try_send(message).is_err());
@@ -318,9 +323,9 @@ impl InstanceExecutor {
             members::on_change(&self.shared, before, &record);
         }
         let before = before.and_then(|before| before.status());
-        // The last release kept the secrets for a restart that is now cancelled.
+        // Releasing the previous run retained the secrets for a restart, which is now cancelled.
         if !is_active && before.is_some_and(|s| matches!(s.phase, InstancePhase::Backoff { .. })) {
-            // Queued behind a pending release, which needs them to redact the output.
+            // This task is queued behind any pending release, which needs the secrets to redact the output.
             let shared = self.shared.clone();
             prism_spawn::task(async move {
                 if !shared.table.is_active(id) {
@@ -330,7 +335,7 @@ impl InstanceExecutor {
         }
     }
 
-    fn begin_start(&mut self, request: StartRequest) {
+    fn spawn_start(&mut self, request: StartRequest) {
         let (id, limit) = (request.id, self.shared.config.sandboxes_max);
         if request.fresh && self.manager.records().len() > limit as usize {
             let result = Err(format!(
@@ -340,13 +345,13 @@ impl InstanceExecutor {
         }
         let (cancel, inbox) = (CancellationToken::new(), self.inbox.clone());
         self.starts.insert(id, cancel.clone());
-        self.begin(id, OperationKind::Start, |shared, record| {
+        self.spawn_operation(id, OperationKind::Start, |shared, record| {
             start::run(shared, inbox, request, record, cancel)
         });
     }
 
     /// Runs an operation and reports its completion, even after a panic.
-    fn begin<F, E>(
+    fn spawn_operation<F, E>(
         &self,
         id: InstanceId,
         kind: OperationKind,

@@ -1,4 +1,5 @@
-//! Starts and stops the executor's thread, and carries messages to it.
+//! Starts and stops the thread of the instance executor, which runs sandboxes and workload
+//! instances, and sends messages to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,15 +18,15 @@ use super::executor::InstanceExecutor;
 use super::monitor::DriverRuns;
 use crate::session::WorkerShared;
 
-/// Senders cannot wait, so this is far above the few messages that each instance has outstanding.
-/// Unused capacity takes no memory.
+/// Capacity of the message queues. Senders cannot wait, so this is far above the few messages that
+/// each instance has outstanding. Unused capacity takes no memory.
 const QUEUE_LIMIT: usize = 1 << 22;
 
 /// Maximum wait for blocking work at shutdown. Recovery handles the rest.
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
-/// The instances that a greeting lists.
-pub(crate) type InstanceHoldings = Vec<(InstanceId, Option<InstanceStatus>)>;
+/// The node's instances and their statuses, reported to the leader when a session opens.
+pub(crate) type InstanceStatuses = Vec<(InstanceId, Option<InstanceStatus>)>;
 
 pub(super) type PauseReply = oneshot::Sender<Result<(), NodeError>>;
 
@@ -47,7 +48,7 @@ pub(super) enum ExecutorMessage {
         Option<ImageRef>,
         oneshot::Sender<Result<(), String>>,
     ),
-    OpenSession(mpsc::Sender<ToControl>, oneshot::Sender<InstanceHoldings>),
+    OpenSession(mpsc::Sender<ToControl>, oneshot::Sender<InstanceStatuses>),
     /// Stop a run that overfills a volume, with this explanation.
     VolumeFull(InstanceId, String),
     /// Pause (`true`) or resume a run.
@@ -121,7 +122,7 @@ impl ExecutorHandle {
         let (inbox, stop) = (ExecutorInbox(sender), CancellationToken::new());
         let (ready, recovered) = std::sync::mpsc::sync_channel(1);
         let (own_inbox, stopped) = (inbox.clone(), stop.clone());
-        // Outlasts the upkeep interval, so that the pool always has a thread.
+        // Longer than the executor's maintenance interval, so that the blocking pool always has a thread.
         let keep_alive = Duration::from_millis(shared.config.heartbeat.0) + Duration::from_secs(2);
         let work = move || {
             let runtime = match tokio::runtime::Builder::new_current_thread()
@@ -167,14 +168,15 @@ impl ExecutorHandle {
         self.inbox.send(ExecutorMessage::Suspend);
     }
 
-    /// Returns `None` if the executor has stopped.
-    pub(crate) async fn open_session(&self) -> Option<(InstanceHoldings, StatusQueue)> {
+    /// Opens a control plane session, and returns the current instances and a queue of later status
+    /// updates. Returns `None` if the executor has stopped.
+    pub(crate) async fn open_session(&self) -> Option<(InstanceStatuses, StatusQueue)> {
         let (sender, statuses) = mpsc::channel(QUEUE_LIMIT);
-        let (reply, holdings) = oneshot::channel();
+        let (reply, instances) = oneshot::channel();
         let inbox = self.inbox.clone();
         inbox.send(ExecutorMessage::OpenSession(sender, reply));
         let queue = StatusQueue { statuses, inbox };
-        Some((holdings.await.ok()?, queue))
+        Some((instances.await.ok()?, queue))
     }
 
     /// Stops the executor, so that it does not restart the runs that a shutdown ends.
@@ -194,6 +196,7 @@ impl ExecutorHandle {
 impl Drop for ExecutorHandle {
     fn drop(&mut self) {
         self.stop();
-        let _panic_was_logged = self.thread.take().map(JoinHandle::join);
+        // A panic has already been logged.
+        let _ = self.thread.take().map(JoinHandle::join);
     }
 }

@@ -24,7 +24,7 @@ use prism_types::InstanceId;
 pub(crate) use agents::NodeAgents;
 pub(crate) use drivers::{DriverSet, with_timeout};
 pub(crate) use execs::base_command;
-pub(crate) use handle::{ExecutorHandle, ExecutorInbox, InstanceHoldings};
+pub(crate) use handle::{ExecutorHandle, ExecutorInbox, InstanceStatuses};
 pub(crate) use readers::Readers;
 pub(crate) use table::{ExecRecord, InstanceTable};
 

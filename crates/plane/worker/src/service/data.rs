@@ -93,7 +93,7 @@ fn execute(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
                 .map(|(key, size)| (key.clone(), volumes::used_bytes(shared, key), size.0))
                 .collect(),
         )),
-        DataCall::Binds(call) => staging::host_binds::answer(shared, call),
+        DataCall::Binds(call) => staging::host_binds::handle_call(shared, call),
         DataCall::TaskCpu(tasks) => Ok(task_cpu(shared, tasks)),
         // These involve drivers, so the service routes them to `workloads`.
         DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_) => {

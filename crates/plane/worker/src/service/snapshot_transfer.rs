@@ -70,7 +70,7 @@ fn download(
     bytes_max: u64,
 ) -> io::Result<()> {
     let ask = |holder, part| match shared
-        .wants
+        .data_requester
         .call(DataRequest::Snapshot(instance, holder, part))?
     {
         DataAnswer::SnapshotPart(holder, bytes) => Ok((holder, bytes.0)),
@@ -92,7 +92,7 @@ fn download(
         )?;
         written().map(drop)
     };
-    let mut is_complete = shared.wants.stream_objects(missing, store)?;
+    let mut is_complete = shared.data_requester.stream_objects(missing, store)?;
     while !is_complete {
         let (_, bytes) = ask(Some(holder), SnapshotPart::Archive(written()?))?;
         (&file).write_all(&bytes)?;

@@ -10,7 +10,7 @@ use prism_types::{InstanceId, TaskRef};
 
 use super::Worker;
 use crate::facts;
-use crate::instances::InstanceHoldings;
+use crate::instances::InstanceStatuses;
 
 /// Delay before a node without sandbox support probes again. A full disk or low memory may be temporary.
 const REPROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,7 +33,7 @@ impl Worker {
     pub(super) fn opening_message(
         &mut self,
         resumes: bool,
-        instances: InstanceHoldings,
+        instances: InstanceStatuses,
     ) -> Result<ToControl, RuntimeError> {
         self.reported_inventory = None;
         self.capabilities.clear();

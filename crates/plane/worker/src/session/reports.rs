@@ -353,7 +353,7 @@ impl Reports {
                 images::note_unapplied(&shared, &spec.image, &spec.attached.start, &mut report);
             }
             let mut outcome = outcome::collect(task, report, &logs, &expected.unwrap_or_default());
-            if shared.config.refuses_memory {
+            if shared.config.allocations_fail_at_limit {
                 outcome::detect_allocation_failure(&mut outcome);
             }
             if needs_digests {

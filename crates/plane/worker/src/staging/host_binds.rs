@@ -1,4 +1,4 @@
-//! Inspects and prepares the host paths behind the relative binds of stacks.
+//! Inspects and prepares the host paths for the relative bind mounts of stacks (Compose projects).
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -26,7 +26,7 @@ const UNMAPPED_FILE_SYSTEMS: [u32; 8] = [
     0xf15f,
 ];
 
-pub(crate) fn answer(shared: &WorkerShared, call: BindCall) -> io::Result<DataAnswer> {
+pub(crate) fn handle_call(shared: &WorkerShared, call: BindCall) -> io::Result<DataAnswer> {
     let config = &shared.config;
     let paths = match call {
         BindCall::Preview {
@@ -36,13 +36,13 @@ pub(crate) fn answer(shared: &WorkerShared, call: BindCall) -> io::Result<DataAn
             sandboxed,
         } => {
             let dir = super::volumes::dir(config, &NamedVolume::key(&namespace, &volume, None))?;
-            let users = shared.runtime.user_namespace().filter(|_| sandboxed);
+            let user_namespace = shared.runtime.user_namespace().filter(|_| sandboxed);
             let task = SetupTask::Preview {
                 namespace: namespace.to_string(),
                 tree,
             };
             return task
-                .run(&dir, &super::store(config), users.as_deref())
+                .run(&dir, &super::store(config), user_namespace.as_deref())
                 .map(DataAnswer::Skipped);
         }
         _ if !config.allow_plain => {
@@ -64,7 +64,7 @@ pub(crate) fn answer(shared: &WorkerShared, call: BindCall) -> io::Result<DataAn
     ))
 }
 
-/// The mode is that of Compose, whatever the daemon's umask.
+/// Creates a directory and its missing parents with mode 0755, as Compose does, regardless of the daemon's umask.
 fn create(path: &Path) -> io::Result<()> {
     let missing = Vec::from_iter(path.ancestors().take_while(|it| !it.exists()));
     for directory in missing.into_iter().rev() {
@@ -87,13 +87,14 @@ fn inspect(path: &Path) -> PathStatus {
         }
     };
     let may_write = |path: &Path| access(path, Access::WRITE_OK).is_ok();
-    // A database's directory belongs to a user of the container, and is closed to this account.
+    // A database's directory belongs to a container user and is inaccessible to this account, so
+    // also check its parent.
     let is_in_own_directory = |parent: &Path| {
         may_write(parent) && parent.metadata().is_ok_and(|it| it.mode() & 0o1000 == 0)
     };
     let lacks_mapping = rustix::fs::statfs(path)
         .is_ok_and(|it| UNMAPPED_FILE_SYSTEMS.contains(&(it.f_type as u32)));
-    // A new directory often gets the inode of a removed one.
+    // A new directory often reuses the inode of a removed one, so include the creation time.
     let birth = statx(CWD, path, AtFlags::empty(), StatxFlags::BTIME)
         .map_or(0, |it| u64::from(it.stx_btime.tv_nsec));
     PathStatus {
@@ -107,8 +108,9 @@ fn inspect(path: &Path) -> PathStatus {
     }
 }
 
-/// The paths had no links at `up`. A service that mounts a parent could add one to reach other files.
-fn refuse_links(spec: &InstanceSpec) -> Result<(), String> {
+/// Rejects bind paths that contain a symbolic link. They had none at `stack up`, but a service that
+/// mounts a parent directory could add one to reach other files.
+fn reject_symlinks(spec: &InstanceSpec) -> Result<(), String> {
     for bind in spec.relative_binds() {
         if let Some(link) = Path::new(&bind.path).ancestors().find(|it| it.is_symlink()) {
             return Err(format!(
@@ -121,12 +123,12 @@ fn refuse_links(spec: &InstanceSpec) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives unused bind directories to the user of an instance on Prism's engine, as for a new volume.
+/// Makes the user of an instance on Prism's engine the owner of its unused bind directories, as for a new volume.
 pub(crate) fn prepare(shared: &WorkerShared, spec: &InstanceSpec) -> Result<(), String> {
     if !shared.config.allow_plain {
         return Ok(());
     }
-    refuse_links(spec)?;
+    reject_symlinks(spec)?;
     if !spec.needs_isolation() {
         return Ok(());
     }
@@ -134,11 +136,12 @@ pub(crate) fn prepare(shared: &WorkerShared, spec: &InstanceSpec) -> Result<(), 
         if open_unused_directory(path).is_some()
             && let Some((uid, gid)) = program_owner(shared, spec)
         {
-            let (store, users) = (
+            let (store, user_namespace) = (
                 super::store(&shared.config),
                 shared.runtime.user_namespace(),
             );
-            if let Err(e) = SetupTask::Claim(uid, gid).run(path, &store, users.as_deref()) {
+            if let Err(e) = SetupTask::Claim(uid, gid).run(path, &store, user_namespace.as_deref())
+            {
                 return Err(format!(
                     "cannot give {} to user {uid}: {e}; a rootless node needs subordinate IDs for that",
                     path.display()
@@ -149,6 +152,6 @@ pub(crate) fn prepare(shared: &WorkerShared, spec: &InstanceSpec) -> Result<(), 
     Ok(())
 }
 
-pub(super) fn claim(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
+pub(super) fn chown_if_unused(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
     open_unused_directory(path).map_or(Ok(()), |directory| fchown(directory, Some(uid), Some(gid)))
 }

@@ -91,7 +91,10 @@ pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> 
     let is_new = cache.pull(
         &image,
         holder,
-        (&shared.wants.peers(IMAGES_SCOPE, Some(digest)), &progress),
+        (
+            &shared.data_requester.peers(IMAGES_SCOPE, Some(digest)),
+            &progress,
+        ),
         unpack,
     );
     pulls().remove(&image.name());

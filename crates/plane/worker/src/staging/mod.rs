@@ -97,7 +97,7 @@ pub(crate) fn fetch_image(
         pull()
             .or_else(|e| {
                 shared
-                    .wants
+                    .data_requester
                     .call(prism_protocol::DataRequest::Image(owner))
                     .map_or(Err(e), |_| pull())
             })
@@ -115,7 +115,7 @@ pub(crate) fn stage(
     staged: &mut StagedInputs,
 ) -> Result<(), String> {
     let config = &shared.config;
-    volumes::require_named(shared, attached).map_err(field_error("volumes"))?;
+    volumes::require_volumes_exist(shared, attached).map_err(field_error("volumes"))?;
     volumes::stage(config, attached, staged).map_err(field_error("volumes"))?;
     for name in &attached.devices {
         let files = config
@@ -188,7 +188,7 @@ pub(crate) fn retain_tree(
 ) -> io::Result<prism_content::Tree> {
     let tree = store(&shared.config)
         .scope(scope)?
-        .tree(sha256, &shared.wants.peers(scope, None))?;
+        .tree(sha256, &shared.data_requester.peers(scope, None))?;
     owner.map_or(Ok(()), |owner| {
         tree.hold(&owner_dir(&shared.config, owner).join("trees"))
     })?;

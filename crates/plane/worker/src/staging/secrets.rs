@@ -230,7 +230,7 @@ pub(super) fn stage(
             SecretSource::Staged => fs::read(dir.join("values").join(&secret.name))?,
             SecretSource::Leader => {
                 let request = DataRequest::Secret(owner, secret.name.clone());
-                shared.wants.call(request)?.into_bytes().into()
+                shared.data_requester.call(request)?.into_bytes().into()
             }
         };
         replace(&dir.join("values").join(&secret.name), &value)?;

@@ -110,7 +110,7 @@ impl SetupTask {
             Self::Preview { namespace, tree } => LockedVolume::open(dir, FileOwner::Daemon)?
                 .preview(read_manifest(&store.scope(namespace)?, tree)?),
             Self::Claim(uid, gid) => {
-                super::host_binds::claim(&dir, *uid, *gid).map(|()| Vec::new())
+                super::host_binds::chown_if_unused(&dir, *uid, *gid).map(|()| Vec::new())
             }
         }
     }

@@ -1,5 +1,8 @@
-//! Named volumes: directories offered by the operator, and managed volumes in `volumes/KEY`, with
-//! files in `data` and the limit in `size`. A size of 0 means no limit.
+//! Creates, mounts and removes named volumes.
+//!
+//! A named volume is either a directory that the operator configured or a managed volume. A managed
+//! volume lives in `volumes/KEY`, with its files in `data` and its size limit in `size` (0 for no
+//! limit).
 
 use std::fs;
 use std::io;
@@ -58,8 +61,8 @@ pub(super) fn is_missing(config: &Config, key: &str) -> bool {
     dir(config, key).is_ok_and(|dir| is_absent(dir.join("size")) || is_absent(dir.join("data")))
 }
 
-/// Reports a vanished volume to the leader, and returns the error for its user.
-fn vanished(shared: &WorkerShared, key: &str) -> io::Error {
+/// Notifies the leader that a volume's files are gone, and returns the error for the work that mounts it.
+fn report_lost_volume(shared: &WorkerShared, key: &str) -> io::Error {
     shared.offers_changed.notify_one();
     io::Error::other(format!(
         "volume {} is lost: node {} no longer has its files; see prismctl volume ls",
@@ -68,14 +71,18 @@ fn vanished(shared: &WorkerShared, key: &str) -> io::Error {
     ))
 }
 
-/// Some runtimes would create an empty directory for a missing mount source.
-pub(super) fn require_named(shared: &WorkerShared, attached: &Attachments) -> io::Result<()> {
+/// Fails if an attached managed volume is missing. Some runtimes would otherwise create an empty
+/// directory in its place.
+pub(super) fn require_volumes_exist(
+    shared: &WorkerShared,
+    attached: &Attachments,
+) -> io::Result<()> {
     let mut keys = attached
         .volumes
         .iter()
         .filter_map(|volume| volume.managed.as_deref());
     keys.find(|key| is_missing(&shared.config, key))
-        .map_or(Ok(()), |key| Err(vanished(shared, key)))
+        .map_or(Ok(()), |key| Err(report_lost_volume(shared, key)))
 }
 
 /// Creates or resizes a managed volume.
@@ -86,7 +93,7 @@ pub(crate) fn create(shared: &WorkerShared, key: &str, size: Bytes) -> io::Resul
     })?;
     if is_missing(&shared.config, key) {
         if volume_inventory::is_reported(shared, key) {
-            return Err(vanished(shared, key));
+            return Err(report_lost_volume(shared, key));
         }
         // Clear what an interrupted removal left behind.
         shared.files.discard(&dir).map_err(io::Error::other)?;
@@ -96,7 +103,7 @@ pub(crate) fn create(shared: &WorkerShared, key: &str, size: Bytes) -> io::Resul
     replace(&dir.join("size"), size.0.to_string().as_bytes())
 }
 
-/// Blocks on drivers, so it must not run on an async thread.
+/// Removes a managed volume. Blocks on drivers, so it must not run on an async thread.
 pub(crate) fn remove(shared: &WorkerShared, key: &str) -> io::Result<()> {
     let dir = dir(&shared.config, key)?;
     remove_data(&dir, |data| match shared.files.discard(data) {
@@ -188,7 +195,7 @@ pub(crate) fn stage_image_volumes(
         let missing = is_missing(&shared.config, &key);
         if missing && (record.has_disk || volume_inventory::is_former_user(shared, &key, record.id))
         {
-            return Err(vanished(shared, &key));
+            return Err(report_lost_volume(shared, &key));
         }
         if missing || size(&shared.config, &key) != Some(limit) {
             create(shared, &key, limit)?;
@@ -201,7 +208,7 @@ pub(crate) fn stage_image_volumes(
 
 /// Prepares the managed volumes that the driver does not seed: their owner, files and subpaths.
 pub(crate) fn populate(shared: &WorkerShared, record: &SavedInstance) -> Result<(), String> {
-    require_named(shared, &record.spec.attached).map_err(|e| e.to_string())?;
+    require_volumes_exist(shared, &record.spec.attached).map_err(|e| e.to_string())?;
     super::host_binds::prepare(shared, &record.spec)?;
     let mut volumes = Vec::from_iter(&record.spec.attached.volumes);
     // A subpath may name a file that another mount of the volume syncs.
@@ -239,12 +246,16 @@ fn populate_one(
         subpath: volume.subpath.clone().unwrap_or_default(),
     };
     // Other engines map their users differently.
-    let users = shared
+    let user_namespace = shared
         .runtime
         .user_namespace()
         .filter(|_| record.spec.needs_isolation());
     let config = &shared.config;
-    setup.run(&dir(config, key)?, &super::store(config), users.as_deref())
+    setup.run(
+        &dir(config, key)?,
+        &super::store(config),
+        user_namespace.as_deref(),
+    )
 }
 
 pub(super) fn stage(
@@ -274,7 +285,7 @@ pub(super) fn stage(
         };
         let subpath = volume.subpath.as_deref().unwrap_or_default();
         let path = if volume.managed.is_some() && !subpath.is_empty() {
-            // `populate` has checked it, with access that the daemon may lack.
+            // `populate` has already checked the subpath, with permissions that the daemon may lack.
             path.canonicalize()?.join(subpath)
         } else {
             mount_source(&path, subpath)

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use prism_runtime::{Capability, GROUPS, ON_DISK};
+use prism_runtime::{CGROUPS_CAPABILITY, Capability, DISK_SANDBOX_CAPABILITY};
 use prism_worker::internals::{keeps_files_on_disk, parse_quota, reclaimable_bytes, scarcer};
 use prism_worker::{Meter, capacity, facts};
 
@@ -26,11 +26,14 @@ fn files_are_on_disk_without_memory_cgroups() {
         lost: String::new(),
         required: false,
     };
-    let (disk, no_cgroups) = (capability(ON_DISK, true), capability(GROUPS, false));
+    let (disk, no_cgroups) = (
+        capability(DISK_SANDBOX_CAPABILITY, true),
+        capability(CGROUPS_CAPABILITY, false),
+    );
     assert!(keeps_files_on_disk(&[disk.clone(), no_cgroups.clone()]));
     assert!(!keeps_files_on_disk(&[disk]));
     assert!(!keeps_files_on_disk(&[
-        capability(ON_DISK, false),
+        capability(DISK_SANDBOX_CAPABILITY, false),
         no_cgroups
     ]));
 }

@@ -1,4 +1,4 @@
-//! Progress display: a redrawn bar on a terminal, or plain lines when piped.
+//! Progress display: a redrawn bar on a terminal, or one log line per update when piped.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -20,14 +20,14 @@ pub struct Progress {
     pub failed: u64,
     /// Number that were cancelled.
     pub cancelled: u64,
-    /// The best so far, such as `best accuracy=0.9667 at lr=0.03`.
+    /// A sweep's best result so far, such as `best accuracy=0.9667 at lr=0.03`.
     pub best: Option<String>,
     /// The state or reason to show while there is no progress.
     pub note: Option<String>,
 }
 
-/// Minimum interval between plain lines, so that the log of a long run stays readable.
-const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum interval between log lines, so that the log of a long run stays readable.
+const LOG_LINE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Draws progress on standard error.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl LiveProgress {
             None => true,
             Some((_, before)) if before == p => false,
             Some((at, before)) => {
-                at.elapsed() >= PLAIN_LINE_INTERVAL
+                at.elapsed() >= LOG_LINE_INTERVAL
                     || (p.done == 0 && before.note.is_none() && p.note.is_some())
                     || (p.done == p.total && before.done != p.done)
             }
@@ -77,7 +77,7 @@ impl LiveProgress {
             let _ = writeln!(
                 crate::stdio::stderr(),
                 "{}",
-                plain(p, initial_done, elapsed)
+                log_line(p, initial_done, elapsed)
             );
         }
     }
@@ -114,14 +114,14 @@ impl Drop for LiveProgress {
 
 /// Converts a bar for terminals that only support ASCII.
 fn ascii(line: &str) -> String {
-    let plain = |c| match c {
+    let to_ascii = |c| match c {
         '█' => '#',
         '▒' => '=',
         '·' => '.',
         '…' => '~',
         other => other,
     };
-    line.chars().map(plain).collect()
+    line.chars().map(to_ascii).collect()
 }
 
 /// Estimates the remaining time from the average rate. Work finished before the display started is
@@ -155,7 +155,7 @@ fn counts(p: &Progress) -> String {
     out
 }
 
-fn plain(p: &Progress, initial_done: u64, elapsed: Duration) -> String {
+fn log_line(p: &Progress, initial_done: u64, elapsed: Duration) -> String {
     let mut parts = vec![counts(p)];
     parts.extend(p.best.as_deref().map(text::escape));
     parts.extend(p.note.as_deref().map(text::escape));
@@ -210,7 +210,7 @@ fn bar(p: &Progress, initial_done: u64, elapsed: Duration, columns: usize) -> Ve
 mod tests {
     use super::*;
 
-    fn half() -> Progress {
+    fn half_done() -> Progress {
         Progress {
             total: 24,
             done: 12,
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_plain_line_includes_every_field() {
         assert_eq!(
-            plain(&half(), 0, Duration::from_secs(12)),
+            log_line(&half_done(), 0, Duration::from_secs(12)),
             "12/24, 4 running, 1 failed; best accuracy=0.9667 at lr=0.03 hidden=32\\x1b[2J; \
              12s elapsed; about 12s left"
         );
@@ -235,16 +235,19 @@ mod tests {
             ..Progress::default()
         };
         assert_eq!(
-            plain(&done, 0, Duration::from_secs(65)),
+            log_line(&done, 0, Duration::from_secs(65)),
             "3/3; 1m05s elapsed"
         );
     }
 
     #[test]
     fn the_estimate_ignores_work_done_before_the_display_started() {
-        assert_eq!(time_remaining(&half(), 12, Duration::from_secs(9)), None);
         assert_eq!(
-            time_remaining(&half(), 6, Duration::from_secs(6)),
+            time_remaining(&half_done(), 12, Duration::from_secs(9)),
+            None
+        );
+        assert_eq!(
+            time_remaining(&half_done(), 6, Duration::from_secs(6)),
             Some(Duration::from_secs(12))
         );
     }
@@ -252,12 +255,12 @@ mod tests {
     #[test]
     fn a_bar_fits_any_terminal() {
         for columns in 1..200 {
-            for line in bar(&half(), 0, Duration::from_secs(3), columns) {
+            for line in bar(&half_done(), 0, Duration::from_secs(3), columns) {
                 assert!(text::width(&line) < columns.max(2), "{columns}: {line}");
                 assert!(!line.contains('\x1b'));
             }
         }
-        let lines = bar(&half(), 0, Duration::from_secs(3), 80);
+        let lines = bar(&half_done(), 0, Duration::from_secs(3), 80);
         assert_eq!(lines.len(), 2);
         assert!(lines[0].starts_with("[████"), "{}", lines[0]);
         assert!(
@@ -270,7 +273,7 @@ mod tests {
             total: 0,
             done: u64::MAX,
             running: u64::MAX,
-            ..half()
+            ..half_done()
         };
         assert!(!bar(&huge, 0, Duration::from_secs(3), 80).is_empty());
     }

@@ -54,7 +54,7 @@ pub struct CliOutput {
     colour: bool,
     /// Documents buffered to be printed as one list.
     buffered: Arc<Mutex<Option<Vec<Value>>>>,
-    /// If set, receives the notes instead of standard error.
+    /// If set, messages from [`CliOutput::note`] go to this channel instead of standard error.
     notes: Option<std::sync::mpsc::Sender<String>>,
 }
 
@@ -284,7 +284,7 @@ impl CliOutput {
         let _ = crate::stdio::stderr().write_all(format!("{}\n", text::escape_lines(s)).as_bytes());
     }
 
-    /// As [`CliOutput::note`], only with `-v`.
+    /// Prints a message to standard error, but only with `-v`.
     pub fn detail(&self, s: &str) {
         if self.verbose {
             self.note(s);

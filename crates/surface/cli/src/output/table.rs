@@ -19,7 +19,7 @@ pub enum Column {
     Extra,
     /// As [`Column::Extra`], aligned to the right.
     ExtraRight,
-    /// Kept whole, but dropped if no row has a value.
+    /// Never truncated, but dropped if no row has a value.
     IfUsed,
 }
 
@@ -142,12 +142,12 @@ impl Table {
         self.rows.len() <= usize::from(self.headers)
     }
 
-    /// Renders newline-terminated lines, fitted to `width` if given. `paint` returns the colour
+    /// Renders newline-terminated lines, fitted to `width` if given. `colour_of` returns the colour
     /// escape for a non-header cell.
     pub fn render(
         &self,
         width: Option<usize>,
-        paint: impl Fn(&str) -> Option<&'static str>,
+        colour_of: impl Fn(&str) -> Option<&'static str>,
     ) -> String {
         let widths = self.widths(width);
         let mut out = String::new();
@@ -177,7 +177,7 @@ impl Table {
                     | Column::IfUsed => (0, pad),
                 };
                 line.extend(std::iter::repeat_n(' ', gap + before));
-                match paint(&cell).filter(|_| n > 0 || !self.headers) {
+                match colour_of(&cell).filter(|_| n > 0 || !self.headers) {
                     Some(colour) => line.push_str(&format!("{colour}{cell}\x1b[0m")),
                     None => line.push_str(&cell),
                 }
@@ -396,11 +396,11 @@ mod tests {
     fn colour_changes_no_width() {
         let mut t = Table::new([("a", Column::Whole), ("b", Column::Whole)]);
         t.row(["FAILED", "x"]);
-        let plain = t.render(None, |_| None);
-        let painted = t.render(None, |c| (c == "FAILED").then_some("\x1b[31m"));
+        let uncoloured = t.render(None, |_| None);
+        let coloured = t.render(None, |c| (c == "FAILED").then_some("\x1b[31m"));
         assert_eq!(
-            painted.replace("\x1b[31m", "").replace("\x1b[0m", ""),
-            plain
+            coloured.replace("\x1b[31m", "").replace("\x1b[0m", ""),
+            uncoloured
         );
     }
 

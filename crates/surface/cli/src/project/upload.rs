@@ -54,17 +54,18 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
     Ok(submission.to_wire())
 }
 
-/// Adds the environments to the spec as volumes or trees, and uploads all trees.
+/// Adds the local environment directories to the spec, as read-only host mounts if possible and as
+/// uploads otherwise. Then uploads all directory trees.
 ///
 /// # Errors
 /// See [`body`].
 pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), Failure> {
-    let in_place = !submission.spec.isolation.is_isolated()
+    let can_mount = !submission.spec.isolation.is_isolated()
         || !submission.local.environments.is_empty()
             && !crate::offload_args::may_leave(&submission.spec)
             && can_mount_local_dirs(server).await == Some(true);
     for dir in std::mem::take(&mut submission.local.environments) {
-        if in_place {
+        if can_mount {
             submission.spec.volumes.push(VolumeSpec {
                 path: dir.clone(),
                 at: dir,

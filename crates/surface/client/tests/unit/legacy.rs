@@ -1,4 +1,5 @@
-//! Tests of the `legacy` module.
+//! Tests that typed failure causes are derived from the messages of older servers. The strings are
+//! exactly what those releases send.
 
 use prism_api::RECENT_TROUBLE;
 use prism_client::internals::{candidate_cause, error_cause, with_error_cause};
@@ -6,8 +7,8 @@ use prism_client::with_candidate_causes;
 use prism_types::FailureCause;
 
 #[test]
-fn a_released_node_explanation_gains_its_recent_trouble() {
-    let released = serde_json::json!({
+fn recent_node_problems_are_parsed_from_a_legacy_summary() {
+    let legacy_response = serde_json::json!({
         "subject": "vm",
         "kind": "node",
         "status": "HEALTHY",
@@ -16,14 +17,14 @@ fn a_released_node_explanation_gains_its_recent_trouble() {
         "candidates": [],
         "details": {},
     });
-    let view = with_candidate_causes(serde_json::from_value(released).unwrap());
+    let view = with_candidate_causes(serde_json::from_value(legacy_response).unwrap());
     let expected = serde_json::json!(["it was gone 2 times in the last hour"]);
     assert_eq!(view.details[RECENT_TROUBLE], expected);
 }
 
 #[test]
-fn a_released_error_body_gains_its_cause() {
-    let released = serde_json::json!({
+fn the_cause_is_derived_from_a_legacy_error_message() {
+    let legacy_response = serde_json::json!({
         "code": "PRISM-R001",
         "message": "no machine that is there can run it: vm has only 2 cpu in all",
         "reason": "invalid",
@@ -32,13 +33,13 @@ fn a_released_error_body_gains_its_cause() {
         "request_id": "r1",
         "details": {},
     });
-    let body = with_error_cause(serde_json::from_value(released).unwrap());
+    let body = with_error_cause(serde_json::from_value(legacy_response).unwrap());
     assert_eq!(body.cause, Some(FailureCause::NodeTooSmall));
     assert_eq!(error_cause("there is no job x"), None);
 }
 
 #[test]
-fn released_placement_reasons_gain_their_causes() {
+fn causes_are_derived_from_legacy_placement_reasons() {
     for (reason, cause) in [
         (
             "can make no sandbox",

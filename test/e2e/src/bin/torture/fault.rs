@@ -1,4 +1,4 @@
-//! The faults that an epoch can inject.
+//! The faults that the torture test can inject in an epoch (one round of the test).
 
 use rustix::io::Errno;
 
@@ -82,7 +82,7 @@ impl Fault {
         matches!(self, Self::SyncFails | Self::WriteFails)
     }
 
-    /// Configures the shim to inject the fault. Does nothing for kills.
+    /// Configures the fault injection library (`shim`) for this fault. Does nothing for faults that kill a process.
     pub fn inject(self, shim: &Shim, daemon: &Daemon, after: u32) {
         const HOUR_MS: i64 = 3_600_000;
         let log = daemon.data().join("store/log");

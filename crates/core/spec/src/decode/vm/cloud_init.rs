@@ -93,7 +93,7 @@ fn check(text: &str) -> Result<(), String> {
         return check_cloud_config(text).map_err(|error| {
             format!(
                 "line {} of the user data: {}",
-                error.place.line, error.message
+                error.position.line, error.message
             )
         });
     }

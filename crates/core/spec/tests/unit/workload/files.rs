@@ -87,7 +87,11 @@ fn invalid_settings_are_refused_at_their_line() {
     for line in INVALID.lines() {
         let case: Vec<_> = line.split(" | ").collect();
         let error = file(&case[0].replace("; ", "\n")).unwrap_err();
-        assert_eq!((error.place.line, &*error.field), (3, case[1]), "{error}");
+        assert_eq!(
+            (error.position.line, &*error.field),
+            (3, case[1]),
+            "{error}"
+        );
         assert!(error.message.contains(case[2]), "{error}");
     }
 }
@@ -147,7 +151,7 @@ fn jobs_refuse_settings_that_they_cannot_honour() {
     ] {
         let text = format!("job: a\ncommand: b\n{extra}");
         let error = parse_file("a.yaml", text.as_bytes()).unwrap_err();
-        assert_eq!(error.place.line, 3, "{error}");
+        assert_eq!(error.position.line, 3, "{error}");
     }
 }
 

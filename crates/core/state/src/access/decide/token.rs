@@ -146,7 +146,7 @@ fn require_host_access(d: &ChangeBuilder<'_>, why: Option<String>) -> Result<(),
     let Some(actor) = &d.actor else { return Ok(()) };
     if d.state
         .token(actor.token)
-        .is_some_and(|t| d.state.may_run_plain(t))
+        .is_some_and(|t| d.state.may_run_unsandboxed(t))
     {
         return Ok(());
     }
@@ -213,7 +213,7 @@ fn check_creator(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Resul
             "the new token would have a wider scope than yours; limit it to namespaces, resources and verbs that your token covers",
         ));
     }
-    if new.plain && !d.state.may_run_plain(creator) {
+    if new.plain && !d.state.may_run_unsandboxed(creator) {
         return Err(Rejection::new(
             Reason::Forbidden,
             "your token cannot run unsandboxed tasks, so it cannot grant that permission; use a server's own token",

@@ -86,7 +86,7 @@ pub(crate) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
         labels,
         offers,
         capacity,
-        allow_plain: r.allow_plain,
+        allow_plain: r.allow_unsandboxed,
         facts: r.facts.clone(),
         state: NodeState::Healthy,
         since: match old {

@@ -17,7 +17,7 @@ pub enum RemovedKind {
 }
 
 impl RemovedKind {
-    fn noun(self) -> &'static str {
+    fn kind_name(self) -> &'static str {
         match self {
             Self::Job(_) => "job",
             Self::Sandbox => "sandbox",
@@ -26,7 +26,7 @@ impl RemovedKind {
     }
 }
 
-/// `removed/ID`: the tombstone of a removed resource.
+/// The tombstone of a removed resource, stored under `removed/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedRecord {
     /// Resource ID.
@@ -56,8 +56,8 @@ impl RemovedRecord {
             RemovedKind::Job(state) => format!("; it had ended as {state}"),
             RemovedKind::Sandbox | RemovedKind::Snapshot => String::new(),
         };
-        let (noun, at, why) = (self.kind.noun(), self.at.utc(), &self.why);
-        let message = format!("{noun} {label} was removed at {at} {why}{final_state}");
+        let (kind_name, at, why) = (self.kind.kind_name(), self.at.utc(), &self.why);
+        let message = format!("{kind_name} {label} was removed at {at} {why}{final_state}");
         Rejection::new(Reason::NotFound, message)
     }
 }
@@ -66,12 +66,13 @@ impl State {
     /// Finds the tombstone of a `job`, `sandbox` or `snapshot` by ID, or the newest one with that name.
     pub fn find_removed(
         &self,
-        noun: &str,
+        kind_name: &str,
         text: &str,
         visibility: &Visibility,
     ) -> Option<&RemovedRecord> {
-        let is_candidate =
-            |r: &&RemovedRecord| r.kind.noun() == noun && visibility.can_access(&r.namespace);
+        let is_candidate = |r: &&RemovedRecord| {
+            r.kind.kind_name() == kind_name && visibility.can_access(&r.namespace)
+        };
         if let Ok(id) = text.parse() {
             return self.removed.get(&id).filter(is_candidate);
         }

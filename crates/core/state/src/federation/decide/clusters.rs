@@ -1,4 +1,5 @@
-//! Adds and removes other clusters, and records their silence.
+//! Handles the commands that add or remove a remote cluster, to which jobs can be sent, and that
+//! mark one as unreachable.
 
 use prism_types::{Millis, Name, Reason, Rejection, TimeMs};
 
@@ -6,13 +7,13 @@ use super::moves;
 use crate::decide::draft::ChangeBuilder;
 use crate::{AccessChange, ClusterRecord, FederationChange, SecretRecord, Subject};
 
-/// Most other clusters.
+/// Maximum number of remote clusters.
 const CLUSTERS_MAX: usize = 64;
 
 pub(super) fn put(
     d: &mut ChangeBuilder<'_>,
     new: &ClusterRecord,
-    sealed_token: &[u8],
+    encrypted_token: &[u8],
 ) -> Result<(), Rejection> {
     d.state.require_named_format("other clusters")?;
     let (name, old) = (&new.name, d.state.remote_cluster(&new.name));
@@ -33,7 +34,7 @@ pub(super) fn put(
     d.push(AccessChange::Secret(SecretRecord {
         namespace,
         name: secret,
-        sealed: sealed_token.to_vec(),
+        sealed: encrypted_token.to_vec(),
         updated: record.updated,
         vault: None,
     }));
@@ -72,23 +73,23 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name, force: bool) -> Res
     Ok(())
 }
 
-pub(super) fn set_silence(
+pub(super) fn set_unreachable(
     d: &mut ChangeBuilder<'_>,
     name: &Name,
-    silence: Option<&(TimeMs, String)>,
+    outage: Option<&(TimeMs, String)>,
 ) {
     let state = d.state;
     for job in state.jobs_on_cluster(name) {
-        let silence = silence.filter(|_| job.needs_cluster());
+        let outage = outage.filter(|_| job.needs_cluster());
         let Some(run) = super::run_mut(d, job.id()) else {
             continue;
         };
-        // A new leader keeps the time at which the silence began.
-        if run.unknown_since.is_some() == silence.is_some() {
+        // Update only when reachability changes, so that a new leader preserves the time at which the outage started.
+        if run.unknown_since.is_some() == outage.is_some() {
             continue;
         }
-        (run.unknown_since, run.error) = silence.cloned().unzip();
-        let (kind, message) = match silence {
+        (run.unknown_since, run.error) = outage.cloned().unzip();
+        let (kind, message) = match outage {
             Some((_, why)) => (
                 "job.unknown",
                 format!("cluster {name} is unreachable: {why}"),

@@ -26,7 +26,7 @@ pub(crate) fn decide(
             sealed_token,
         } => clusters::put(d, record, sealed_token)?,
         RemoveCluster { name, force } => clusters::remove(d, name, *force)?,
-        SetSilence(name, silence) => clusters::set_silence(d, name, silence.as_ref()),
+        SetSilence(name, silence) => clusters::set_unreachable(d, name, silence.as_ref()),
         Overflow { job, cluster } => moves::overflow(d, *job, cluster)?,
         Retried(key) => {
             if let Some(job) = state.job_of_copy(*key) {

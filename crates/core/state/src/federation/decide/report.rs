@@ -1,4 +1,4 @@
-//! Copies a job's status from the cluster that runs it into its record at home.
+//! Applies a status report from the remote cluster that runs a job to the job's local record.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) fn apply(
         run.counts = Some(counts);
         run.error.take_if(|_| run.unknown_since.is_none());
     }
-    // The message of a cancellation at home names the user who asked for it.
+    // Keep the message of a local cancellation, because it names the user who requested it.
     if record.cancel.is_none() && record.message != report.message {
         record.set_message(report.message.clone());
     }
@@ -44,7 +44,7 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// The other cluster is not trusted to keep this cluster's invariants.
+/// Validates the reported task counts. The remote cluster is not trusted to uphold this cluster's invariants.
 fn checked_counts(job: &Job, report: &RemoteReport) -> Result<Counts, Rejection> {
     let mut counts = Counts::default();
     for (state, number) in &report.counts {
@@ -62,19 +62,19 @@ fn checked_counts(job: &Job, report: &RemoteReport) -> Result<Counts, Rejection>
     Ok(counts)
 }
 
-/// Ends the job's tasks, so that it finishes and releases its dependents like any other job.
+/// Marks the job's tasks as finished, so that it finishes and releases its dependents like any other job.
 ///
-/// Only the totals are true. Each task's own state stays on the other cluster.
+/// Only the totals per state are accurate. The state of each individual task is known only to the remote cluster.
 fn finish(draft: &mut JobDraft<'_>, report: &RemoteReport, counts: Counts) {
     let states = [
         TaskState::Completed,
         TaskState::Failed,
         TaskState::Cancelled,
     ];
-    let each = states
+    let task_states = states
         .into_iter()
         .flat_map(|state| (0..counts.of(state)).map(move |_| state));
-    for (index, state) in (0..).zip(each) {
+    for (index, state) in (0..).zip(task_states) {
         draft.set(index, Cell::UNTOUCHED.ended(state, None));
     }
     let skipped_beams = report.state == JobState::Completed && counts.of(TaskState::Cancelled) > 0;
@@ -92,7 +92,7 @@ fn finish(draft: &mut JobDraft<'_>, report: &RemoteReport, counts: Counts) {
     }
 }
 
-/// Replaces a sweep's best beam.
+/// Replaces a sweep's best beam (trial).
 pub(super) fn set_best(draft: &mut JobDraft<'_>, best: Option<&(BestTrial, Arc<str>)>) {
     let Some(old) = draft.sweep().map(|sweep| sweep.best.clone()) else {
         return;
@@ -102,7 +102,7 @@ pub(super) fn set_best(draft: &mut JobDraft<'_>, best: Option<&(BestTrial, Arc<s
         return;
     }
     draft.sweep_mut().best = best.map(|(best, _)| best.clone());
-    // Only a search that learns stores its points.
+    // Only an adaptive search stores the parameter values of its beams.
     if !draft
         .job
         .spec

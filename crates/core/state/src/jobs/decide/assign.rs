@@ -11,7 +11,7 @@ use super::job_draft::JobDraft;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
     Action, DataFormat, InstanceRecord, Node, NodeAffinity, Placement, Plan, Reply, Subject,
-    infeasible_reason, instance_misfit,
+    infeasible_reason, instance_mismatch,
 };
 
 /// Maximum number of tasks assigned to one node.
@@ -87,7 +87,7 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
             continue;
         };
         let below_limit = node.tasks + *on_node < NODE_TASKS_MAX;
-        let is_ready = cell.state == TaskState::Queued && job.in_turn(*index) && below_limit;
+        let is_ready = cell.state == TaskState::Queued && job.is_unblocked(*index) && below_limit;
         if is_ready && !job.job.first_ran_on(*index, &node.record) {
             let cell = cell.assigned(no);
             job.set(*index, cell);
@@ -168,7 +168,7 @@ pub(crate) fn start_instance(
 ) -> Result<(), String> {
     let (id, spec) = (instance.id, &instance.spec);
     let node = schedulable_node(d, node_id).ok_or("is unavailable, cordoned or drained")?;
-    if let Some(why) = instance_misfit(&node.record, spec) {
+    if let Some(why) = instance_mismatch(&node.record, spec) {
         return Err(why.message);
     }
     let workload_port = d.state.workload_port(node_id, &spec.attached.publish);

@@ -8,7 +8,7 @@ use prism_types::{JobId, Reason, Rejection, TaskState};
 use super::job_draft::JobDraft;
 use super::{job, submit};
 use crate::decide::draft::ChangeBuilder;
-use crate::jobs::job::{aggregate_of, locate};
+use crate::jobs::job::{aggregate_task_index, locate};
 use crate::{EarlyFinish, IncompleteBeams, Job, JobChange, Reply, Subject, Submission};
 
 pub(crate) fn extend(
@@ -30,7 +30,7 @@ pub(crate) fn extend(
     submit::store_blobs(d, to);
     // The remaining steps operate on the job with its new spec applied.
     let mut extended = stored.clone();
-    extended.revise(Arc::clone(&to.spec));
+    extended.replace_spec(Arc::clone(&to.spec));
     d.push(JobChange::Spec(id, Arc::clone(&to.spec)));
     let (number, _) = locate(stored.record.tasks);
     if let Some(block) = extended.blocks.get(&number).cloned() {
@@ -105,7 +105,7 @@ fn check_revision(stored: &Job, new: &JobSpec) -> Result<(), Rejection> {
             format!("{id} was extended by another request at the same time; nothing was changed");
         return Err(Rejection::new(Reason::WrongState, why));
     }
-    job::check_retryable(stored, aggregate_of(old))?;
+    job::check_retryable(stored, aggregate_task_index(old))?;
     let exceeds_concurrency = new
         .concurrency
         .is_some_and(|limit| limit < stored.slots_total);

@@ -1,4 +1,6 @@
-//! Records each task result exactly once, matched by attempt and node.
+//! Handles the task results that nodes report, and decides whether each task completes, fails or
+//! runs again. A result is recorded exactly once, and only if its attempt and node match the task's
+//! current assignment.
 
 use std::sync::Arc;
 
@@ -10,20 +12,20 @@ use super::single::LossEvidence;
 use super::task::{current_attempt, node_no, recorded_reply};
 use super::{objective, task};
 use crate::decide::draft::ChangeBuilder;
-use crate::jobs::job::aggregate_of;
+use crate::jobs::job::aggregate_task_index;
 use crate::{Cell, RESULT_MAX, Reply, ResultRecord, STDERR_TAIL_MAX, TaskResult};
 
 pub(crate) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskResult]) -> Reply {
     let no = node_no(d, node);
     let mut meter = crate::agents::decide::jobs::JobMeter::default();
     let accepted = results.iter().map(|result| {
-        let held = no.and_then(|no| Some((no, current_attempt(d, result.task, no)?)));
-        if let Some((no, cell)) = held {
+        let assignment = no.and_then(|no| Some((no, current_attempt(d, result.task, no)?)));
+        if let Some((no, cell)) = assignment {
             record(d, no, cell, result);
             super::attempts::record_result(d, no, cell, result);
             meter.add(d.state, result);
         }
-        held.is_some()
+        assignment.is_some()
     });
     let reply = recorded_reply(accepted);
     d.changes.extend(meter.into_changes());
@@ -33,9 +35,9 @@ pub(crate) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskR
 fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
     let id = r.task.job;
     let index = r.task.index;
-    let stop = d.job(id).and_then(|job| job.stop_reason(index));
+    let stop_reason = d.job(id).and_then(|job| job.stop_reason(index));
     let stored = to_record(d, no, r);
-    match (r.report.failure(), stop) {
+    match (r.report.failure(), stop_reason) {
         (None, _) if d.job(id).is_some_and(|job| job.job.spec.attached.verify) => {
             if super::verify::succeeded(d, cell, r, stored) {
                 warn_on_job(d, r);
@@ -63,13 +65,13 @@ fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
             if let Some(job) = d.job(id) {
                 job.set(index, cell.queued());
                 if r.report.notes.has(RunNote::GraceExceeded) && job.record().message.is_empty() {
-                    let by = if cell.is_preempted() {
+                    let stopped_by = if cell.is_preempted() {
                         "preemption"
                     } else {
                         "drain"
                     };
                     job.record_mut().set_warning(&format!(
-                        "a {by} stopped attempt {} of task {index}, and {}",
+                        "a {stopped_by} stopped attempt {} of task {index}, and {}",
                         cell.attempt,
                         MessageMarker::GraceExceeded
                     ));
@@ -98,8 +100,8 @@ fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
     }
 }
 
-/// Saves an interrupted beam's last result line, which is newer than its progress reports. It
-/// becomes the result if the sweep finishes before the beam runs again.
+/// Saves the last result line of an interrupted beam (sweep trial), which is newer than its
+/// progress reports. It becomes the result if the sweep finishes before the beam runs again.
 fn save_partial_result(d: &mut ChangeBuilder<'_>, r: &TaskResult, stored: &ResultRecord) {
     let (Some(job), Some(result)) = (d.job(r.task.job), &stored.result) else {
         return;
@@ -110,7 +112,7 @@ fn save_partial_result(d: &mut ChangeBuilder<'_>, r: &TaskResult, stored: &Resul
             prism_spec::last_with(result.as_bytes(), &objective.metric).is_some()
         })
     });
-    if is_usable && aggregate_of(spec) != Some(stored.index) {
+    if is_usable && aggregate_task_index(spec) != Some(stored.index) {
         job.beam_mut(stored.index).line = Arc::clone(result);
     }
 }
@@ -119,7 +121,7 @@ fn timeout_stops_early(d: &mut ChangeBuilder<'_>, r: &TaskResult) -> bool {
     let job = d.job(r.task.job);
     job.is_some_and(|job| {
         let spec = &job.job.spec;
-        spec.time_counts && aggregate_of(spec) != Some(r.task.index)
+        spec.time_counts && aggregate_task_index(spec) != Some(r.task.index)
     })
 }
 

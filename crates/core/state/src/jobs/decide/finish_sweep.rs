@@ -1,10 +1,11 @@
-//! Finishes a sweep early: stops its beams and runs the aggregate on the results so far.
+//! Finishes a sweep early, on request or when its time budget expires. Stops its beams (trials) and
+//! runs the aggregate task on the results so far.
 
 use prism_types::{JobId, NodeNo, Reason, Rejection, TaskState};
 
 use super::{settle, task};
 use crate::decide::draft::ChangeBuilder;
-use crate::jobs::job::aggregate_of;
+use crate::jobs::job::aggregate_task_index;
 use crate::{EarlyFinish, Reply, Subject};
 
 pub(crate) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
@@ -47,7 +48,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
 
 fn stop_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
     let Some(job) = d.job(id) else { return };
-    let aggregate = aggregate_of(&job.job.spec);
+    let aggregate = aggregate_task_index(&job.job.spec);
     let is_beam = |index: &u32| Some(*index) != aggregate;
     let mut waiting = job.tasks_in(&[TaskState::Queued, TaskState::Retrying]);
     let mut placed = job.tasks_in(&[TaskState::Assigned, TaskState::Running]);
@@ -75,7 +76,7 @@ fn stop_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
     record.paused = false;
     record.prepend_message(&message);
     for (index, cell) in interrupted {
-        let record = task::without_report(index, cell, NodeNo(0), d.now, "it was interrupted");
+        let record = task::unreported_result(index, cell, NodeNo(0), d.now, "it was interrupted");
         task::stopped_early(d, id, cell, record);
     }
     settle::stop(d, id, placed, Reason::EarlyStopped);

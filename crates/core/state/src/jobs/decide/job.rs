@@ -8,7 +8,7 @@ use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState, Tim
 use super::job_draft::JobDraft;
 use super::{cancel_tasks, settle, single, submit};
 use crate::decide::draft::ChangeBuilder;
-use crate::jobs::job::aggregate_of;
+use crate::jobs::job::aggregate_task_index;
 use crate::{Action, Change, EarlyFinish, Job, JobChange, RemovedKind, Reply, State, Subject};
 
 fn already_finished(job: &Job, verb: &str) -> Rejection {
@@ -148,7 +148,7 @@ pub(crate) fn retry(
             .filter(|other| !dependents.contains(other)),
     );
     crate::access::decide::namespace::admit_job(d.state, new_spec.unwrap_or(&stored.spec))?;
-    let aggregate = aggregate_of(&stored.spec);
+    let aggregate = aggregate_task_index(&stored.spec);
     check_retryable(stored, aggregate)?;
     check_none_stopping(stored, only)?;
     let (state, now) = (d.state, d.now);
@@ -214,8 +214,8 @@ pub(crate) fn incomplete(job: &JobDraft<'_>, include_skipped: bool) -> Vec<u32> 
 pub(crate) fn reopen(state: &State, job: &mut JobDraft<'_>, retried: &[u32], now: TimeMs) {
     let spec = &job.job.spec;
     // The aggregate must rerun, because its input results will change.
-    let stale =
-        aggregate_of(spec).filter(|a| job.cell(*a).is_some_and(|c| c.state != TaskState::Queued));
+    let stale = aggregate_task_index(spec)
+        .filter(|a| job.cell(*a).is_some_and(|c| c.state != TaskState::Queued));
     for index in retried.iter().copied().chain(stale) {
         if let Some(cell) = job.cell(index) {
             let renewed = cell.renewed();

@@ -1,4 +1,8 @@
-//! Copies of one job's blocks, records and counters that a decision modifies.
+//! A copy-on-write view of one job. A command handler edits the draft, which is then converted into
+//! the changes to commit.
+//!
+//! A cell is the state of one task, and a block stores a range of cells. A beam is one trial of a
+//! sweep, and a rung is a step at which early stopping compares beams.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +29,7 @@ pub(crate) struct JobDraft<'a> {
     attempts: BTreeMap<u32, Vec<AttemptRecord>>,
     /// Number of tasks with a history, including those in `attempts`.
     histories: usize,
-    /// First runs that this decision writes or deletes.
+    /// Pending writes and deletions of first-run records, for tasks that are run twice to verify their result.
     first_runs: BTreeMap<u32, Option<FirstRun>>,
     pub counts: Counts,
     /// Placed tasks on the nodes that this decision touches.
@@ -93,7 +97,8 @@ impl<'a> JobDraft<'a> {
         };
         let old = std::mem::replace(cell, new);
         self.counts.transition(old.state, new.state);
-        // However a task finishes, `job retry` then repeats both runs, and no record outlives its job.
+        // Delete the first-run record in every final state, so that `job retry` repeats both
+        // verification runs and no record outlives its job.
         if new.state.is_final()
             && (self.job.first_run(index).is_some() || self.first_runs.contains_key(&index))
         {
@@ -174,8 +179,8 @@ impl<'a> JobDraft<'a> {
     /// The resources reserved by each task that can start now.
     pub fn task_resources(&self) -> Resources {
         let spec = &self.job.spec;
-        let over = beams_finished(spec, &self.counts);
-        let aggregate = spec.aggregate_resources.filter(|_| over);
+        let are_beams_finished = beams_finished(spec, &self.counts);
+        let aggregate = spec.aggregate_resources.filter(|_| are_beams_finished);
         spec.isolation.reserves(aggregate.unwrap_or(spec.resources))
     }
 
@@ -246,10 +251,10 @@ impl<'a> JobDraft<'a> {
     }
 
     /// Whether the job's task ordering allows this task to be scheduled now.
-    pub fn in_turn(&self, index: u32) -> bool {
+    pub fn is_unblocked(&self, index: u32) -> bool {
         unblocked_tasks(&self.job.spec, &self.counts)
             .iter()
-            .any(|open| open.contains(&index))
+            .any(|range| range.contains(&index))
     }
 
     /// Whether tasks may be placed at all.

@@ -9,7 +9,7 @@ use prism_types::{JobId, NodeId, Reason, TaskRef};
 use super::job_draft::JobDraft;
 use super::task::{current_attempt, node_no, recorded_reply};
 use crate::decide::draft::ChangeBuilder;
-use crate::jobs::job::aggregate_of;
+use crate::jobs::job::aggregate_task_index;
 use crate::jobs::sweep::{compare, rung_at, rung_step, search_rung, should_stop};
 use crate::{Action, BeamRecord, METRIC_LINE_MAX, Metric, Reply};
 
@@ -43,7 +43,7 @@ pub(crate) fn progress(d: &mut ChangeBuilder<'_>, node: NodeId, metrics: &[Metri
 /// Stores a metric in the beam's record. Returns false if it is invalid or a duplicate.
 fn record_metric(job: &mut JobDraft<'_>, m: &Metric) -> bool {
     let index = m.task.index;
-    let is_beam = job.job.sweep.is_some() && aggregate_of(&job.job.spec) != Some(index);
+    let is_beam = job.job.sweep.is_some() && aggregate_task_index(&job.job.spec) != Some(index);
     if !is_beam || m.step == 0 || m.line.len() > METRIC_LINE_MAX {
         return false;
     }

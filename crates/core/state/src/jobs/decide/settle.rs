@@ -7,7 +7,7 @@ use prism_types::{JobId, JobState, Name, NodeNo, Reason, TaskRef, TaskState};
 
 use super::best_of;
 use crate::decide::draft::ChangeBuilder;
-use crate::jobs::job::{aggregate_of, beams_finished};
+use crate::jobs::job::{aggregate_task_index, beams_finished};
 use crate::{Action, EarlyFinish, JobRecord, Subject};
 
 /// Updates every job that the decision touched, and transitively their dependents.
@@ -39,7 +39,7 @@ fn limit_failures(d: &mut ChangeBuilder<'_>, id: JobId) {
 /// Cancels the aggregate if no beam completed, since it would have no input.
 fn drop_aggregate(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
-    let Some(index) = aggregate_of(&job.job.spec) else {
+    let Some(index) = aggregate_task_index(&job.job.spec) else {
         return;
     };
     let no_results =

@@ -26,11 +26,11 @@ pub(crate) enum UnassignReason {
     Lost(AttemptCause),
     /// The task is being evicted, and its node has not been notified yet.
     Evicted,
-    /// The task's borrowed node is leaving the cluster and stopping its runs.
+    /// The node, a temporary machine from a pool, is leaving the cluster and stopping its tasks.
     NodeLeft,
 }
 
-/// The cell of the attempt `t` if that attempt is on node `no` now.
+/// Returns the task's state if `t` is its current attempt and is assigned to node `no`.
 pub(crate) fn current_attempt(d: &mut ChangeBuilder<'_>, t: TaskRef, no: NodeNo) -> Option<Cell> {
     let cell = d.job(t.job)?.cell(t.index)?;
     (cell.attempt == t.attempt && cell.placed_on() == Some(no)).then_some(cell)
@@ -97,7 +97,7 @@ pub(crate) fn unassign(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: Un
     let Some(no) = cell.placed_on() else { return };
     match (job.stop_reason(index), why) {
         (Some(Reason::EarlyStopped), _) => {
-            let record = without_report(index, cell, no, now, "it was stopped early");
+            let record = unreported_result(index, cell, no, now, "it was stopped early");
             stopped_early(d, id, cell, record);
         }
         (Some(reason), UnassignReason::Recalled) if !job.job.spec.single_instance => {
@@ -127,7 +127,7 @@ pub(crate) fn unassign(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: Un
             job.set(index, cell.queued());
         }
         (None, UnassignReason::Lost(cause)) => {
-            let record = without_report(index, cell, no, now, cause.description());
+            let record = unreported_result(index, cell, no, now, cause.description());
             lost(d, id, cell, record, LossEvidence::Silent);
         }
     }
@@ -179,14 +179,14 @@ pub(crate) fn lost(
 /// Whether the node lacked a volume's path and another node remains to try. The task never ran, so
 /// this does not use up a retry.
 fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, report: &RunReport) -> bool {
-    let is_lacking = |volume: &prism_spec::VolumeSpec| report.detail.contains(volume.path.as_str());
+    let is_missing = |volume: &prism_spec::VolumeSpec| report.detail.contains(volume.path.as_str());
     let mut eligible = state.nodes().filter(|node| {
         node.is_schedulable()
             && spec.reserves().fits(&node.record.capacity)
             && crate::infeasible_reason(&node.record, spec).is_none()
     });
     report.notes.has(RunNote::MountMissing)
-        && spec.volumes.iter().any(is_lacking)
+        && spec.volumes.iter().any(is_missing)
         && u32::from(cell.losses) < JobSpec::LOSSES_MAX
         && eligible.nth(usize::from(cell.losses) / 2 + 1).is_some()
 }
@@ -209,7 +209,7 @@ pub(crate) fn failed(
     }
     let failures = u32::from(cell.failures) + 1;
     cell.failures = cell.failures.saturating_add(1);
-    let detail = describe(&record, why, error_summary);
+    let detail = describe_failure(&record, why, error_summary);
     let index = record.index;
     if failures > spec.retries {
         end(d, id, cell, record, TaskState::Failed, Some(why));
@@ -249,7 +249,8 @@ pub(crate) fn end(
     super::objective::task_finished(d, id, &record);
 }
 
-/// Finishes a beam with its result so far. A beam without a usable result is cancelled, as if it had never started.
+/// Finishes a beam (sweep trial) with its result so far. A beam without a usable result is
+/// cancelled, as if it had never started.
 pub(crate) fn stopped_early(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
@@ -262,7 +263,8 @@ pub(crate) fn stopped_early(
     // Later stages resume from the beam's checkpoint, which it may write only on completion.
     let spec = &job.job.spec;
     let stages = spec.sweep().filter(|sweep| sweep.has_stages());
-    // A completed beam without a value would count as diverged, which would withdraw its shorter runs.
+    // A completed beam without a metric value would count as diverged, which would disqualify the
+    // shorter runs of the same parameters.
     let lacks_value = stages
         .and_then(|sweep| sweep.objective.as_ref())
         .zip(record.result.as_ref())
@@ -321,7 +323,7 @@ pub(crate) fn failure_event(
     });
 }
 
-fn describe(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
+fn describe_failure(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
     let report = &record.report;
     let summary = match (why, report.exit) {
         (Reason::ExitCode, ExitStatus::Code(n)) => {
@@ -353,8 +355,8 @@ fn describe(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
         .join(": ")
 }
 
-/// The record of a task whose node never reported.
-pub(crate) fn without_report(
+/// Builds a result record for a task whose node sent no report.
+pub(crate) fn unreported_result(
     index: u32,
     cell: Cell,
     no: NodeNo,

@@ -82,7 +82,7 @@ pub(super) fn launch(
             .now
             .after(Millis(CREATE_DEADLINE.0 + spec.listing_delay.0)),
         token: Some(token),
-        ..machine.entering(MachinePhase::Requested, d.now, "")
+        ..machine.with_phase(MachinePhase::Requested, d.now, "")
     };
     d.changes.push(requested.into());
     Ok(())
@@ -114,7 +114,7 @@ pub(super) fn drain(
 ) -> Result<(), Rejection> {
     if let (MachinePhase::Ready, Some(node)) = (machine.phase, machine.node) {
         drain::start(d, node, None)?;
-        put(d, machine.entering(MachinePhase::Draining, d.now, why));
+        put(d, machine.with_phase(MachinePhase::Draining, d.now, why));
     }
     Ok(())
 }
@@ -144,7 +144,7 @@ pub(super) fn start_removal(
     event(d, "pool.machine_removing", message);
     MachineRecord {
         error: None,
-        ..machine.entering(MachinePhase::Removing, d.now, why)
+        ..machine.with_phase(MachinePhase::Removing, d.now, why)
     }
 }
 

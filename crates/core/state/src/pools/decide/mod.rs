@@ -1,4 +1,6 @@
-//! Decides commands on pools. This file has the operator's commands and the failure count.
+//! Handles commands on pools, which are autoscaled groups of machines from a provider such as
+//! Slurm. This file dispatches the commands, implements the operator's, and pauses a pool after
+//! repeated failures.
 
 mod machine;
 mod node;
@@ -74,7 +76,9 @@ pub(crate) fn decide(d: &mut ChangeBuilder<'_>, command: &PoolCommand) -> Result
             store(d, updated);
             machine::retire(d, machine, message);
         }
-        C::Leaving { node, reason } => node::leaving(d, d.require_node(*node)?, &plain(reason)),
+        C::Leaving { node, reason } => {
+            node::leaving(d, d.require_node(*node)?, &sanitize_message(reason))
+        }
     }
     Ok(Reply::Ok)
 }
@@ -114,8 +118,8 @@ fn event(d: &mut ChangeBuilder<'_>, kind: &str, message: String) {
     d.event(kind, Subject::Cluster, None, message);
 }
 
-/// Another program's text as one bounded line.
-fn plain(text: &str) -> String {
+/// Truncates an external program's message and replaces its control characters with spaces.
+fn sanitize_message(text: &str) -> String {
     let chars = text.trim().chars().take(MESSAGE_MAX);
     chars
         .map(|c| if c.is_control() { ' ' } else { c })
@@ -261,15 +265,17 @@ fn delete(d: &mut ChangeBuilder<'_>, pool: &PoolRecord, force: bool) {
     d.push(PoolChange::PoolRemoved(name.clone()));
 }
 
-/// Machines that were planned or requested together fail for one cause, so they count once.
+/// Counts a machine's failure against its pool. Machines that were planned or requested together
+/// fail for the same cause, so they count once.
 fn count_failure(
     d: &mut ChangeBuilder<'_>,
     pool: &mut PoolRecord,
     machine: &MachineRecord,
     why: &str,
 ) {
-    let counted = pool.last_failure.as_ref().map(|(at, _)| *at);
-    if counted.is_some_and(|at| machine.requested <= at) || machine.requested < pool.updated {
+    let last_counted_at = pool.last_failure.as_ref().map(|(at, _)| *at);
+    if last_counted_at.is_some_and(|at| machine.requested <= at) || machine.requested < pool.updated
+    {
         return;
     }
     add_failure(d, pool, format!("machine {} failed: {why}", machine.name));

@@ -1,4 +1,5 @@
-//! Links a machine to its node, and takes the node out of the cluster again.
+//! Links a pool's machine to the cluster node that its worker registers, and removes that node when
+//! the machine leaves.
 
 use prism_types::{AttemptCause, Millis, NodeState, Reason, Rejection};
 
@@ -8,8 +9,8 @@ use crate::instances::decide::disconnect;
 use crate::jobs::decide::task::{UnassignReason, unassign};
 use crate::{ClusterChange, MachinePhase, MachineRecord, Node, NodeRecord, PoolRecord, Subject};
 
-/// A worker that leaves this close to its deadline has reached the end of its life.
-const END_OF_LIFE: Millis = Millis(300_000);
+/// A worker that leaves this close to its deadline is considered to have reached its maximum lifetime.
+const EXPIRY_MARGIN: Millis = Millis(300_000);
 
 /// Fills in the pool fields of a registering node, and marks its machine as ready.
 pub(crate) fn registration(
@@ -32,7 +33,7 @@ pub(crate) fn registration(
     record
         .leaves
         .get_or_insert(d.now.after(pool.spec.usable_lifetime()));
-    if machine.phase.is_on_its_way() {
+    if machine.phase.is_provisioning() {
         machine::revoke_token(d, machine);
         event(
             d,
@@ -46,18 +47,20 @@ pub(crate) fn registration(
                 idle_since: Some(d.now),
                 settles: machine.settles.min(d.now.after(pool.spec.listing_delay)),
                 error: None,
-                ..machine.entering(MachinePhase::Ready, d.now, "")
+                ..machine.with_phase(MachinePhase::Ready, d.now, "")
             },
         );
     }
     Ok(())
 }
 
-/// Removes the machine's member and node. Returns false if the node first had to lose its tasks.
+/// Removes the machine's cluster membership and node records. If the node still has work, takes it
+/// offline instead and returns false.
 pub(super) fn detach(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) -> bool {
     let state = d.state;
     let member = state.index.cluster.member_by_name.get(&machine.name);
-    // The deny list would grow without bound, and a node without a member record gets no session.
+    // The node is not added to the deny list, which would grow without bound. Without a membership
+    // record it cannot open a session anyway.
     if let Some(id) = member.filter(|id| state.machine_of(**id) == Some(machine)) {
         d.push(ClusterChange::MemberRemoved(*id));
     }
@@ -73,8 +76,8 @@ pub(super) fn detach(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) -> bool
 
 pub(super) fn leaving(d: &mut ChangeBuilder<'_>, node: &Node, reason: &str) {
     let record = node.record();
-    let is_gone = record.state == NodeState::Offline;
-    if !is_gone {
+    let is_offline = record.state == NodeState::Offline;
+    if !is_offline {
         let message = format!(
             "node {} left: {reason}; {} tasks will be rescheduled",
             record.name, node.tasks
@@ -82,9 +85,9 @@ pub(super) fn leaving(d: &mut ChangeBuilder<'_>, node: &Node, reason: &str) {
         d.event("node.left", Subject::Node(record.id), None, message);
         // A task that outlasts every machine must fail eventually, so the end of a machine's life
         // counts toward the limit on losses. Neither case uses a retry.
-        let is_expired = record.leaves.is_some_and(|leaves| {
-            let margin = END_OF_LIFE.min(Millis(leaves.since(record.registered).0 / 4));
-            d.now.after(margin) >= leaves
+        let is_expired = record.leaves.is_some_and(|leaves_at| {
+            let margin = EXPIRY_MARGIN.min(Millis(leaves_at.since(record.registered).0 / 4));
+            d.now.after(margin) >= leaves_at
         });
         let why = match is_expired {
             true => UnassignReason::Lost(AttemptCause::NodeLeft),

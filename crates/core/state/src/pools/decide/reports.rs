@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use prism_types::{Name, NodeState, TimeMs};
 
 use super::machine::{forget, put, retire};
-use super::{ChangeBuilder, PoolMachine, add_failure, count_failure, event, plain, store};
+use super::{
+    ChangeBuilder, PoolMachine, add_failure, count_failure, event, sanitize_message, store,
+};
 use crate::{CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolRecord};
 
 pub(super) fn created(
@@ -18,7 +20,7 @@ pub(super) fn created(
         CreateOutcome::Accepted(id) => put(d, confirmed(machine, pool, id, d.now)),
         CreateOutcome::Refused(message) if is_unconfirmed => {
             let mut updated = pool.clone();
-            count_failure(d, &mut updated, machine, &plain(message));
+            count_failure(d, &mut updated, machine, &sanitize_message(message));
             store(d, updated);
             super::node::detach(d, machine);
             forget(d, machine);
@@ -27,7 +29,7 @@ pub(super) fn created(
             put(
                 d,
                 MachineRecord {
-                    error: Some(plain(message)),
+                    error: Some(sanitize_message(message)),
                     ..machine.clone()
                 },
             );
@@ -41,11 +43,13 @@ fn confirmed(machine: &MachineRecord, pool: &PoolRecord, id: &str, now: TimeMs) 
     let mut machine = match machine.phase {
         MachinePhase::Requested => MachineRecord {
             error: None,
-            ..machine.entering(MachinePhase::Starting, now, "")
+            ..machine.with_phase(MachinePhase::Starting, now, "")
         },
         _ => machine.clone(),
     };
-    machine.provider_id.get_or_insert_with(|| plain(id));
+    machine
+        .provider_id
+        .get_or_insert_with(|| sanitize_message(id));
     machine.settles = machine.settles.min(now.after(pool.spec.listing_delay));
     machine
 }
@@ -59,7 +63,10 @@ pub(super) fn removed(
         return;
     }
     let mut updated = machine.clone();
-    updated.error = result.as_ref().err().map(|message| plain(message));
+    updated.error = result
+        .as_ref()
+        .err()
+        .map(|message| sanitize_message(message));
     match &updated.error {
         None => _ = updated.removal_accepted.get_or_insert(d.now),
         Some(error) if machine.error.is_none() => {
@@ -82,7 +89,10 @@ pub(super) fn listed(
 ) {
     let (state, name) = (d.state, &pool.spec.name);
     let mut updated = pool.clone();
-    updated.listing_error = result.as_ref().err().map(|message| plain(message));
+    updated.listing_error = result
+        .as_ref()
+        .err()
+        .map(|message| sanitize_message(message));
     if let (None, Some(error)) = (&pool.listing_error, &updated.listing_error) {
         event(
             d,
@@ -121,7 +131,7 @@ pub(super) fn listed(
 fn present(d: &mut ChangeBuilder<'_>, (pool, machine): PoolMachine<'_>, listed: &ListedMachine) {
     let mut updated = confirmed(machine, pool, &listed.provider_id, d.now);
     if updated.phase == MachinePhase::Starting {
-        updated.message = plain(&listed.status);
+        updated.message = sanitize_message(&listed.status);
     }
     put(d, updated);
 }
@@ -179,8 +189,8 @@ fn adopt(d: &mut ChangeBuilder<'_>, pool: &PoolRecord, listed: &ListedMachine) {
     put(
         d,
         MachineRecord {
-            provider_id: Some(plain(&listed.provider_id)),
-            ..machine.entering(MachinePhase::Removing, d.now, why)
+            provider_id: Some(sanitize_message(&listed.provider_id)),
+            ..machine.with_phase(MachinePhase::Removing, d.now, why)
         },
     );
 }

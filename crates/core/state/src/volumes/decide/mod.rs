@@ -1,4 +1,5 @@
-//! Records the loss, return and removal of managed volumes.
+//! State transitions of managed volumes (volumes that Prism stores on a node): loss with the node,
+//! abandonment by a user, and removal.
 
 mod report;
 
@@ -43,26 +44,26 @@ pub(crate) fn decide(
     Ok(Reply::Ok)
 }
 
-fn abandon(d: &mut ChangeBuilder<'_>, all: &[LostData]) -> Result<(), Rejection> {
+fn abandon(d: &mut ChangeBuilder<'_>, losses: &[LostData]) -> Result<(), Rejection> {
     let state = d.state;
     let mut slots: BTreeMap<WorkloadId, Vec<u32>> = BTreeMap::new();
     let mut instances = BTreeSet::new();
-    for lost in all {
+    for lost in losses {
         match &lost.source {
             LostSource::Replica { workload, slot } => {
                 slots.entry(*workload).or_default().push(*slot)
             }
             LostSource::Volume(key) => {
                 if let Some(volume) = state.volume_on(key, lost.node).filter(|it| it.is_lost()) {
-                    let what = format!("was abandoned {}", d.by_caller());
-                    emit(d, volume, "volume.abandoned", &what);
-                    enter(d, volume, VolumeState::Abandoned);
+                    let description = format!("was abandoned {}", d.by_caller());
+                    emit(d, volume, "volume.abandoned", &description);
+                    set_state(d, volume, VolumeState::Abandoned);
                     instances.extend(image_volume_users(state, key, lost.node));
                 }
             }
         }
     }
-    // A worker creates an image volume only for an instance that has not had it before.
+    // Replace these instances, because a worker never recreates an image volume for an instance that already had it.
     for id in instances {
         crate::workloads::decide::replica::delete(
             d,
@@ -77,14 +78,14 @@ fn abandon(d: &mut ChangeBuilder<'_>, all: &[LostData]) -> Result<(), Rejection>
     Ok(())
 }
 
-/// The active and stopped instances on a node that have `key` as an image volume.
+/// The active and stopped instances on a node that use `key` as an image volume (one that their image declares).
 fn image_volume_users(state: &State, key: &str, node: NodeId) -> Vec<InstanceId> {
     let uses = |instance: &InstanceRecord| {
         let replica = state.workload_of(instance).zip(instance.workload_slot());
         replica.is_some_and(|(workload, (_, slot))| {
             image_volume_keys(&workload.name, &instance.spec, slot)
                 .iter()
-                .any(|own| own == key)
+                .any(|volume_key| volume_key == key)
         })
     };
     let active = state.node(node).into_iter().flat_map(|it| it.instances());
@@ -95,7 +96,8 @@ fn image_volume_users(state: &State, key: &str, node: NodeId) -> Vec<InstanceId>
         .collect()
 }
 
-/// The volume of a job or sandbox needs no record, because its owner ends with the node.
+/// Marks the volumes of a removed node as lost. Records of volumes that belong to one job or
+/// sandbox are deleted instead, because the owner ends with the node.
 pub(crate) fn node_removed(d: &mut ChangeBuilder<'_>, node: NodeId) {
     let state = d.state;
     if !state.stores_volumes() {
@@ -103,16 +105,16 @@ pub(crate) fn node_removed(d: &mut ChangeBuilder<'_>, node: NodeId) {
     }
     for volume in state.volumes_on(node) {
         match volume.state {
-            _ if volume.owner().is_some() => forget(d, volume),
-            VolumeState::Available => lose(d, volume, "the node was removed"),
-            VolumeState::Replaced => enter(d, volume, VolumeState::Abandoned),
+            _ if volume.owner().is_some() => delete_record(d, volume),
+            VolumeState::Available => mark_lost(d, volume, "the node was removed"),
+            VolumeState::Replaced => set_state(d, volume, VolumeState::Abandoned),
             VolumeState::Lost | VolumeState::Abandoned => {}
         }
     }
 }
 
-/// Removes the lost volumes of the jobs and sandboxes that `changes` remove.
-pub(crate) fn of_removed_owners(state: &State, changes: &[Change]) -> Vec<Change> {
+/// Returns changes that delete the records of lost volumes whose job or sandbox is removed by `changes`.
+pub(crate) fn orphan_removals(state: &State, changes: &[Change]) -> Vec<Change> {
     let mounts = changes.iter().filter_map(|change| match change {
         Change::Job(JobChange::Removed(job)) => Some(&state.job(job.id)?.spec().attached.volumes),
         Change::Instance(InstanceChange::Removed(id)) => {
@@ -129,12 +131,12 @@ pub(crate) fn of_removed_owners(state: &State, changes: &[Change]) -> Vec<Change
         .collect()
 }
 
-fn lose(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, cause: &str) {
+fn mark_lost(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, cause: &str) {
     emit(d, volume, "volume.lost", &format!("is lost: {cause}"));
-    enter(d, volume, VolumeState::Lost);
+    set_state(d, volume, VolumeState::Lost);
 }
 
-fn enter(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, state: VolumeState) {
+fn set_state(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, state: VolumeState) {
     let record = VolumeRecord {
         state,
         since: d.now,
@@ -148,17 +150,17 @@ fn store(d: &mut ChangeBuilder<'_>, volume: VolumeRecord) {
     d.push(VolumeChange::Put(Box::new(volume)));
 }
 
-pub(crate) fn forget(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord) {
+pub(crate) fn delete_record(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord) {
     d.push(VolumeChange::Removed(volume.key.clone(), volume.node));
 }
 
-fn emit(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, kind: &str, what: &str) {
+fn emit(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, kind: &str, description: &str) {
     let subject = volume
         .namespace()
         .parse()
         .map_or(Subject::Cluster, Subject::Namespace);
     let message = format!(
-        "volume {} on node {} {what}",
+        "volume {} on node {} {description}",
         volume.name(),
         volume.node_name
     );

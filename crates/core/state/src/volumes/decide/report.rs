@@ -1,22 +1,24 @@
-//! Compares the volumes that a node reports with their records.
+//! Reconciles the managed volumes that a node reports at registration with the stored records, to
+//! detect lost, recovered and outdated copies.
 
 use std::collections::BTreeSet;
 
 use prism_spec::{image_volume_slot, is_image_volume_of};
 use prism_types::{Id, InstanceId, JobId, NodeId, NodeNo};
 
-use super::{emit, enter, forget, image_volume_users, lose, store};
+use super::{delete_record, emit, image_volume_users, mark_lost, set_state, store};
 use crate::decide::draft::ChangeBuilder;
 use crate::{Change, ClusterChange, NodeRecord, Registration, State, VolumeRecord, VolumeState};
 
-/// Updates the records, and leaves only the available volumes in the node's offers.
+/// Updates the volume records, and leaves only usable volumes in `node.offers.managed_volumes`.
 pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) {
     let state = d.state;
     let mut former_ids = BTreeSet::from([node.id]);
     node.offers.replaced_volumes.clear();
     if state.stores_volumes() && node.pool.is_none() {
-        // A node that takes the name of a removed server removes its node in the same decision.
-        let leaving = d.changes.iter().find_map(|change| match change {
+        // If this node reuses the name of a removed server, the same command also removes that
+        // server's old node record.
+        let removed_node = d.changes.iter().find_map(|change| match change {
             Change::Cluster(ClusterChange::NodeRemoved(id)) => Some(*id),
             _ => None,
         });
@@ -28,7 +30,7 @@ pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) 
                 Some(old) => {
                     (new.state, new.since, new.removing) = (old.state, old.since, old.removing)
                 }
-                None => former_ids.extend(record_arrival(d, &mut new, leaving)),
+                None => former_ids.extend(record_new_copy(d, &mut new, removed_node)),
             }
             if new.is_available() {
                 node.offers.managed_volumes.insert(key, size);
@@ -50,16 +52,17 @@ fn record_missing(d: &mut ChangeBuilder<'_>, node: &NodeRecord) {
             continue;
         }
         if volume.removing || node.offers.volumes_in_cache || has_finished_owner(state, volume) {
-            forget(d, volume);
+            delete_record(d, volume);
         } else if volume.is_available() {
-            lose(d, volume, "the node no longer has its files");
+            mark_lost(d, volume, "the node no longer has its files");
         } else {
-            enter(d, volume, VolumeState::Abandoned);
+            set_state(d, volume, VolumeState::Abandoned);
         }
     }
 }
 
-/// Nodes delete the volumes of such owners without a request for each.
+/// Whether the volume belongs to a finished job or sandbox. Nodes delete such volumes on their own,
+/// so their absence is not a loss.
 fn has_finished_owner(state: &State, volume: &VolumeRecord) -> bool {
     let Some(id) = volume.owner().and_then(|id| id.parse::<Id>().ok()) else {
         return false;
@@ -69,54 +72,57 @@ fn has_finished_owner(state: &State, volume: &VolumeRecord) -> bool {
         && sandbox.is_none_or(|it| it.is_deleted() || !it.holds_name())
 }
 
-/// Sets the state of a copy that the node did not have before. If it is a lost volume, returns the
-/// ID under which a node of this name lost it.
-fn record_arrival(
+/// Sets the state of a newly reported copy. If it recovers a volume that a node of the same name
+/// lost, returns that node's ID.
+fn record_new_copy(
     d: &mut ChangeBuilder<'_>,
     new: &mut VolumeRecord,
-    leaving: Option<NodeId>,
+    removed_node: Option<NodeId>,
 ) -> Option<NodeId> {
     let state = d.state;
     let copies = state.volumes.copies(&new.key);
     let is_lost =
-        |it: &VolumeRecord| it.is_lost() || (it.is_available() && Some(it.node) == leaving);
+        |it: &VolumeRecord| it.is_lost() || (it.is_available() && Some(it.node) == removed_node);
     // A node that joins again under a new ID usually keeps its name.
-    let own = state.volumes.get(&new.key, new.node).or_else(|| {
-        let namesakes = copies.iter().filter(|it| it.node_name == new.node_name);
-        namesakes.max_by_key(|it| it.since)
+    let previous = state.volumes.get(&new.key, new.node).or_else(|| {
+        let same_node_name = copies.iter().filter(|it| it.node_name == new.node_name);
+        same_node_name.max_by_key(|it| it.since)
     });
-    let is_served = copies.iter().any(|it| it.is_available() && !is_lost(it));
+    let has_available_copy = copies.iter().any(|it| it.is_available() && !is_lost(it));
     let latest_loss = copies
         .iter()
         .filter(|it| is_lost(it))
         .max_by_key(|it| it.since);
-    let recovered = match own {
-        Some(own) => is_lost(own).then_some(own),
-        None => latest_loss.filter(|_| !is_served),
+    let recovered = match previous {
+        Some(previous) => is_lost(previous).then_some(previous),
+        None => latest_loss.filter(|_| !has_available_copy),
     };
     if let Some(lost) = recovered {
         if lost.node != new.node {
-            forget(d, lost);
+            delete_record(d, lost);
         }
         emit(d, new, "volume.recovered", "is available again");
-        return own.map(|own| own.node);
+        return previous.map(|previous| previous.node);
     }
-    if (is_served || latest_loss.is_some()) && !is_of_moved_slot(state, new, own.is_some()) {
+    if (has_available_copy || latest_loss.is_some())
+        && !belongs_to_moved_slot(state, new, previous.is_some())
+    {
         new.state = VolumeState::Replaced;
-        let what = "was replaced while it was away; this old copy is kept but not used";
-        emit(d, new, "volume.replaced", what);
+        let description = "was replaced while it was away; this old copy is kept but not used";
+        emit(d, new, "volume.replaced", description);
     }
     None
 }
 
-/// Whether the node has just created this image volume, for a slot that has a copy elsewhere.
-fn is_of_moved_slot(state: &State, new: &VolumeRecord, had_copy: bool) -> bool {
+/// Whether the node has just created this image volume, for a replica slot that has moved here and
+/// left a copy on another node.
+fn belongs_to_moved_slot(state: &State, new: &VolumeRecord, had_copy: bool) -> bool {
     image_volume_slot(new.name()).is_some()
         && state.node(new.node).is_some()
         && (!had_copy || !image_volume_users(state, &new.key, new.node).is_empty())
 }
 
-/// The number that a returning node had, if it needs it: the image volumes of a `per_node`
+/// The previous number of a rejoining node, if it must be reused: the image volumes of a `per_node`
 /// workload are named after the node's number.
 pub(crate) fn former_number(state: &State, node: &Registration) -> Option<NodeNo> {
     let copies = node

@@ -230,7 +230,7 @@ fn update(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, spec: &Workl
         }
     }
     workload.replicas = crate::replicas_after_apply(Some(workload.replicas), spec);
-    workload.published = ports::keep_allocated(workload, &spec.policy.publish);
+    workload.published = ports::reuse_allocated(workload, &spec.policy.publish);
     workload.policy.clone_from(&spec.policy);
     workload.revision_id.clone_from(&spec.revision_id);
 }

@@ -1,4 +1,5 @@
-//! Allocates published ports, and restores ports and routes in a rollback.
+//! Allocates the host ports that workloads publish, and restores ports and routes in a rollback. A
+//! requested port of 0 means "allocate any free port".
 
 use std::collections::BTreeSet;
 
@@ -9,9 +10,9 @@ use super::{WorkloadOverlay, conflicts};
 use crate::decide::draft::ChangeBuilder;
 use crate::{Change, PortExposure, WorkloadRecord, WorkloadRecordChange};
 
-/// Fills each port 0 of `requested` with a port that the workload was allocated earlier, preferably
-/// for the same inside port.
-pub(super) fn keep_allocated(
+/// Replaces each host port 0 in `requested` with one that the workload was allocated earlier,
+/// preferably for the same container port.
+pub(super) fn reuse_allocated(
     old: &WorkloadRecord,
     requested: &[PublishedPort],
 ) -> Vec<PublishedPort> {
@@ -20,16 +21,18 @@ pub(super) fn keep_allocated(
         .publish
         .iter()
         .zip(&old.published)
-        .filter(|(asked, held)| {
-            asked.outside.port() == 0 && !requested.iter().any(|port| port.conflicts_with(held))
+        .filter(|(declared, allocated)| {
+            declared.outside.port() == 0
+                && !requested.iter().any(|port| port.conflicts_with(allocated))
         })
-        .map(|(_, held)| *held)
+        .map(|(_, allocated)| *allocated)
         .collect();
     let mut ports = requested.to_vec();
     for is_exact in [true, false] {
         for port in ports.iter_mut().filter(|port| port.outside.port() == 0) {
-            let found = spare.iter().position(|held| {
-                held.protocol == port.protocol && (!is_exact || held.inside == port.inside)
+            let found = spare.iter().position(|allocated| {
+                allocated.protocol == port.protocol
+                    && (!is_exact || allocated.inside == port.inside)
             });
             if let Some(index) = found {
                 port.outside.set_port(spare.remove(index).outside.port());
@@ -39,7 +42,8 @@ pub(super) fn keep_allocated(
     ports
 }
 
-/// Fills the remaining ports 0 of a decision, once all of its stated ports are known.
+/// Allocates a free port for every host port that is still 0 in the pending changes. Runs once all
+/// explicitly requested ports are known.
 pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
     let (state, after) = (d.state, WorkloadOverlay::of(d));
     if after
@@ -66,7 +70,8 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
             .filter(|port| port.outside.port() == 0)
         {
             loop {
-                port.outside.set_port(free.next().ok_or_else(exhausted)?);
+                port.outside
+                    .set_port(free.next().ok_or_else(ports_exhausted)?);
                 if !state.nodes().any(|node| node.port_in_use(port)) {
                     break;
                 }
@@ -76,14 +81,14 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn exhausted() -> Rejection {
+fn ports_exhausted() -> Rejection {
     let (first, last) = ALLOCATED_PORTS.into_inner();
     let message = format!("all ports from {first} to {last} are in use; state the port to publish");
     Rejection::new(Reason::Overloaded, message)
 }
 
-/// Returns to earlier ports and routes. If those are no longer available, the current ones stay and
-/// get the earlier inside ports.
+/// Restores the `earlier` ports and routes. If those are now taken, keeps the current ones and
+/// points them at the earlier container ports.
 pub(super) fn restore(
     d: &ChangeBuilder<'_>,
     workload: &mut WorkloadRecord,

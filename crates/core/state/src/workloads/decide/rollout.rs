@@ -1,4 +1,4 @@
-//! Records the steps of a rollout, and rolls a failed one back.
+//! Records the progress of a workload's rollout to a new revision, and rolls back if it fails.
 
 use prism_types::{Reason, Rejection, RolloutPhase, WorkloadId, WorkloadReason};
 
@@ -85,7 +85,8 @@ fn complete(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, target: &R
     emit(d, workload, "workload.rollout_completed", &message);
 }
 
-/// Says what happens next, if the only fault is that an instance which must finish is slow.
+/// Returns a note that the rollout will resume, if it failed only because an instance that must not
+/// be interrupted is slow.
 fn overdue_note(
     state: &State,
     workload: &WorkloadRecord,
@@ -125,7 +126,7 @@ fn fail(
     if workload.rollout.phase != RolloutPhase::RollingBack {
         workload.rollout.failure = Some(failure.clone());
     }
-    // A revision that was only ready is no fallback once it has failed.
+    // A failed revision that became ready but never completed a rollout cannot be a rollback target.
     if !target.completed && workload.stable_revision == Some(number) {
         workload.stable_revision = None;
     }

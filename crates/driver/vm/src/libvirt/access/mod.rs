@@ -1,7 +1,7 @@
-//! Lets QEMU, which libvirt runs as another user, reach a VM's files.
+//! Gives QEMU, which libvirt runs as another user, access to a VM's files.
 //!
-//! libvirt changes the owner of a disk, but not of its directories. Prism adds ACL entries to its
-//! own directories, and reports any other directory that is in the way.
+//! libvirt changes the owner of a disk, but not of its parent directories. Prism adds ACL entries
+//! to its own directories, and reports any other directory that denies access.
 
 mod acl;
 
@@ -69,21 +69,23 @@ impl QemuAccess {
         }
     }
 
-    /// Opens the way through Prism's directories. QEMU may not need that, so failures only warn.
+    /// Grants QEMU's user search permission on Prism's directories above the VM's files. QEMU may
+    /// not need it, so failures are only logged.
     pub(super) fn grant(&self, config: &LibvirtConfig, plan: &VmPlan<'_>, seed_dir: PathBuf) {
         let mut roots = vec![config.data_dir.clone(), seed_dir];
         roots.extend(plan.staged.disks.values().map(|dir| absolute(dir)));
-        let is_own = |path: &&Path| roots.iter().any(|root| path.starts_with(root));
+        let is_managed = |path: &&Path| roots.iter().any(|root| path.starts_with(root));
         let own_uid = rustix::process::geteuid().as_raw();
         let grant_file = |file: &Path, changes_owner: bool| -> io::Result<()> {
-            for dir in file.ancestors().skip(1).take_while(is_own) {
+            for dir in file.ancestors().skip(1).take_while(is_managed) {
                 if config.dir.starts_with(dir) {
                     self.hide_other_entries(dir)?;
                 }
                 AccessList::read(dir)?.set(self.uid, SEARCH)?;
             }
-            // Snapshots read the file while QEMU owns it, and a power cut leaves it that way.
-            if changes_owner && own_uid != 0 && is_own(&file) {
+            // Keep Prism's own access: snapshots read the file while QEMU owns it, and after a
+            // power failure QEMU remains the owner.
+            if changes_owner && own_uid != 0 && is_managed(&file) {
                 AccessList::read(file)?.set(own_uid, READ | WRITE)?;
             }
             Ok(())
@@ -95,7 +97,8 @@ impl QemuAccess {
         }
     }
 
-    /// The node's other files rely on the data directory to keep other users out.
+    /// Denies QEMU's user access to the entries of `dir` that it does not need. They are otherwise
+    /// protected only by the data directory's permissions.
     fn hide_other_entries(&self, dir: &Path) -> io::Result<()> {
         for (_, path) in prism_fs::entries(dir).filter(|(_, path)| !path.is_symlink()) {
             let hidden = AccessList::read(&path).and_then(|list| {
@@ -119,7 +122,7 @@ impl QemuAccess {
     }
 
     /// Describes the first directory or file that QEMU may not open, and the fix.
-    pub(super) fn find_obstacle(&self) -> Option<String> {
+    pub(super) fn diagnose_denied_access(&self) -> Option<String> {
         let denies = |path: &Path, wanted| {
             AccessList::read(path).is_ok_and(|list| !list.allows(self.uid, &self.groups, wanted))
         };

@@ -1,7 +1,8 @@
-//! Runs a *sidecar* beside each domain that has ports or shared directories: a jail that joins the
-//! service network in the guest's place and serves virtiofs. Like the domain, it outlives prismd.
+//! Runs a sidecar process for each libvirt domain (VM) that has ports or shared directories. The
+//! sidecar runs in a sandbox (jail), joins the service network on the guest's behalf and serves
+//! virtiofs. Like the domain, it outlives prismd.
 //!
-//! libvirt's own file server runs as root, so a guest could create setuid files on the node.
+//! libvirt's own file server is not used: it runs as root, so a guest could create setuid files on the node.
 
 mod plan;
 
@@ -33,7 +34,8 @@ pub struct SidecarJails {
 }
 
 impl SidecarJails {
-    /// Takes over the runs in `dir` from `router`. Call this before any driver recovers.
+    /// Adopts the sidecars recorded in `dir` and subscribes to their events from `router`. Call
+    /// this before any driver recovers its instances.
     pub fn open(
         dir: PathBuf,
         runtime: Arc<dyn Runtime>,
@@ -117,9 +119,9 @@ fn send_listeners(mut control: UnixStream, listeners: &[UnixListener]) -> io::Re
 }
 
 fn wait_until(action: &str, is_done: impl Fn() -> DriverResult<bool>) -> DriverResult<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     while !is_done()? {
-        if began.elapsed() >= TIMEOUT {
+        if started.elapsed() >= TIMEOUT {
             return Err(DriverError::Unavailable(format!(
                 "the VM's sidecar did not {action} within {TIMEOUT:?}"
             )));

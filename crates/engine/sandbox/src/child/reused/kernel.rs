@@ -42,7 +42,7 @@ pub fn message_queues() -> io::Result<OwnedFd> {
         MountAttrFlags::MOUNT_ATTR_RDONLY,
     );
     let directory = rustix::mount::fsmount(fs_context.as_fd(), flags, attributes)?;
-    prism_sys::stdio::copy_above(directory.as_fd(), 10)
+    prism_sys::stdio::dup_at_least(directory.as_fd(), 10)
 }
 
 impl Baseline {
@@ -58,7 +58,7 @@ impl Baseline {
             state_files: STATE_FILES.iter().map(list).collect::<io::Result<_>>()?,
             queues: (queues, size),
             sockets: SocketCounter::open()?,
-            scheduling: processors::scheduling()?,
+            scheduling: processors::scheduling_attributes()?,
             pid_state: (pid_file, last_pid..last_pid + pids::BLOCK_SIZE),
         })
     }
@@ -76,7 +76,7 @@ impl Baseline {
             && !self.sockets.has_tcp_sockets()
             && self.state_files.iter().all(is_same)
             && rustix::fs::fstat(queues).is_ok_and(|now| now.st_size == *size)
-            && processors::scheduling().is_ok_and(|now| now == self.scheduling)
+            && processors::scheduling_attributes().is_ok_and(|now| now == self.scheduling)
     }
 }
 

@@ -46,7 +46,7 @@ pub fn init(
             .chain(&slot.user)
             .copied();
         close_all_but(slot_fds.chain(own_fds).chain(process::parent_pidfd()))?;
-        let socket = stdio::copy_above(socket.as_fd(), 10).step("keep the socket")?;
+        let socket = stdio::dup_at_least(socket.as_fd(), 10).step("keep the socket")?;
         let (null, baseline) = build(ctx, slot, launch, socket.as_fd())?;
         Ok((socket, null, baseline))
     });
@@ -138,8 +138,8 @@ fn start(
     let input = open_null()?;
     redirect_streams([input.as_fd(), output.as_fd(), error.as_fd()])?;
     ctx.entry.await_release();
-    let pid =
-        process::spawn(ctx.proof, &plan).map_err(|e| program::explain_spawn_error(program, &e))?;
+    let pid = process::spawn(ctx.single_thread, &plan)
+        .map_err(|e| program::explain_spawn_error(program, &e))?;
     ctx.entry.set_running(pid);
     // Readers would not see EOF while this process holds the streams.
     redirect_streams([null; 3])?;

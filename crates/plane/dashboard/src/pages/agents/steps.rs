@@ -184,7 +184,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
             .as_ref()
             .map(|result| JsonBlock::new(result, download_url)),
     };
-    // A result never changes, and can be large.
+    // Disable live refresh for a completed step: its result never changes, and can be large.
     let topics = if step.state == StepState::Completed {
         ""
     } else {

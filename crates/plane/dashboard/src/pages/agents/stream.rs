@@ -1,4 +1,4 @@
-//! The page of the text that a step has streamed.
+//! Dashboard page that shows the text that an agent's step has streamed.
 
 use askama::Template;
 use prism_api::agent::{STREAM_STATE_HEADER, StreamState};

@@ -1,4 +1,4 @@
-//! Compares an agent's usage with its budget.
+//! Dashboard meters that compare an agent's usage with its budget.
 
 use prism_api::agent::AgentView;
 

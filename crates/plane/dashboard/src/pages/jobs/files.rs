@@ -47,8 +47,8 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .render(&cx, &table)
 }
 
-/// One task's files. The page's cursor is a position in their list, which never changes.
-pub(super) async fn of_task(
+/// Builds the table of one task's output files. The cursor is an index into the file list, which never changes.
+pub(super) async fn task_files_table(
     cx: &PageContext,
     job: &JobView,
     index: u32,

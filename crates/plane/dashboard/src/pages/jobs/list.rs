@@ -1,4 +1,4 @@
-//! The list of jobs.
+//! Dashboard page that lists jobs, with search and state filters.
 
 use std::collections::BTreeMap;
 
@@ -118,7 +118,7 @@ fn state_tabs(cx: &PageContext, counts: &BTreeMap<String, u64>) -> Tabs {
 
 fn row(cx: &PageContext, job: &JobView) -> Vec<Cell> {
     let failures = tasks_url(cx, job, &[("state", "FAILED")]);
-    // In a list of failures, the name leads to the failed tasks too.
+    // When the list is filtered to failures, the job's name also links to its failed tasks.
     let lists_failures = cx.query("failures").is_some() || cx.query("state") == Some("FAILED");
     let name = match lists_failures && job.counts.failed > 0 {
         true => Cell::link(&job.name, failures.clone()),

@@ -111,7 +111,7 @@ fn failures_cell(failed: u64, href: String) -> Cell {
     }
 }
 
-/// The tone of a filter's count. Only failures stand out.
+/// The colour of the count on a filter tab. Only failures are highlighted.
 fn count_tone(state: &str, count: u64) -> Tone {
     match (state, count) {
         ("FAILED" | "PARTIALLY_COMPLETED", 1..) => Tone::of_state(state),
@@ -124,7 +124,7 @@ fn run_time(cx: &PageContext, job: &JobView) -> Option<String> {
     Some(format::duration(end.0.saturating_sub(job.started?.0)))
 }
 
-/// Cuts text to `max` bytes and marks the cut.
+/// Truncates text to `max` bytes and appends an ellipsis if it was longer.
 pub(super) fn shorten(text: &str, max: usize) -> String {
     match text.len() > max {
         true => format!("{}…", &text[..text.floor_char_boundary(max)]),

@@ -1,4 +1,4 @@
-//! A job's task grid and its tasks per node.
+//! The progress section of a job's dashboard page: a grid coloured by task state, and task counts per node.
 
 use askama::Template;
 use prism_api::{JobProgress, JobView, TaskCounts};
@@ -49,7 +49,8 @@ impl ProgressSection {
     }
 }
 
-/// A range takes the colour of its most urgent state, so that a single failure stays visible.
+/// Builds the grid square for a range of tasks. It takes the colour of their most urgent state, so
+/// that a single failure stays visible.
 fn square(cx: &PageContext, job: &JobView, first: u32, counts: &TaskCounts) -> GridSquare {
     let by_urgency = [
         (counts.failed, "failed", "bad"),
@@ -70,11 +71,11 @@ fn square(cx: &PageContext, job: &JobView, first: u32, counts: &TaskCounts) -> G
         };
     }
     let (from, last) = (first.to_string(), u64::from(first) + counts.total - 1);
-    let only = if counts.failed > 0 { "FAILED" } else { "" };
+    let state_filter = if counts.failed > 0 { "FAILED" } else { "" };
     GridSquare {
         class,
         title: format!("{first}–{last}: {count} {state}"),
-        href: tasks_url(cx, job, &[("from", from.as_str()), ("state", only)]),
+        href: tasks_url(cx, job, &[("from", from.as_str()), ("state", state_filter)]),
     }
 }
 
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_failure_colours_its_range_and_is_one_click_away() {
+    fn one_failure_colours_its_range_and_links_to_failed_tasks() {
         let counts = TaskCounts {
             total: 500,
             failed: 1,

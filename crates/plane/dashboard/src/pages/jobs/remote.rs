@@ -1,4 +1,4 @@
-//! Shows the other cluster that a job or sweep runs on.
+//! Dashboard details for a job or sweep that runs on a remote cluster.
 
 use prism_api::RemoteJobView;
 
@@ -29,7 +29,7 @@ pub(crate) fn facts(cx: &PageContext, remote: Option<&RemoteJobView>) -> Facts {
     )
 }
 
-/// Adds the cluster to the state cell of a list.
+/// Adds the remote cluster's name to a job's state cell in a list.
 pub(crate) fn annotate(cx: &PageContext, state: Cell, remote: Option<&RemoteJobView>) -> Cell {
     let Some(remote) = remote else {
         return state;

@@ -63,7 +63,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         _ => None,
     };
     let files = match files::has_outputs(&job) && task.status.is_final() {
-        true => Some(files::of_task(&cx, &job, index).await?),
+        true => Some(files::task_files_table(&cx, &job, index).await?),
         false => None,
     };
     let page = TaskPage {

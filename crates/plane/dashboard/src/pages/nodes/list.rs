@@ -1,4 +1,4 @@
-//! The node list.
+//! Dashboard page that lists the cluster's nodes with their state and allocated resources.
 
 use prism_api::{NodeView, routes};
 

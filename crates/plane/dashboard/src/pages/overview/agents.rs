@@ -7,7 +7,7 @@ use crate::pages::agents::agent_path;
 use crate::ui::{Cell, Column, Table, Tone};
 use crate::{PageContext, format};
 
-/// One number for each kind of problem that occurs.
+/// Headline counts of agent problems, omitting those that are zero.
 pub(super) fn stats(cx: &PageContext, overview: &Overview) -> Vec<Stat> {
     let counts = overview.agents.clone().unwrap_or_default();
     let all = [

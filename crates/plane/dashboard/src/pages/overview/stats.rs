@@ -1,4 +1,4 @@
-//! The overview's headline numbers. Each links to the list behind it.
+//! The headline counts on the dashboard's overview page. Each links to the list of the items that it counts.
 
 use prism_api::{NodeCounts, Overview, WorkloadCounts};
 

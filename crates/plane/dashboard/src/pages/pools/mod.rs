@@ -1,4 +1,4 @@
-//! The list of pools, and their actions.
+//! Dashboard pages that list, pause and resume pools. A pool acquires machines from a provider on demand.
 
 mod show;
 
@@ -12,14 +12,14 @@ use crate::ui::{Badge, Cell, Column, Layout, Table, Tone};
 use crate::urls::segment;
 use crate::{PageContext, PageError, PageResult, format};
 
-/// A pool's reason depends on the waiting jobs.
+/// Changes that trigger a live refresh. Includes jobs, because a pool's status message depends on the waiting jobs.
 const TOPICS: &str = "nodes jobs";
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/ui/pools", get(list))
         .route("/ui/pools/{name}", get(show::show))
-        .route("/ui/pools/{name}/{action}", post(change))
+        .route("/ui/pools/{name}/{action}", post(pause_or_resume))
 }
 
 fn pool_url(cx: &PageContext, pool: &PoolView, suffix: &str) -> String {
@@ -38,12 +38,12 @@ fn state(pool: &PoolView) -> Badge {
     Badge::new(format::state(pool.state.as_str()), tone(pool))
 }
 
-fn size(pool: &PoolView) -> Cell {
+fn size_meter(pool: &PoolView) -> Cell {
     let count = pool.machines.len() as u64;
     Cell::meter(count, pool.max.into(), format!("{count} / {}", pool.max))
 }
 
-fn shape(pool: &PoolView) -> String {
+fn machine_resources(pool: &PoolView) -> String {
     let machine = pool.machine;
     let gpus = (!machine.gpu.is_none()).then(|| format!("{} GPU", machine.gpu));
     let cpus = format!("{} CPU", format::cpus(machine.cpu.0.into()));
@@ -72,8 +72,8 @@ async fn list(cx: PageContext) -> PageResult {
             Cell::link(&pool.name, pool_url(&cx, pool, "")),
             Cell::badge(state(pool)),
             Cell::text(&pool.provider),
-            size(pool),
-            Cell::text(shape(pool)),
+            size_meter(pool),
+            Cell::text(machine_resources(pool)),
             cells::message(Some(&pool.reason)),
         ];
         table.row(&pool.name, row);
@@ -81,7 +81,7 @@ async fn list(cx: PageContext) -> PageResult {
     Layout::new("Pools").live(TOPICS).render(&cx, &table)
 }
 
-async fn change(cx: PageContext) -> PageResult {
+async fn pause_or_resume(cx: PageContext) -> PageResult {
     let name = cx.param("name");
     let op = match cx.param("action") {
         "pause" => Op::PoolPause,

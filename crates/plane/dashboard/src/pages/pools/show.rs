@@ -1,9 +1,9 @@
-//! A pool's page: its machines, and why it is or is not growing.
+//! Dashboard page for one autoscaling pool: its machines, and why it is or is not adding more.
 
 use askama::Template;
 use prism_api::{MachineView, Op, PoolState, routes};
 
-use super::{TOPICS, pool_url, shape, size, state, tone};
+use super::{TOPICS, machine_resources, pool_url, size_meter, state, tone};
 use crate::pages::workloads::cells;
 use crate::ui::{Action, Cell, Column, Facts, Layout, Table, Tone};
 use crate::{PageContext, PageResult, format};
@@ -24,9 +24,9 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         tone: tone(&pool),
         reason: format::capitalize(&pool.reason),
         facts: Facts::new()
-            .cell("Machines", size(&pool))
+            .cell("Machines", size_meter(&pool))
             .text("Provider", &pool.provider)
-            .text("Shape", shape(&pool))
+            .text("Shape", machine_resources(&pool))
             .text("Labels", cells::labels(&pool.labels))
             .cell("Created", Cell::time(&cx, pool.created))
             .text("Last error", pool.error.as_deref().unwrap_or_default()),

@@ -1,4 +1,4 @@
-//! The list of stacks, and their actions.
+//! Dashboard pages that list, redeploy and delete stacks. A stack is the set of services from one Compose file.
 
 mod show;
 

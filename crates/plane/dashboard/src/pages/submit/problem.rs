@@ -93,6 +93,6 @@ impl From<SpecError> for Problem {
             true => error.message,
             false => format!("{}: {}", error.field, error.message),
         };
-        Self::at_line(error.place.line, message)
+        Self::at_line(error.position.line, message)
     }
 }

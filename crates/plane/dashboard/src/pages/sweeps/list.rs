@@ -1,4 +1,4 @@
-//! The list of sweeps.
+//! Dashboard page that lists parameter sweeps with their progress and best result.
 
 use prism_api::{CountedPage, SweepSummary, routes};
 use prism_types::JobState;

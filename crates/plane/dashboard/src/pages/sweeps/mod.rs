@@ -1,4 +1,5 @@
-//! Pages for sweeps. A beam is one trial; its page is that of the underlying job's task.
+//! Dashboard pages for parameter sweeps. A beam is one trial of a sweep. Each beam is a task of the
+//! sweep's job, and uses the task page.
 
 mod beams;
 mod list;
@@ -18,7 +19,7 @@ pub(crate) fn routes() -> Router {
         .route("/ui/sweeps", get(list::page))
         .route("/ui/sweeps/{id}", get(show::page))
         .route("/ui/sweeps/{id}/results.csv", get(download))
-        .route("/ui/sweeps/{id}/{action}", post(act))
+        .route("/ui/sweeps/{id}/{action}", post(run_action))
 }
 
 async fn download(cx: PageContext) -> PageResult {
@@ -27,7 +28,7 @@ async fn download(cx: PageContext) -> PageResult {
     results.download(&cx, &format!("sweep-{id}.csv")).await
 }
 
-async fn act(cx: PageContext) -> PageResult {
+async fn run_action(cx: PageContext) -> PageResult {
     let op = match cx.param("action") {
         "pause" => Op::SweepPause,
         "resume" => Op::SweepResume,
@@ -65,15 +66,15 @@ fn progress(counts: &TaskCounts) -> Cell {
     Cell::progress(&parts, counts.total, label)
 }
 
-/// The value that made a beam the best, which with `repeat` is the mean of its point.
+/// Formats the best trial's objective value. With `repeat`, shows the mean and standard deviation over its seeds.
 fn best_value(best: &BestBeam, objective: &ObjectiveView) -> Option<String> {
     let Some(seeds) = &best.seeds else {
         return prism_spec::number(&best.result, &objective.metric).map(format::number);
     };
-    let (mean, spread) = prism_spec::mean_and_std_dev(seeds);
+    let (mean, std_dev) = prism_spec::mean_and_std_dev(seeds);
     Some(format!(
         "{} ± {}",
         format::number(mean),
-        format::number(spread)
+        format::number(std_dev)
     ))
 }

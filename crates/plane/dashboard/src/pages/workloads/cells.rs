@@ -1,4 +1,4 @@
-//! Values that the workload, stack, schedule and sandbox pages present in the same way.
+//! Table cells and formatting shared by the dashboard's workload, stack, schedule and sandbox pages.
 
 use prism_api::WorkloadView;
 use prism_types::{Labels, NodeId, Resources};

@@ -6,7 +6,7 @@ use super::cells;
 use crate::PageContext;
 use crate::ui::{Cell, Column, Table, Tone};
 
-/// A workload can publish a range of thousands of ports.
+/// Maximum number of rows shown, because a workload can publish thousands of ports.
 const ROWS_MAX: usize = 100;
 
 /// Returns `None` if the workloads have neither routes nor published ports.

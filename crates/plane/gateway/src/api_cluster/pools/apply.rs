@@ -1,4 +1,5 @@
-//! `PUT /pools/{name}`. Refuses a pool that could never start a machine.
+//! Handler for `PUT /pools/{name}`, which creates or updates an autoscaling pool. Rejects a pool
+//! that could never start a machine.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -26,7 +27,7 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
         }
         check_server(&app.config, &spec)?;
         app.control
-            .read(|s| check_rights(s, request, &spec))
+            .read(|s| check_permissions(s, request, &spec))
             .await?;
         app.control.read(|s| check_references(s, &spec)).await?;
         app.propose(request, Command::Pool(PoolCommand::Apply(Box::new(spec))))
@@ -36,12 +37,12 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
 }
 
 fn check_server(config: &GatewayConfig, spec: &PoolSpec) -> ApiResult<()> {
-    if config.joining.is_none() {
+    if config.join_endpoint.is_none() {
         let message =
             "a pool's machines could not join this server because it was started without --serf";
         return Err(ApiError::new(Reason::Unsupported, message));
     }
-    if spec.provider.runs_programs() && !config.allow_plain {
+    if spec.provider.runs_programs() && !config.allow_unsandboxed {
         let message = format!(
             "the {} provider runs programs as the server's user account, which server {} does not allow; start every server with --allow-plain",
             spec.provider.name(),
@@ -52,24 +53,26 @@ fn check_server(config: &GatewayConfig, spec: &PoolSpec) -> ApiResult<()> {
     Ok(())
 }
 
-/// A pool hands join tokens and secrets to a program or URL of the caller's choice.
-fn check_rights(state: &State, request: &ApiRequest, spec: &PoolSpec) -> ApiResult<()> {
-    let refusal = |what: &str| {
+/// Prevents privilege escalation: a pool passes join tokens and secrets to a program or URL that
+/// the caller chooses. Running a program also needs `--allow-plain`, the permission for unsandboxed
+/// processes.
+fn check_permissions(state: &State, request: &ApiRequest, spec: &PoolSpec) -> ApiResult<()> {
+    let forbid = |what: &str| {
         let message = format!("this token may not {what}, so it may not apply this pool");
         Err(ApiError::new(Reason::Forbidden, message))
     };
     if !request.may_call(Op::JoinTokenCreate) {
-        return refusal("create join tokens");
+        return forbid("create join tokens");
     }
     if !spec.provider.secrets().is_empty() && !request.may_call(Op::SecretSet) {
-        return refusal("manage secrets");
+        return forbid("manage secrets");
     }
-    if spec.provider.runs_programs() && !request.may_run_plain(state) {
+    if spec.provider.runs_programs() && !request.may_access_host(state) {
         let why = format!(
             "the {} provider runs programs on the server",
             spec.provider.name()
         );
-        return Err(workloads::needs_allow_plain(&why));
+        return Err(workloads::host_access_denied(&why));
     }
     Ok(())
 }

@@ -171,7 +171,7 @@ async fn authorize_destination(app: &App, request: &ApiRequest, url: &str) -> Ap
         ));
     }
     let allow_private = caller.role >= Role::Operator && caller.scope.allows_all_namespaces()
-        || app.control.read(|s| request.may_run_plain(s)).await;
+        || app.control.read(|s| request.may_access_host(s)).await;
     if !allow_private && let Err(why) = message::destination(url, false).await {
         let why = format!(
             "url: {why}; this destination requires an operator's token for all namespaces, or a token created with --allow-plain"

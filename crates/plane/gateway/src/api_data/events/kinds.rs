@@ -14,7 +14,7 @@ pub(crate) fn check_kind(input: &str) -> ApiResult<String> {
         .map(|route| {
             format!(
                 "audit.{}",
-                crate::handler::api_request::snake(route.op.name())
+                crate::handler::api_request::snake_case(route.op.name())
             )
         });
     let audits: Vec<String> = audits.collect();

@@ -5,7 +5,7 @@ use axum::http::Response;
 use prism_state::{Command, State, Subject, VolumeCommand, VolumeRecord};
 use prism_types::Reason;
 
-use super::{change, namespace_and_key, select};
+use super::{change, namespace_and_key, select_copy};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -33,7 +33,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
 
 /// Nothing mounts a lost or replaced copy, so only an available one can be in use.
 pub(crate) fn removable(state: &State, request: &ApiRequest, key: &str) -> ApiResult<VolumeRecord> {
-    let volume = select(state, request, key)?;
+    let volume = select_copy(state, request, key)?;
     if !volume.is_available() {
         return Ok(volume);
     }

@@ -9,7 +9,7 @@ use prism_protocol::rpc;
 use prism_state::{NodeRecord, State, VolumeRecord, VolumeState, VolumeUser};
 use prism_types::{NodeState, VolumeAccess};
 
-use super::{namespace_and_key, select};
+use super::{namespace_and_key, select_copy};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
@@ -131,7 +131,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (_, key) = namespace_and_key(app, request).await?;
-    let volume = app.control.read(|s| select(s, request, &key)).await?;
+    let volume = app.control.read(|s| select_copy(s, request, &key)).await?;
     let usage = VolumeUsage::read(app).await;
     let found = app
         .control

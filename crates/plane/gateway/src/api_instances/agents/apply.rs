@@ -173,9 +173,9 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
     let written = spec.program.instance.clone();
     let (namespace, trees) = (&written.namespace, written.tree_digests());
     if let Some(why) = instance_reaches_node(&written)
-        && !app.control.read(|s| request.may_run_plain(s)).await
+        && !app.control.read(|s| request.may_access_host(s)).await
     {
-        return Err(workloads::needs_allow_plain(&why));
+        return Err(workloads::host_access_denied(&why));
     }
     let instance = Arc::make_mut(&mut spec.program.instance);
     instance.resolved.secret_versions = app
@@ -240,7 +240,7 @@ async fn admit(
 ) -> ApiResult<bool> {
     let instance = spec.program.instance.clone();
     let work = AdmissionRequest {
-        noun: "agent",
+        kind_name: "agent",
         id: id.0,
         namespace: &instance.namespace,
         image: &mut ImageRef::Host,
@@ -250,7 +250,7 @@ async fn admit(
         instance: Some(&instance),
         volume_node: None,
         resources: instance.charged(),
-        may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
+        may_access_host: app.control.read(|s| request.may_access_host(s)).await,
     };
     Ok(!work
         .run(app, request.query.optional_flag("fit"), mode)

@@ -65,7 +65,7 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
     if let Some(why) =
         reaches_node(spec.isolation, &spec.volumes, &spec.attached).filter(|_| !may_run_plain)
     {
-        return Err(workloads::needs_allow_plain(&why));
+        return Err(workloads::host_access_denied(&why));
     }
     // A step has no response headers, so its warnings only reach the log.
     let effect = crate::handler::effect::EffectTracker::default();
@@ -84,7 +84,10 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
     let forbidden = |why: &str| {
         ApiError::new(
             Reason::Forbidden,
-            format!("agent {} cannot submit {}: {why}", agent.name, route.noun),
+            format!(
+                "agent {} cannot submit {}: {why}",
+                agent.name, route.resource_type
+            ),
         )
     };
     let now = app.control.now();
@@ -101,7 +104,10 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
             .map_err(|why| forbidden(&why.rejection.message))?;
         may_run_plain &= app
             .control
-            .read(|s| s.token(token).is_some_and(|token| s.may_run_plain(token)))
+            .read(|s| {
+                s.token(token)
+                    .is_some_and(|token| s.may_run_unsandboxed(token))
+            })
             .await;
     }
     Ok(may_run_plain)

@@ -180,7 +180,7 @@ pub(super) async fn load(
 ) -> ApiResult<LoadedStack> {
     let (host_access, version) = app
         .control
-        .read(|s| (request.may_run_plain(s), key.version(s)))
+        .read(|s| (request.may_access_host(s), key.version(s)))
         .await;
     let token = request.caller.as_ref().map(|caller| caller.token);
     let identity =

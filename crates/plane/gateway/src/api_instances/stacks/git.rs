@@ -6,7 +6,7 @@ use prism_spec::GitSource;
 use prism_types::Reason;
 
 use super::background::LoadTask;
-use crate::api_instances::workloads::needs_allow_plain;
+use crate::api_instances::workloads::host_access_denied;
 use crate::handler::api_error::{ApiError, ApiResult};
 
 /// Blocks. The source lacks the files and profiles, which only the loader knows.
@@ -17,7 +17,7 @@ pub(super) fn fetch(
     // Git follows redirects and submodules, so no check of the URL keeps it off private addresses.
     if !task.host_access {
         return Err(
-            needs_allow_plain("git: a checkout connects from the server's own network")
+            host_access_denied("git: a checkout connects from the server's own network")
                 .detail("field", "git"),
         );
     }

@@ -73,7 +73,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     app.control
         .read(|s| request::check_conditions(request, Some(key.find(s)?)))
         .await?;
-    if let Some(limit) = workloads::wait::requested_limit(request)? {
+    if let Some(limit) = workloads::wait::requested_timeout(request)? {
         let change = await_change(app, &key, request.query.text("changed_since"));
         watch::bounded(app, request, limit, change).await?;
     }

@@ -130,7 +130,7 @@ pub(super) fn message(services: &[ServiceView]) -> Option<String> {
 
 pub(super) fn is_settled(app: &App, state: &State, stack: &StackRecord) -> bool {
     let mut workloads = stack.services.values().filter_map(|id| state.workload(*id));
-    !app.pushes.is_deploying(stack) && workloads.all(|w| wait::settling(state, w).is_break())
+    !app.pushes.is_deploying(stack) && workloads.all(|w| wait::check_settled(state, w).is_break())
 }
 
 pub(super) fn change_token(app: &App, state: &State, stack: &StackRecord) -> String {

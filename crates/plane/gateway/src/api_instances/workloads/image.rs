@@ -6,20 +6,20 @@ use std::time::{Duration, Instant};
 use prism_control::DataNode;
 use prism_protocol::rpc;
 use prism_spec::{DockerSpec, InstanceSpec, WorkloadSpec};
-use prism_state::{Node, NodeRecord, State, has_image, instance_misfit, unmet_constraint};
+use prism_state::{Node, NodeRecord, State, has_image, instance_mismatch, unmet_constraint};
 use prism_types::{FailureCause, NodeId, NodeState, Reason, Rejection, ResolvedImage};
 use tokio::sync::Mutex;
 
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// How many of the best-ranked nodes are asked.
-const NODES_ASKED: usize = 8;
-/// After this long, a request asks no further node and tells the client to repeat it.
+/// Maximum number of best-ranked nodes to query.
+const NODES_QUERIED_MAX: usize = 8;
+/// After this long, a request stops querying nodes and asks the client to retry.
 const REQUEST_BUDGET: Duration = Duration::from_secs(5);
-/// How long a lookup waits for the repeated request.
+/// How long a suspended lookup is retained for the client's retry.
 const RESUME_WINDOW: Duration = Duration::from_secs(10);
-const OFFER_WAIT: Duration = Duration::from_secs(2);
+const IMAGE_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The nodes that could not resolve an image, in the order in which they were asked.
 type NodeFailures = Vec<(NodeId, Rejection)>;
@@ -53,17 +53,17 @@ pub(crate) async fn resolve(
     let mut failures = app.image_lookups.resume(&key).await;
     let mut nodes = candidates(app, spec, name).await;
     nodes.retain(|node| failures.iter().all(|(id, _)| *id != node.id));
-    let began = Instant::now();
+    let started = Instant::now();
     for node in nodes {
         let call = rpc::ResolveImage(kind.to_owned(), name.to_owned());
-        let answer = match began.elapsed() < REQUEST_BUDGET {
+        let response = match started.elapsed() < REQUEST_BUDGET {
             true => node.service.call(call).await,
             false => Ok(None),
         };
-        match answer {
+        match response {
             Ok(Some(image)) => {
                 if image.local {
-                    await_offer(app, node.id, kind, &image.reference).await;
+                    await_image_report(app, node.id, kind, &image.reference).await;
                 }
                 return Ok(*image);
             }
@@ -89,7 +89,7 @@ fn has_driver(node: &NodeRecord, spec: &InstanceSpec) -> bool {
             .is_none_or(|driver| driver.error.is_none())
 }
 
-/// The nodes to ask. The order is stable, so that a repeated request finds its pull.
+/// The nodes to query. The order is stable, so that a retry reaches the node that is already pulling the image.
 async fn candidates(app: &App, spec: &WorkloadSpec, name: &str) -> Vec<DataNode> {
     let expected = |s: &State| -> Vec<NodeId> {
         let nodes = s.nodes().map(Node::record);
@@ -119,7 +119,7 @@ async fn candidates(app: &App, spec: &WorkloadSpec, name: &str) -> Vec<DataNode>
     };
     app.control.read(sort).await;
     // In some clusters only the servers can reach the registry.
-    let rest = nodes.split_off(nodes.len().min(NODES_ASKED));
+    let rest = nodes.split_off(nodes.len().min(NODES_QUERIED_MAX));
     nodes.extend(rest.into_iter().find(|node| node.is_server));
     nodes
 }
@@ -140,12 +140,12 @@ pub fn restrict_to_loaded<'a, N>(
 /// Lower is better: first the nodes that probably have the image, or that will need it.
 fn rank(state: &State, node: &NodeRecord, spec: &WorkloadSpec, name: &str) -> [bool; 4] {
     let instance = &*spec.instance;
-    let is_late = node.state != NodeState::Healthy;
+    let is_unhealthy = node.state != NodeState::Healthy;
     let is_excluded = unmet_constraint(node, &instance.attached).is_some();
     if !instance.kind.has_own_image_store() {
         return [
             !has_image(&node.facts.images, name),
-            is_late,
+            is_unhealthy,
             is_excluded,
             false,
         ];
@@ -153,7 +153,7 @@ fn rank(state: &State, node: &NodeRecord, spec: &WorkloadSpec, name: &str) -> [b
     let workload = state.workload_named(&instance.namespace, &spec.name);
     let driver = node.offers.drivers.get(DockerSpec::KIND);
     [
-        is_late,
+        is_unhealthy,
         is_excluded,
         workload.is_none_or(|workload| state.replicas_on(workload.id, node.id) == 0),
         driver.is_none_or(|driver| driver.local_images.is_empty()),
@@ -161,7 +161,7 @@ fn rank(state: &State, node: &NodeRecord, spec: &WorkloadSpec, name: &str) -> [b
 }
 
 /// Waits until the node has reported a newly built or loaded image. Until then, admission finds no node for it.
-async fn await_offer(app: &App, node: NodeId, kind: &str, reference: &str) {
+async fn await_image_report(app: &App, node: NodeId, kind: &str, reference: &str) {
     let id = reference.rsplit(':').next().unwrap_or_default();
     let is_offered = |s: &State| {
         let Some(node) = s.node(node).map(Node::record) else {
@@ -177,7 +177,8 @@ async fn await_offer(app: &App, node: NodeId, kind: &str, reference: &str) {
     let mut commits = app.control.changed();
     let offered =
         async { while !app.control.read(is_offered).await && commits.changed().await.is_ok() {} };
-    let _admission_reports_it = tokio::time::timeout(OFFER_WAIT, offered).await;
+    // After a timeout, admission reports the missing image.
+    let _ = tokio::time::timeout(IMAGE_REPORT_TIMEOUT, offered).await;
 }
 
 fn lookup_error(
@@ -221,7 +222,7 @@ fn lookup_error(
     let reasons: Vec<_> = nodes
         .iter()
         .take(3)
-        .filter_map(|node| Some(format!("{} {}", node.name, instance_misfit(node, spec)?)))
+        .filter_map(|node| Some(format!("{} {}", node.name, instance_mismatch(node, spec)?)))
         .collect();
     let message = format!(
         "no node can run this workload: {}; nothing was changed",

@@ -1,4 +1,4 @@
-//! Rights and `If-Match` conditions of workload requests. Both are checked before any side effect.
+//! Permissions and `If-Match` conditions of workload requests. Both are checked before any side effect.
 
 use prism_api::WorkloadTag;
 use prism_spec::WorkloadSpec;
@@ -11,8 +11,8 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::middleware::conditions::precondition_failed;
 
-/// Serialises the changes to one name. Commands carry no condition for creating or deleting, so
-/// this lock makes those checks atomic. It is never held during a pull.
+/// Serialises the changes to one workload name. Create and delete commands carry no precondition,
+/// so this lock makes their checks atomic. It is never held during an image pull.
 pub(crate) async fn lock(app: &App, namespace: &Name, name: &Name) -> OwnedMutexGuard<()> {
     app.locks.turn(format!("workload {namespace} {name}")).await
 }
@@ -63,8 +63,8 @@ pub(super) fn check(
     }
 }
 
-/// Ties a command to the version whose effects on data were checked, because an automatic rollback
-/// does not take the lock.
+/// For a workload with data on nodes, makes a command conditional on the version whose effects on
+/// that data were checked. An automatic rollback can change the version without taking the lock.
 pub(crate) fn checked_version(state: &State, workload: &WorkloadRecord) -> Option<ExpectedVersion> {
     let has_data = state
         .revisions_of(workload.id)
@@ -87,19 +87,19 @@ pub(super) fn command_error(request: &ApiRequest, rejection: Rejection) -> ApiEr
     }
 }
 
-/// Refuses a spec with access to its node, unless the token has `--allow-plain`.
+/// Rejects a spec that accesses its host, unless the token has `--allow-plain` (permission to run unsandboxed).
 pub(super) fn check_host_access(
     state: &State,
     request: &ApiRequest,
     spec: &WorkloadSpec,
 ) -> ApiResult<()> {
-    match workload_reaches_node(spec).filter(|_| !request.may_run_plain(state)) {
-        Some(why) => Err(needs_allow_plain(&why)),
+    match workload_reaches_node(spec).filter(|_| !request.may_access_host(state)) {
+        Some(why) => Err(host_access_denied(&why)),
         None => Ok(()),
     }
 }
 
-pub(crate) fn needs_allow_plain(why: &str) -> ApiError {
+pub(crate) fn host_access_denied(why: &str) -> ApiError {
     ApiError::new(
         Reason::Forbidden,
         format!(

@@ -251,7 +251,7 @@ impl PreparedApply {
             false => Some(false),
         };
         let (mut image, mut attached) = (ImageRef::Host, self.spec.instance.attached.clone());
-        let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
+        let may_run_plain = app.control.read(|s| request.may_access_host(s)).await;
         let work = self.admission(&mut image, &mut attached, may_run_plain);
         self.volumes = work.run(app, fit, mode).await?;
         Arc::make_mut(&mut self.spec.instance).attached = attached;
@@ -285,7 +285,7 @@ impl PreparedApply {
     ) -> AdmissionRequest<'a> {
         let instance = &*self.spec.instance;
         AdmissionRequest {
-            noun: "workload",
+            kind_name: "workload",
             id: self.new_id.0,
             namespace: &instance.namespace,
             image,
@@ -295,7 +295,7 @@ impl PreparedApply {
             instance: Some(instance),
             volume_node: self.volume_node,
             resources: instance.charged(),
-            may_run_plain,
+            may_access_host: may_run_plain,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_api::{ReplicaState, WorkloadState};
-use prism_state::{State, WorkloadRecord, instance_misfit};
+use prism_state::{State, WorkloadRecord, instance_mismatch};
 use prism_types::{DesiredState, RolloutPhase};
 
 use super::count;
@@ -105,7 +105,7 @@ fn is_frozen(state: &State, workload: &WorkloadRecord, instance: &SlotInstance<'
     let node = instance.record.node.and_then(|id| state.node(id));
     node.zip(state.workload_spec(workload.id))
         .is_some_and(|(node, spec)| {
-            !node.is_schedulable() || instance_misfit(node.record(), spec).is_some()
+            !node.is_schedulable() || instance_mismatch(node.record(), spec).is_some()
         })
 }
 

@@ -16,7 +16,7 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::watch;
 use crate::handler::workload_lookup::listed_instances;
 
-/// Each millisecond between two checks pays for reading this many instance records.
+/// The delay between checks grows by one millisecond for this many instance records.
 const RECORDS_PER_MS: usize = 100;
 
 /// The pause between checks of a workload with this many records.
@@ -24,7 +24,7 @@ pub fn scan_interval(records: usize) -> Duration {
     Duration::from_millis((records / RECORDS_PER_MS) as u64)
 }
 
-/// The result of a check that has read all instances, for [`watch::until_paced`].
+/// Ends the wait if `is_done`. Otherwise returns the delay before [`watch::until_paced`] scans the instances again.
 pub(super) fn after_scan(
     state: &State,
     id: WorkloadId,
@@ -36,7 +36,8 @@ pub(super) fn after_scan(
     }
 }
 
-/// A hash of what clients watch. It has no seed and no times, so that it survives a change of leader.
+/// Hashes the fields that clients watch, for `changed_since`. Uses no random seed or timestamps, so
+/// that it stays valid after a leader change.
 pub(crate) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
     let (mut hasher, rollout) = (DefaultHasher::new(), &workload.rollout);
     (
@@ -59,8 +60,9 @@ pub(crate) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// Breaks once the rollout has ended and the state has settled.
-pub(crate) fn settling(state: &State, workload: &WorkloadRecord) -> ControlFlow<(), Duration> {
+/// Returns `Break` once the rollout has ended and the workload's state is stable. Otherwise returns
+/// the delay before the next check.
+pub(crate) fn check_settled(state: &State, workload: &WorkloadRecord) -> ControlFlow<(), Duration> {
     // The rollout of a stopped workload does not advance.
     let is_rolling = workload.rollout.is_active() && !workload.stopped;
     if workload.removal_error.is_some() {
@@ -76,7 +78,7 @@ pub(crate) fn settling(state: &State, workload: &WorkloadRecord) -> ControlFlow<
     }
 }
 
-pub(crate) fn requested_limit(request: &ApiRequest) -> ApiResult<Option<Duration>> {
+pub(crate) fn requested_timeout(request: &ApiRequest) -> ApiResult<Option<Duration>> {
     match (
         request.query.duration("wait"),
         request.query.text("changed_since"),
@@ -89,20 +91,20 @@ pub(crate) fn requested_limit(request: &ApiRequest) -> ApiResult<Option<Duration
     }
 }
 
-/// Waits as the query parameters `wait` and `changed_since` ask.
+/// Waits according to the query parameters `wait` and `changed_since`.
 pub(super) async fn as_requested(
     app: &Arc<App>,
     request: &ApiRequest,
     id: WorkloadId,
 ) -> ApiResult<()> {
-    let known = request.query.text("changed_since");
-    let Some(limit) = requested_limit(request)? else {
+    let client_token = request.query.text("changed_since");
+    let Some(limit) = requested_timeout(request)? else {
         return Ok(());
     };
-    let check = |s: &State| match (s.workload(id), known) {
+    let check = |s: &State| match (s.workload(id), client_token) {
         (None, _) => ControlFlow::Break(()),
-        (Some(w), Some(known)) => after_scan(s, id, change_token(s, w) != known),
-        (Some(w), None) => settling(s, w),
+        (Some(w), Some(client_token)) => after_scan(s, id, change_token(s, w) != client_token),
+        (Some(w), None) => check_settled(s, w),
     };
     watch::until_paced(app, request, (id.0, limit), check).await
 }

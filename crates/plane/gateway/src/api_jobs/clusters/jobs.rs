@@ -195,7 +195,7 @@ fn check_retry(state: &State, request: &ApiRequest, sent: &SentJob) -> ApiResult
     let (job, cluster) = (jobs::by_id_in(state, sent.key.job)?, &sent.cluster);
     let (record, spec) = (job.record(), job.spec());
     let reaches_node = prism_state::reaches_node(spec.isolation, &spec.volumes, &spec.attached);
-    if let Some(why) = reaches_node.filter(|_| !request.may_run_plain(state)) {
+    if let Some(why) = reaches_node.filter(|_| !request.may_access_host(state)) {
         let message = format!("{why}, so it needs a token with --allow-plain");
         return Err(ApiError::new(Reason::Forbidden, message));
     }
@@ -226,7 +226,7 @@ fn check_retry(state: &State, request: &ApiRequest, sent: &SentJob) -> ApiResult
 async fn changed(app: &Arc<App>, request: &ApiRequest, id: JobId) -> ApiResult<Response<Body>> {
     app.federation.refresh(id).await;
     if !request.route.path.starts_with("/api/v1/sweeps/") {
-        return jobs::by_id(app, id).await;
+        return jobs::job_response(app, id).await;
     }
     match sweep(app, id, false).await {
         Err(_) => sweeps::respond(app, id, true).await,

@@ -1,5 +1,7 @@
-//! Handler for `GET /jobs/{id}/results`: streams one line per finished task, with at most one block
-//! in memory.
+//! Handler for `GET /jobs/{id}/results`: streams one line per finished task.
+//!
+//! A pass scans the job's tasks in fixed-size blocks, with at most one block in memory. With
+//! `follow`, passes repeat until the job finishes.
 
 mod position;
 mod reported_tasks;
@@ -34,14 +36,15 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let follow = request.query.flag("follow");
-    // Released clients expect lines regardless of their session's `Accept` header. Generated
-    // clients cannot read lines, and a client that lists both types gets its preference.
+    // Released clients expect NDJSON regardless of their `Accept` header. OpenAPI-generated clients
+    // cannot read it, so they default to a JSON array. A client that lists both types gets its
+    // preference.
     let header_contains = |header, word| {
         request
             .header(header)
             .is_some_and(|text| text.contains(word))
     };
-    let kind = request.preferred_type(
+    let content_type = request.preferred_type(
         if !follow && header_contains("user-agent", "OpenAPI-Generator") {
             &[JSON, LINES, EVENTS]
         } else if follow || !header_contains("accept", LINES) {
@@ -50,14 +53,14 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
             &[LINES, JSON, EVENTS]
         },
     );
-    if follow && kind == JSON {
+    if follow && content_type == JSON {
         return Err(ApiError::invalid("follow does not work with a JSON array: use format=ndjson or sse, or wait with GET /api/v1/jobs/ID?wait=60s").detail("field", "format"));
     }
     let resumed = request
         .last_event_id()
         .map(|id| {
             Position::parse(&id)
-                .filter(|_| kind == EVENTS)
+                .filter(|_| content_type == EVENTS)
                 .ok_or_else(sse::invalid_event_id)
         })
         .transpose()?;
@@ -87,10 +90,10 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
             .words("state")
             .any(|word| word == state.as_str())
     };
-    let reader = Reader {
+    let reader = ResultStreamer {
         app: app.clone(),
         position: resumed.unwrap_or(current),
-        _hold: hold,
+        _retention_hold: hold,
         job,
         spec,
         from: request.query.number("from").unwrap_or(0) as u32,
@@ -99,9 +102,9 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         sent_first_item: false,
         has_next_pass: follow || resumed.is_some(),
         follow,
-        kind,
+        content_type,
     };
-    Ok(stream::response(app, kind, |sink| reader.run(sink)))
+    Ok(stream::response(app, content_type, |sink| reader.run(sink)))
 }
 
 /// Returns the starting position for a pass over everything recorded so far. No commit is in
@@ -135,10 +138,10 @@ async fn read_position(
     prism_control::ReadMode::BetweenRounds.scope(read).await
 }
 
-struct Reader {
+struct ResultStreamer {
     app: Arc<App>,
     position: Position,
-    _hold: prism_control::JobHold,
+    _retention_hold: prism_control::JobHold,
     spec: Arc<JobSpec>,
     /// The job as of the start of the pass. Every task that it counts as finished is reported.
     job: JobView,
@@ -150,10 +153,10 @@ struct Reader {
     follow: bool,
     /// Whether another pass may come after this one.
     has_next_pass: bool,
-    kind: &'static str,
+    content_type: &'static str,
 }
 
-impl Reader {
+impl ResultStreamer {
     async fn run(mut self, sink: Sink) {
         if let Err(StreamAbort::Failed(error)) = self.send_all(&sink).await {
             sink.abort(&error.rejection.message).await;
@@ -161,7 +164,7 @@ impl Reader {
     }
 
     async fn send_all(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
-        match self.kind {
+        match self.content_type {
             JSON => sink.send("[".into()).await?,
             EVENTS => sink.send(sse::position(&self.position.to_string())).await?,
             _ => {}
@@ -170,7 +173,7 @@ impl Reader {
         changed.mark_changed();
         loop {
             let started = Instant::now();
-            self.pass(sink).await?;
+            self.send_pass(sink).await?;
             // The job may have been retried during the pass.
             if !self.has_next_pass
                 || self.position.finished > 0
@@ -208,7 +211,7 @@ impl Reader {
     }
 
     async fn end(&self, sink: &Sink) -> Result<(), StreamAbort> {
-        match self.kind {
+        match self.content_type {
             JSON => sink.send("]\n".into()).await?,
             EVENTS => {
                 let position = Position {
@@ -239,7 +242,7 @@ impl Reader {
     }
 
     /// Sends every finished task that has not been reported yet.
-    async fn pass(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
+    async fn send_pass(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
         for block in self.blocks().await? {
             if self.reported.is_closed(block) {
                 continue;
@@ -252,7 +255,8 @@ impl Reader {
                 self.blocks().await?;
             }
             self.block(sink, &rows).await?;
-            // A sweep that is extended fills its last block, and runs its aggregate again.
+            // Extending a sweep adds tasks to its last block and reruns its aggregate task, so
+            // neither counts as done.
             let is_aggregate = |index| {
                 self.spec
                     .sweep()
@@ -292,8 +296,8 @@ impl Reader {
             }
             let record = tasks::record_of(row, &mut records);
             // A task without a result record has no revision, so it is reported again after a reconnect.
-            let has_revision =
-                self.kind == EVENTS && record.as_ref().is_some_and(|record| record.state == state);
+            let has_revision = self.content_type == EVENTS
+                && record.as_ref().is_some_and(|record| record.state == state);
             let revision = records
                 .revisions
                 .get(&index)
@@ -339,7 +343,7 @@ impl Reader {
             line.map_err(|why| ApiError::new(prism_types::Reason::Internal, why.to_string()))?;
         Ok(
             match (
-                self.kind,
+                self.content_type,
                 std::mem::replace(&mut self.sent_first_item, true),
             ) {
                 (JSON, true) => [b",", &line[..]].concat(),

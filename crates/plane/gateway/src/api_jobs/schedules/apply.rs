@@ -51,7 +51,7 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
     submit::check_memory(app).await?;
     let (ms, entropy) = app.control.new_id_parts();
     let id = JobId::new(ms, entropy);
-    let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
+    let may_run_plain = app.control.read(|s| request.may_access_host(s)).await;
     submit::admit_job(
         app,
         &request.effect,

@@ -138,7 +138,7 @@ pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         }
     };
     match reply {
-        Reply::JobCreated { id } => jobs::by_id(app, id).await,
+        Reply::JobCreated { id } => jobs::job_response(app, id).await,
         _ if change == ScheduleChange::Remove => Ok(response::no_content()),
         _ => get(app, request).await,
     }

@@ -52,7 +52,7 @@ impl BeamReader {
             _hold: app.control.hold(job.id()),
             spec: Arc::clone(job.spec()),
             tasks: job.record().tasks,
-            withdrawn: Arc::new(job.withdrawn()),
+            withdrawn: Arc::new(job.disqualified_beams()),
             next: 0,
             buffer: VecDeque::new(),
         }

@@ -1,4 +1,4 @@
-//! Runs an agent's command steps as execs, which outlive the daemon.
+//! Runs an agent's command steps as execs (commands inside its sandbox), which survive a daemon restart.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::instances::{ExecRecord, log_target};
 use crate::service::exec_command;
 use crate::session::{WorkerShared, now};
 
-/// A daemon may have recorded a command and died before it sent it to the driver.
+/// Maximum wait for a command to start. A previous daemon may have recorded the command and died
+/// before sending it to the driver.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const SIGKILL: i32 = 9;
 
@@ -30,7 +31,7 @@ fn interrupted() -> Rejection {
     )
 }
 
-/// Blocking.
+/// Records and starts a command, unless it is already recorded. Blocking.
 pub(super) fn start(
     shared: &WorkerShared,
     id: InstanceId,
@@ -48,7 +49,7 @@ pub(super) fn start(
         timeout_ms: command.timeout.map(|timeout| timeout.0),
     };
     let record = shared.table.get(id).ok_or_else(interrupted)?;
-    let facet = shared.drivers.exec(&record.spec).map_err(not_started)?;
+    let exec_driver = shared.drivers.exec(&record.spec).map_err(not_started)?;
     let command = exec_command(shared, &record, request.clone()).map_err(not_started)?;
     let added = shared
         .table
@@ -58,10 +59,12 @@ pub(super) fn start(
     if !is_new {
         return Ok(());
     }
-    facet.spawn(id, &record.spec, command).map_err(|e| match e {
-        DriverError::Unavailable(_) => interrupted(),
-        refused => not_started(refused),
-    })
+    exec_driver
+        .spawn(id, &record.spec, command)
+        .map_err(|e| match e {
+            DriverError::Unavailable(_) => interrupted(),
+            refused => not_started(refused),
+        })
 }
 
 pub(super) async fn wait(
@@ -83,7 +86,8 @@ pub(super) async fn wait(
 pub fn exit_code(report: &RunReport) -> Result<i32, Rejection> {
     match (report.cause, report.exit) {
         (StopCause::StartFailed, _) => Err(not_started(&report.detail)),
-        // The kernel kills the commands of a program that exits, which must not become their result.
+        // When the sandbox's main program exits, the kernel kills its commands. Report that as an
+        // interruption, not as an exit code.
         (StopCause::None, ExitStatus::Signal(SIGKILL))
         | (StopCause::Requested | StopCause::Lost | StopCause::LeaseExpired, _)
         | (_, ExitStatus::Unknown) => Err(interrupted()),
@@ -92,7 +96,7 @@ pub fn exit_code(report: &RunReport) -> Result<i32, Rejection> {
     }
 }
 
-/// Blocking.
+/// Returns a finished command's exit code and the last `max_bytes` of each output stream. Blocking.
 pub(super) fn output(
     shared: &WorkerShared,
     id: InstanceId,
@@ -120,13 +124,15 @@ pub(super) fn output(
     })
 }
 
-/// Blocking.
+/// Deletes a command's record and output. Blocking.
 pub(super) fn release(shared: &WorkerShared, id: InstanceId, exec: &str) {
     shared.table.forget_exec(id, exec);
-    let _may_have_no_output = std::fs::remove_dir_all(log_target(&shared.config, id, exec).dir);
+    // The command may have written no output.
+    let _ = std::fs::remove_dir_all(log_target(&shared.config, id, exec).dir);
 }
 
-/// Each command leads a session, so this looks for a session that has lost its leader. Blocking.
+/// Returns whether a finished command left a process running. Each command is a session leader, so
+/// this looks for a session whose leader has exited. Blocking.
 pub(super) fn has_background_process(shared: &WorkerShared, id: InstanceId) -> bool {
     let Ok(root) = shared.runtime.root(&prism_types::RunId::sandbox(id)) else {
         return false;

@@ -32,7 +32,7 @@ impl InstanceExecutor {
 
     pub(super) fn begin_pause(&self, id: InstanceId, paused: bool) {
         let kind = OperationKind::SetPaused(paused);
-        self.begin(id, kind, move |shared, record| async move {
+        self.spawn_operation(id, kind, move |shared, record| async move {
             let call = blocking(&shared, move |shared| {
                 let facet = shared.drivers.pausing(&record.spec)?;
                 if paused {

@@ -9,7 +9,7 @@ use prism_types::{InstanceId, TimeMs};
 use super::{ExecRecord, InstanceTable};
 
 /// Budget for retained output, as a multiple of the per-stream limit.
-const STREAMS_MAX: u64 = 4;
+const BUDGET_MULTIPLIER: u64 = 4;
 const COMMANDS_MAX: usize = 10_000;
 /// Output up to this size is evicted last, so that a noisy command does not displace short outputs.
 const SMALL_OUTPUT_BYTES: u64 = 64 << 10;
@@ -37,7 +37,7 @@ impl RetainedOutput {
 }
 
 impl InstanceTable {
-    /// Drops the record of a finished command that nobody will ask about again.
+    /// Drops the record of a finished command that is no longer needed.
     pub(crate) fn forget_exec(&self, id: InstanceId, exec: &str) {
         if let Some(entry) = self.lock().instances.get_mut(&id) {
             entry.execs.remove(exec);
@@ -72,17 +72,17 @@ impl InstanceTable {
             surplus.push(exec);
         }
         let size = |streams: &[u64; 2]| streams[0].min(stream_max) + streams[1].min(stream_max);
-        let (mut sum, older) = (
+        let (mut total_bytes, evictable_count) = (
             finished.values().map(size).sum::<u64>(),
             finished.len().saturating_sub(1),
         );
         for threshold in [SMALL_OUTPUT_BYTES, 0] {
-            for ((_, exec), streams) in finished.iter_mut().take(older) {
-                if sum <= STREAMS_MAX * stream_max {
+            for ((_, exec), streams) in finished.iter_mut().take(evictable_count) {
+                if total_bytes <= BUDGET_MULTIPLIER * stream_max {
                     return surplus;
                 }
                 if size(streams) > threshold && !readers.keys().any(|(read, _)| read == exec) {
-                    sum -= size(&std::mem::take(streams));
+                    total_bytes -= size(&std::mem::take(streams));
                     surplus.push(exec.clone());
                 }
             }

@@ -1,7 +1,8 @@
-//! Installs the entries of a sync with their modes, owners and times.
+//! Installs uploaded files, directories and links into a volume, with their modes, owners and times.
 //!
-//! Contents are flushed in `incoming` before they move into the volume. A file that a power loss
-//! had truncated there would look like the service's own, and would never be repaired.
+//! Contents are flushed in the `incoming` directory before they move into the volume. Otherwise a
+//! file truncated by a power loss would look as if the service had modified it, and would never be
+//! repaired.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata, Permissions};
@@ -80,8 +81,9 @@ impl TreeInstaller<'_> {
             }
         }
         for (path, attributes) in directories.into_iter().rev() {
-            if let Some(at) = self.volume.find(path)? {
-                at.open(OFlags::RDONLY | OFlags::DIRECTORY)
+            if let Some(location) = self.volume.find(path)? {
+                location
+                    .open(OFlags::RDONLY | OFlags::DIRECTORY)
                     .and_then(|it| finish_directory(&it, attributes))
                     .map_err(naming(path))?;
             }
@@ -94,30 +96,35 @@ impl TreeInstaller<'_> {
 
     /// Returns `false` if a running service has touched the path since the plan was made.
     fn install(&self, path: &str, entry: &SyncedEntry, staged: &Path) -> io::Result<bool> {
-        let Some(at) = self.volume.find(path)? else {
+        let Some(location) = self.volume.find(path)? else {
             return Ok(false);
         };
-        self.set_attributes(&at, entry, staged, self.attributes.get(path))?;
-        let is_untouched = SyncedEntry::is_untouched(self.old.get(path), &at)?;
+        self.set_attributes(&location, entry, staged, self.attributes.get(path))?;
+        let is_untouched = SyncedEntry::is_untouched(self.old.get(path), &location)?;
         if is_untouched {
-            at.replace_with(staged)?;
+            location.replace_with(staged)?;
         }
         Ok(is_untouched)
     }
 
     fn set_attributes(
         &self,
-        at: &EntryLocation<'_>,
+        location: &EntryLocation<'_>,
         entry: &SyncedEntry,
         staged: &Path,
         attributes: Option<&FileAttributes>,
     ) -> io::Result<()> {
-        let user = self.volume.owner_at(at)?;
-        match (entry, at.metadata()?.filter(Metadata::is_file), attributes) {
+        let user = self.volume.owner_at(location)?;
+        match (
+            entry,
+            location.metadata()?.filter(Metadata::is_file),
+            attributes,
+        ) {
             (SyncedEntry::Link(_), ..) => {
                 if let FileOwner::Ids(uid, gid) = attributes.map_or(user, |it| self.owner(it, user))
                 {
-                    let _grants_no_access = lchown(staged, Some(uid), Some(gid));
+                    // The owner of a symbolic link does not affect access.
+                    let _ = lchown(staged, Some(uid), Some(gid));
                 }
             }
             (SyncedEntry::File { executable, .. }, Some(replaced), _) => {
@@ -143,19 +150,20 @@ impl TreeInstaller<'_> {
         Ok(())
     }
 
-    /// The uploader's own files go to `user`, so that the service can write to them. For a service
-    /// that starts as root, the first import keeps their IDs too.
+    /// Chooses a file's owner. Files that the uploader owned are assigned to `user`, so that the
+    /// service can write to them; other files keep their IDs. For a service that starts as root,
+    /// the first import also keeps the uploader's IDs.
     fn owner(&self, attributes: &FileAttributes, user: FileOwner) -> FileOwner {
-        let keeps_own = self.old.is_empty()
+        let keeps_uploader_ids = self.old.is_empty()
             && self.volume.user == FileOwner::Daemon
             && attributes.uid.max(attributes.gid) < SANDBOX_IDS;
-        match attributes.own && !keeps_own {
+        match attributes.own && !keeps_uploader_ids {
             true => user,
             false => FileOwner::from_ids(attributes.uid, attributes.gid),
         }
     }
 
-    /// Also sets the mode. A directory stays writable until [`finish_directory`].
+    /// Sets a file's owner and mode. A directory stays writable until [`finish_directory`].
     fn set_owner(
         &self,
         file: &File,

@@ -23,7 +23,7 @@ pub struct ClusterCheck {
     pub is_healthy: bool,
     pub detail: String,
     /// The server's configuration warnings.
-    pub cautions: Vec<String>,
+    pub warnings: Vec<String>,
     /// Failed checks of the cluster's node on this machine. A service may have fewer privileges than this shell.
     failed_checks: Vec<FailedCheck>,
 }
@@ -62,7 +62,7 @@ pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) 
         let Target {
             api,
             token,
-            tls: trusted,
+            tls: tls_settings,
             ..
         } = target;
         all.push((
@@ -71,10 +71,10 @@ pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) 
                 api,
                 token,
                 namespace: None,
-                pin: trusted.pin,
-                ca: trusted.ca,
-                cert: trusted.cert,
-                key: trusted.key,
+                pin: tls_settings.pin,
+                ca: tls_settings.ca,
+                cert: tls_settings.cert,
+                key: tls_settings.key,
             },
         ));
     }
@@ -92,7 +92,7 @@ pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) 
 async fn check_cluster(name: String, context: Context) -> ClusterCheck {
     let token = context.token.as_deref();
     let client = match context.tls_settings().read() {
-        Ok(security) => Client::with_tls(&context.api, token, REQUEST_TIMEOUT, &security)
+        Ok(tls_options) => Client::with_tls(&context.api, token, REQUEST_TIMEOUT, &tls_options)
             .map_err(|e| e.to_string()),
         Err(e) => Err(e.to_string()),
     };
@@ -102,7 +102,7 @@ async fn check_cluster(name: String, context: Context) -> ClusterCheck {
         }
         _ => Vec::new(),
     };
-    let mut cautions = Vec::new();
+    let mut warnings = Vec::new();
     let result = match client {
         Err(e) => Err(e),
         Ok(client) => match client.call(routes::Health.query("always", true)).await {
@@ -116,7 +116,7 @@ async fn check_cluster(name: String, context: Context) -> ClusterCheck {
             Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),
             Ok(health) => match client.call(routes::ClusterGet).await {
                 Ok(info) => {
-                    cautions = info.cautions.unwrap_or_default();
+                    warnings = info.cautions.unwrap_or_default();
                     Ok(format!("version {}", health.version))
                 }
                 Err(e) => Err(format!("reachable, but: {e}")),
@@ -127,7 +127,7 @@ async fn check_cluster(name: String, context: Context) -> ClusterCheck {
         name,
         api: context.api,
         failed_checks,
-        cautions,
+        warnings,
         is_healthy: result.is_ok(),
         detail: result.unwrap_or_else(|e| e),
     }
@@ -160,10 +160,10 @@ pub async fn local_failed_checks(client: &Client) -> Vec<FailedCheck> {
                     .filter_map(|entry| FailedCheck::parse(entry)),
             );
             if node.readings.is_some_and(|readings| readings.pressure) {
-                let lost = "the node starts no new work while its memory or data disk is nearly full; see: prismctl node top";
+                let impact = "the node starts no new work while its memory or data disk is nearly full; see: prismctl node top";
                 failed_checks.push(FailedCheck {
                     name: PRESSURE_CHECK.to_owned(),
-                    impact: lost.to_owned(),
+                    impact: impact.to_owned(),
                 });
             }
         }
@@ -193,7 +193,7 @@ pub fn lost_session() -> Option<Capability> {
 /// Checks that fail for a local server or worker but pass in this shell.
 pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Capability> {
     let mut failed_checks = Vec::new();
-    let mut add = |role: &str, found: String, name: &str, lost: &str| {
+    let mut add = |role: &str, found: String, name: &str, impact: &str| {
         if !all.iter().any(|c| c.name == name && !c.works) {
             let when = match name {
                 PRESSURE_CHECK => "immediately".to_owned(),
@@ -203,18 +203,22 @@ pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Ve
                 name: format!("{role}-{name}"),
                 works: false,
                 found,
-                lost: format!("{lost}; a fix takes effect {when}"),
+                lost: format!("{impact}; a fix takes effect {when}"),
                 required: name == "sandbox",
             });
         }
     };
     for context in contexts {
-        for FailedCheck { name, impact: lost } in &context.failed_checks {
+        for FailedCheck {
+            name,
+            impact: impact,
+        } in &context.failed_checks
+        {
             add(
                 "server",
                 format!("on the server of context {}", context.name),
                 name,
-                lost,
+                impact,
             );
         }
     }

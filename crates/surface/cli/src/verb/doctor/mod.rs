@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use prism_runtime::{Capability, ON_DISK};
+use prism_runtime::{Capability, DISK_SANDBOX_CAPABILITY};
 
 use crate::dirs;
 use crate::exit::{CliResult, Exit, Failure};
@@ -18,7 +18,7 @@ use crate::output::{CliOutput, Format, Table, human};
 use crate::settings::Globals;
 pub use clusters::local_failed_checks;
 use clusters::{contexts, daemon_only_failures, lost_session};
-use show::{capability_table, context_table, document, failure_details, host_table, verdict};
+use show::{capability_table, context_table, document, failure_details, host_table, summary_line};
 
 /// Check this machine's setup and report missing features.
 #[derive(Args, Debug)]
@@ -44,13 +44,16 @@ fn server_data_dir() -> Option<PathBuf> {
 /// reaching that check, as on a full disk.
 fn probe_disk(dir: &Path) -> Option<Capability> {
     let all = prism_sandbox::probe(dir);
-    let check = all.iter().find(|c| c.name == ON_DISK).cloned();
+    let check = all
+        .iter()
+        .find(|c| c.name == DISK_SANDBOX_CAPABILITY)
+        .cloned();
     check.or_else(|| {
         let failed = all
             .into_iter()
             .find(|c| c.name == "supervisor" && !c.works)?;
         Some(Capability {
-            name: ON_DISK.to_owned(),
+            name: DISK_SANDBOX_CAPABILITY.to_owned(),
             lost: format!(
                 "{}; a server needs a writable data directory to run work",
                 failed.found
@@ -79,7 +82,7 @@ fn probe_capabilities(dir: &Path) -> Vec<Capability> {
             .find(|dir| dir.exists())
             .unwrap_or(server);
         let probed = probe_disk(nearest);
-        let at = all.iter().position(|c| c.name == ON_DISK);
+        let at = all.iter().position(|c| c.name == DISK_SANDBOX_CAPABILITY);
         match (probed, at) {
             (Some(probed), Some(at)) if probed.works && !all[at].works => {
                 all[at].name = "run-on-disk".to_owned();
@@ -90,7 +93,10 @@ fn probe_capabilities(dir: &Path) -> Vec<Capability> {
             (probed, _) => all.extend(probed),
         }
     }
-    for check in all.iter_mut().filter(|c| c.name == ON_DISK && !c.works) {
+    for check in all
+        .iter_mut()
+        .filter(|c| c.name == DISK_SANDBOX_CAPABILITY && !c.works)
+    {
         check.lost += &format!("; this account's data directory is {}", server.display());
     }
     all
@@ -136,8 +142,8 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
             out.print("\n")?;
             out.table(&context_table(&contexts))?;
         }
-        out.print(&show::cautions(&contexts, out.width()))?;
-        out.print(&format!("\n{}\n", verdict(&capabilities)))?;
+        out.print(&show::format_warnings(&contexts, out.width()))?;
+        out.print(&format!("\n{}\n", summary_line(&capabilities)))?;
     } else {
         let mut document = document(&host, &capabilities, &contexts);
         document["virtualization"] = serde_json::json!(virtualization);

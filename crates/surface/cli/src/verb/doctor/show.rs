@@ -1,4 +1,4 @@
-//! Formats the findings of `doctor` as tables or as a document.
+//! Formats the results of `prismctl doctor` as tables or as a JSON document.
 
 use prism_runtime::Capability;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ fn status(c: &Capability) -> &'static str {
 pub fn host_table(host: &[(&str, String)]) -> Table {
     let mut t = Table::fields();
     for (name, value) in host {
-        // The JSON field keeps its name.
+        // Only the table says "CPUs"; the JSON field is still `processors`.
         let label = if *name == "processors" { "CPUs" } else { *name };
         t.row([label, value]);
     }
@@ -55,9 +55,9 @@ pub fn context_table(all: &[ClusterCheck]) -> Table {
 }
 
 /// Formats one paragraph per configuration warning.
-pub fn cautions(all: &[ClusterCheck], columns: Option<usize>) -> String {
+pub fn format_warnings(all: &[ClusterCheck], columns: Option<usize>) -> String {
     let warnings = all.iter().flat_map(|r| {
-        r.cautions
+        r.warnings
             .iter()
             .map(|c| format!("caution, {}: {c}", r.name))
     });
@@ -78,7 +78,7 @@ pub fn failure_details(all: &[Capability], columns: Option<usize>) -> String {
     output
 }
 
-pub fn verdict(all: &[Capability]) -> String {
+pub fn summary_line(all: &[Capability]) -> String {
     let required = all.iter().filter(|c| !c.works && c.required).count();
     let other = all.iter().filter(|c| !c.works && !c.required).count();
     match (required, other) {
@@ -101,7 +101,7 @@ pub fn document(host: &[(&str, String)], all: &[Capability], contexts: &[Cluster
         .collect();
     let contexts: Vec<Value> = contexts
         .iter()
-        .map(|r| json!({"name": r.name, "api": r.api, "works": r.is_healthy, "found": r.detail, "cautions": r.cautions}))
+        .map(|r| json!({"name": r.name, "api": r.api, "works": r.is_healthy, "found": r.detail, "cautions": r.warnings}))
         .collect();
     json!({
         "host": host,
@@ -142,8 +142,8 @@ mod tests {
             failure_details(&all, None),
             "\nb missing: no b; install it\n\nc degraded: no c; install it\n"
         );
-        assert!(verdict(&all).contains("cannot run here: 1 required feature missing"));
-        assert!(verdict(&all[..1]).contains("full isolation"));
+        assert!(summary_line(&all).contains("cannot run here: 1 required feature missing"));
+        assert!(summary_line(&all[..1]).contains("full isolation"));
         assert_eq!(document(&host(), &all, &[])["sandboxes"], false);
     }
 

@@ -126,7 +126,7 @@ pub(super) async fn cancel_local(args: &CancelArgs, out: &CliOutput) -> CliResul
         let work =
             async |server: &Server| cancel_one(job, args, server, out).await.map(|()| Exit::Ok);
         let name = job.rsplit_once('.').map_or(job, |(name, _task)| name);
-        local_runs::visit(name, RunAccess::Cancel, out, work)
+        local_runs::access(name, RunAccess::Cancel, out, work)
             .await
             .map(drop)
     };

@@ -1,4 +1,4 @@
-//! Lists local runs and applies multi-job subcommands to them when no server is configured.
+//! Job subcommands for local runs: jobs that run on a node embedded in the CLI, without a server.
 
 use prism_api::JobView;
 use serde::de::DeserializeOwned;
@@ -62,8 +62,8 @@ async fn show<T: DeserializeOwned>(
         return None;
     }
     out.note("no server is configured or reachable; showing local runs");
-    if let Some(other) = crate::server_hints::add_context_hint() {
-        out.note(&other);
+    if let Some(hint) = crate::server_hints::add_context_hint() {
+        out.note(&hint);
     }
     let printed = print_or_watch(out, list.watch, async || {
         let mut jobs = run::all(out).await;
@@ -75,7 +75,8 @@ async fn show<T: DeserializeOwned>(
     Some(printed.await.map(|()| Exit::Ok))
 }
 
-/// Handles commands that no single run's node can serve: those about several local jobs or a rejected one.
+/// Handles the commands that one run's embedded node cannot serve: those about several local jobs
+/// or a rejected job. Returns `None` for other commands.
 pub async fn run_multi_job(command: &JobCommand, out: &CliOutput) -> Option<CliResult> {
     match command {
         JobCommand::Wait(args)
@@ -126,12 +127,12 @@ pub(super) async fn group_jobs(group: &str, out: &CliOutput) -> Result<Vec<JobVi
 }
 
 /// Runs `work` against the embedded node of a local job.
-pub(super) async fn visit(
+pub(super) async fn access(
     job: &str,
-    visit: RunAccess,
+    access: RunAccess,
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
-    let result = Box::pin(run::with_latest_run(job, visit, out, work)).await;
+    let result = Box::pin(run::with_latest_run(job, access, out, work)).await;
     result.unwrap_or_else(|| Err(not_found_locally(job)))
 }

@@ -1,4 +1,4 @@
-//! `job rm` and `sweep rm`.
+//! Implements `job rm` and `sweep rm`, which delete jobs with their results and output.
 
 use clap::Args;
 use prism_api::{ApiRequest, JobView, routes};
@@ -32,7 +32,7 @@ impl RemoveArgs {
     }
 }
 
-/// Removes jobs or sweeps from a server through the route `op`.
+/// Removes jobs or sweeps from a server through `route`.
 pub async fn remove(
     args: &RemoveArgs,
     route: ApiRequest<(), JobView>,
@@ -69,7 +69,7 @@ pub async fn remove_local(args: &RemoveArgs, out: &CliOutput) -> CliResult {
                 run::forget(&id)?;
                 CliResult::Ok(Exit::Ok)
             };
-            super::local_runs::visit(&id, run::RunAccess::Peek, out, remove_job_only).await?;
+            super::local_runs::access(&id, run::RunAccess::Peek, out, remove_job_only).await?;
         } else {
             run::remove(&id)?;
         }

@@ -257,7 +257,7 @@ impl JobWaiter<'_> {
                     async |node: &Server| wait(id, &Origin::unknown(), show, node, out).await;
                 let outcome = match server.filter(|_| !*is_local) {
                     Some(server) => wait(server).await?,
-                    None => local_runs::visit(id, RunAccess::Read, out, wait).await?,
+                    None => local_runs::access(id, RunAccess::Read, out, wait).await?,
                 };
                 if outcome == Exit::Interrupted {
                     return Ok(outcome);

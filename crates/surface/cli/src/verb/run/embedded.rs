@@ -41,7 +41,7 @@ pub async fn start(
     let microvm = submission.is_some_and(|sent| sent.spec.isolation.is_guest());
     let local = LocalNode::start(data, port, capacity, microvm).await?;
     let Some(submission) = submission else {
-        let runs_unsandboxed = local.embedded.plain == UnsandboxedFallback::All;
+        let runs_unsandboxed = local.embedded.unsandboxed == UnsandboxedFallback::All;
         return Ok(Node {
             local,
             runs_unsandboxed,
@@ -54,7 +54,7 @@ pub async fn start(
             volume.at
         ));
     }
-    let unsandboxed_reason = match local.embedded.plain {
+    let unsandboxed_reason = match local.embedded.unsandboxed {
         _ if job.isolation != IsolationSpec::Sandbox => None,
         UnsandboxedFallback::All => Some("sandboxes are unavailable on this machine"),
         UnsandboxedFallback::WithDisk if job.resources.disk.0 > 0 || job.has_outputs() => Some(

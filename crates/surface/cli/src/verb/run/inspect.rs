@@ -96,7 +96,7 @@ pub async fn with_latest_run(
             Ok(Some(_lock))
                 if (access == RunAccess::Peek || access == RunAccess::Read && is_earlier)
                     && run_dir.is_unfinished()
-                    && !prism_daemon::still_runs(&run_dir.data()) =>
+                    && !prism_daemon::has_running_work(&run_dir.data()) =>
             {
                 if !is_earlier {
                     note_interrupted(&run_dir, out);
@@ -282,7 +282,7 @@ fn interrupted_error(run_dir: &RunDir, job: &str) -> Failure {
         let text = format!("the local run of {job} exited while it was being read");
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
     };
-    let saved = match prism_daemon::still_runs(&run_dir.data()) {
+    let saved = match prism_daemon::has_running_work(&run_dir.data()) {
         true => "it is saved, and can be read once its running tasks finish",
         false => "it is saved",
     };

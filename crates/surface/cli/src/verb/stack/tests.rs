@@ -237,7 +237,7 @@ fn the_wait_ends_with_the_last_service() {
     for (app, left) in [(RolloutPhase::Rolling, 1), (RolloutPhase::Complete, 0)] {
         assert!(
             pending
-                .judge(&stack(app, RolloutPhase::Complete), Duration::ZERO)
+                .evaluate(&stack(app, RolloutPhase::Complete), Duration::ZERO)
                 .is_none()
         );
         assert_eq!(pending.0.len(), left);
@@ -250,7 +250,11 @@ fn a_failed_dependency_is_reported_instead_of_its_dependent() {
     let failure = view.services[0].workload.rollout.failure.as_mut();
     failure.unwrap().reason = WorkloadReason::DependencyFailed;
     assert_eq!(
-        pending().judge(&view, Duration::ZERO).unwrap().service.name,
+        pending()
+            .evaluate(&view, Duration::ZERO)
+            .unwrap()
+            .service
+            .name,
         "db"
     );
 }

@@ -1,4 +1,5 @@
-//! Waits for all services of a stack, judging each as `workload apply` does.
+//! Waits for all services of a stack (a Compose project) to become ready or be removed. Readiness
+//! is evaluated as in `workload apply`.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,7 @@ pub(super) struct ServiceWait {
 pub(super) struct PendingServices(pub(super) Vec<ServiceWait>);
 
 impl PendingServices {
-    /// Leaves out removed services and those of disabled profiles.
+    /// Lists the services to wait for. Excludes removed services and those of disabled Compose profiles.
     pub(super) fn of(applied: &StackApplied) -> Self {
         let wait_for = |service: &ServiceView| {
             let plan = applied
@@ -52,7 +53,7 @@ impl PendingServices {
     }
 
     /// Drops the services that are ready, and returns one that has failed.
-    pub(super) fn judge(&mut self, stack: &StackView, elapsed: Duration) -> Option<ServiceWait> {
+    pub(super) fn evaluate(&mut self, stack: &StackView, elapsed: Duration) -> Option<ServiceWait> {
         for wait in &mut self.0 {
             let id = wait.service.workload.id;
             wait.verdict = match stack
@@ -62,7 +63,7 @@ impl PendingServices {
             {
                 Some(current) => {
                     wait.service.clone_from(current);
-                    wait.goal.judge(&current.workload, elapsed)
+                    wait.goal.evaluate(&current.workload, elapsed)
                 }
                 None => Verdict::Superseded("removed"),
             };
@@ -90,10 +91,10 @@ impl PendingServices {
     }
 }
 
-/// Judges a ready service again, because it may have crashed while the others were starting.
+/// Checks a ready service again, because it may have crashed while the others were starting.
 pub(super) fn late_failure(service: &ServiceView) -> Option<ServiceWait> {
     let mut goal = WaitGoal::new(&service.workload, false);
-    let verdict = goal.judge(&service.workload, Duration::ZERO);
+    let verdict = goal.evaluate(&service.workload, Duration::ZERO);
     matches!(verdict, Verdict::Failed(_)).then(|| ServiceWait {
         service: service.clone(),
         goal,
@@ -101,7 +102,7 @@ pub(super) fn late_failure(service: &ServiceView) -> Option<ServiceWait> {
     })
 }
 
-/// Keeps `applied.stack` current while it waits.
+/// Waits until all services are ready, and updates `applied.stack` meanwhile.
 pub(super) async fn until_ready(
     applied: &mut StackApplied,
     mut limit: TimeLimit,
@@ -190,7 +191,7 @@ async fn watch(
     limit.renew();
     loop {
         let before = pending.0.len();
-        if let Some(failed) = pending.judge(stack, since.elapsed()) {
+        if let Some(failed) = pending.evaluate(stack, since.elapsed()) {
             return Ok(Some(failed));
         }
         let Some(activity) = pending.activity() else {
@@ -265,7 +266,7 @@ async fn next_view(
     wait: Duration,
     server: &Server,
 ) -> Result<Option<StackView>, Failure> {
-    // The server's cost of a view grows with the number of services.
+    // Poll large stacks less often, because the server's cost grows with the number of services.
     let pause = (seen.services.len() as u64 * 5).clamp(20, 2_000);
     tokio::time::sleep(Duration::from_millis(pause)).await;
     let request = routes::StackGet
@@ -280,7 +281,7 @@ async fn next_view(
     }
 }
 
-/// Reads each service's grace period, which the view of a stack omits.
+/// Returns the longest stop timeout of any service. Fetches each workload, because the stack view omits grace periods.
 async fn longest_stop_limit(stack: &StackView, server: &Server) -> Millis {
     let mut longest = STALL_LIMIT;
     for service in &stack.services {

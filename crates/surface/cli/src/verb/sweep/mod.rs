@@ -1,4 +1,4 @@
-//! `sweep`: submit and manage parameter sweeps.
+//! `sweep`: submit and manage parameter sweeps. A beam is one trial of a sweep.
 
 mod beams;
 mod compare;
@@ -110,7 +110,7 @@ pub enum SweepCommand {
 }
 
 impl SweepCommand {
-    /// The sweep named, and whether the subcommand modifies state.
+    /// Returns the sweep that the subcommand targets, if any, and whether the subcommand modifies state.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Run(_) => (None, true),
@@ -172,7 +172,9 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
         } => {
             let request = routes::SweepExtend.at(sweep).maybe("points", points);
             let sweep = match file {
-                Some(file) => extend_with_file(request, &read(&file, server, out)?, server).await?,
+                Some(file) => {
+                    extend_with_file(request, &read_sweep_file(&file, server, out)?, server).await?
+                }
                 None => server.call(request).await?,
             };
             out.note(&extension_summary(&sweep));
@@ -239,7 +241,7 @@ async fn extend_with_file(
     })
 }
 
-fn read(file: &Path, server: &Server, out: &CliOutput) -> Result<Submission, Failure> {
+fn read_sweep_file(file: &Path, server: &Server, out: &CliOutput) -> Result<Submission, Failure> {
     let mut submission = spec_file::submission(file)?;
     if submission.spec.sweep().is_none() {
         return Err(
@@ -256,7 +258,7 @@ fn read(file: &Path, server: &Server, out: &CliOutput) -> Result<Submission, Fai
 }
 
 async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let mut submission = read(&args.file, server, out)?;
+    let mut submission = read_sweep_file(&args.file, server, out)?;
     args.offload.apply(&mut submission.spec)?;
     crate::lints::warnings(&submission)
         .iter()

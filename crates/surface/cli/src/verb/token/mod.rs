@@ -91,10 +91,10 @@ where
     T: Copy + std::fmt::Display + std::str::FromStr<Err = String> + Send + Sync + 'static,
 {
     use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-    let words = all
+    let values = all
         .iter()
         .map(|word| PossibleValue::new(word.to_string().leak() as &'static str));
-    PossibleValuesParser::new(words).try_map(|text| text.parse::<T>())
+    PossibleValuesParser::new(values).try_map(|text| text.parse::<T>())
 }
 
 /// Runs a `token` subcommand.
@@ -187,16 +187,16 @@ fn listing(items: Vec<TokenView>) -> Table {
 
 /// Formats a token's scope, such as `in team: read on jobs, events`.
 fn scope_of(token: &TokenView) -> String {
-    let joined = |words: Vec<String>| words.join(", ");
-    let texts = |all: &[Noun]| joined(all.iter().map(ToString::to_string).collect());
+    let joined = |items: Vec<String>| items.join(", ");
+    let join_resources = |all: &[Noun]| joined(all.iter().map(ToString::to_string).collect());
     let verbs = token.verbs.as_ref();
     let verbs = verbs.map(|all| joined(all.iter().map(ToString::to_string).collect()));
-    let nouns = token.resources.as_deref().map(texts);
-    let access = match (verbs, nouns) {
+    let resources = token.resources.as_deref().map(join_resources);
+    let access = match (verbs, resources) {
         (None, None) => None,
         (Some(verbs), None) => Some(format!("{verbs} on all")),
-        (None, Some(nouns)) => Some(nouns),
-        (Some(verbs), Some(nouns)) => Some(format!("{verbs} on {nouns}")),
+        (None, Some(resources)) => Some(resources),
+        (Some(verbs), Some(resources)) => Some(format!("{verbs} on {resources}")),
     };
     let namespaces = token.namespaces.as_ref();
     let namespaces = namespaces.map(|all| joined(all.iter().map(ToString::to_string).collect()));

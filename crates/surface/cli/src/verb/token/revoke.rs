@@ -36,7 +36,10 @@ pub(super) async fn run(
     out.note(&format!("token {id} is revoked"));
     // This fails if the caller has just revoked its own token.
     let after = tokens(server).await;
-    let is_child = |t: &&TokenView| t.owner_token.is_some_and(|by| by.to_string() == id);
+    let is_child = |t: &&TokenView| {
+        t.owner_token
+            .is_some_and(|creator| creator.to_string() == id)
+    };
     let Some((before, after)) = before.as_ref().zip(after) else {
         let children = before.iter().flatten().filter(is_child);
         if let Some(names) = names(children.map(|t| &*t.name)) {
@@ -46,7 +49,7 @@ pub(super) async fn run(
     };
     let revoked = before
         .iter()
-        .filter(|t| after.iter().all(|left| left.id != t.id));
+        .filter(|t| after.iter().all(|remaining| remaining.id != t.id));
     let revoked: Vec<&TokenView> = revoked.collect();
     let also_revoked = revoked.iter().filter(|t| t.id.to_string() != id);
     if let Some(names) = names(also_revoked.map(|t| &*t.name)) {
@@ -58,13 +61,14 @@ pub(super) async fn run(
         ));
     }
     // Older versions did not record a token's creator.
-    let old = revoked
+    let legacy_admin = revoked
         .iter()
         .find(|t| t.id.to_string() == id && t.owner_token.is_none() && t.role == Role::Admin);
-    let unknown = after
-        .iter()
-        .filter(|t| t.owner_token.is_none() && old.is_some_and(|old| old.created < t.created));
-    if let Some(names) = names(unknown.map(|t| &*t.name)) {
+    let without_creator = after.iter().filter(|t| {
+        t.owner_token.is_none()
+            && legacy_admin.is_some_and(|legacy_admin| legacy_admin.created < t.created)
+    });
+    if let Some(names) = names(without_creator.map(|t| &*t.name)) {
         out.note(&format!(
             "newer tokens with no recorded creator are still valid: {names}"
         ));

@@ -43,7 +43,7 @@ pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> R
     let request = async || server.client().call(apply.clone()).await;
     let applied = file.source.send(request, limit, &server, out).await?;
     let mut goal = WaitGoal::of(&applied);
-    goal.listens = true;
+    goal.expects_listeners = true;
     if let Some(id) = file.spec.revision_id.as_ref().filter(|_| !applied.changed) {
         out.note(&format!(
             "revision ID {id} was already applied, so the file was skipped"

@@ -58,7 +58,7 @@ impl ChangeArgs {
             out.note(&format!("warning: {warning}"));
         }
         let view = &mut applied.workload;
-        if view.stopped && !goal.stops {
+        if view.stopped && !goal.expects_stopped {
             out.note(&format!(
                 "the workload is stopped; start it with: prismctl workload start {name}"
             ));
@@ -170,7 +170,7 @@ impl WorkloadAction {
             out.note("to keep all files as `docker compose restart` does, use `workload stop` and `start`");
         }
         let mut goal = WaitGoal::of(&applied);
-        goal.stops = matches!(self, Self::Stop | Self::Scale(0));
+        goal.expects_stopped = matches!(self, Self::Stop | Self::Scale(0));
         args.finish(applied, self.verb(), goal, limit, server, out)
             .await
     }

@@ -31,13 +31,13 @@ pub(super) async fn wait(
 ) -> Result<(), Failure> {
     limit.renew();
     let verdict = match detach {
-        true => goal.judge(view, Duration::ZERO),
+        true => goal.evaluate(view, Duration::ZERO),
         false => watch(view, &mut goal, limit, server, out)
             .await
             .map_err(|e| e.next(format!("prismctl workload get {}", view.name)))?,
     };
     conclude(view, &goal, verdict, detach, limit, server, out).await?;
-    if goal.listens && !detach {
+    if goal.expects_listeners && !detach {
         listeners::check(view, limit, server, out).await?;
     }
     Ok(())
@@ -108,11 +108,11 @@ async fn watch(
     let mut display = LiveProgress::new(out.live);
     let mut most_ready = view.up_to_date;
     loop {
-        let verdict = goal.judge(view, since.elapsed());
+        let verdict = goal.evaluate(view, since.elapsed());
         if verdict != Verdict::Waiting {
             return Ok(verdict);
         }
-        let activity = activity(view, goal.stops);
+        let activity = activity(view, goal.expects_stopped);
         let state = format!(
             "the change to workload {} continues ({activity})",
             view.name
@@ -125,7 +125,7 @@ async fn watch(
                 ..Progress::default()
             });
         }
-        if has_deadline(view) && !goal.stops || view.up_to_date > most_ready {
+        if has_deadline(view) && !goal.expects_stopped || view.up_to_date > most_ready {
             most_ready = most_ready.max(view.up_to_date);
             limit.renew();
         }

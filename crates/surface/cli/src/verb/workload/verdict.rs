@@ -9,7 +9,7 @@ use prism_types::{Health, InstanceRole, Reason, RolloutPhase, WorkloadReason};
 
 /// Outside a rollout, replicas must stay ready this long, so that a crash at startup is noticed.
 const STABLE_FOR: Duration = Duration::from_secs(1);
-/// The time for a failed rollout to recover after a change that keeps its revision.
+/// How long an already failed rollout gets to recover after a change that creates no new revision.
 const RECOVERY_WAIT: Duration = Duration::from_secs(15);
 /// Outside a rollout, a replica that is down after this many restarts has failed.
 const CRASH_LIMIT: u32 = 3;
@@ -19,21 +19,21 @@ pub(crate) enum Verdict {
     Waiting,
     Succeeded,
     Failed(RolloutFailureView),
-    /// Another request did this to the workload, such as "removed".
+    /// Another request overrode the change. Holds what happened to the workload, such as "removed".
     Superseded(&'static str),
 }
 
-/// The effect that a command waits for.
+/// The workload state that a CLI command waits for.
 #[derive(Debug)]
 pub(crate) struct WaitGoal {
     pub(super) revision: u64,
     /// Whether the goal is that no instance runs.
-    pub(super) stops: bool,
+    pub(super) expects_stopped: bool,
     /// Whether published ports and routes must listen too.
-    pub(super) listens: bool,
+    pub(super) expects_listeners: bool,
     changed: bool,
     was_stopped: bool,
-    first_phase: RolloutPhase,
+    initial_phase: RolloutPhase,
     /// Since when the replicas have been ready, and their restart count at that time.
     ready: Option<(Duration, u64)>,
 }
@@ -46,29 +46,29 @@ impl WaitGoal {
         }
     }
 
-    /// The goal that the view's current revision is ready.
+    /// Creates a goal that is met once the workload's current revision is ready.
     pub(crate) fn new(view: &WorkloadView, changed: bool) -> Self {
         Self {
             revision: view.revision,
-            stops: false,
-            listens: false,
+            expects_stopped: false,
+            expects_listeners: false,
             changed,
             was_stopped: view.stopped,
-            first_phase: view.rollout.phase,
+            initial_phase: view.rollout.phase,
             ready: None,
         }
     }
 
-    /// `elapsed` is the time since the server accepted the change.
-    pub(crate) fn judge(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
+    /// Checks the workload against the goal. `elapsed` is the time since the server accepted the change.
+    pub(crate) fn evaluate(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
         use RolloutPhase::{Complete, Failed, RolledBack};
         if view.status == WorkloadState::Deleting {
-            return match self.stops && self.was_stopped {
+            return match self.expects_stopped && self.was_stopped {
                 true => Verdict::Succeeded,
                 false => Verdict::Superseded("removed"),
             };
         }
-        if self.stops {
+        if self.expects_stopped {
             return match view.status {
                 _ if !view.stopped && view.replicas > 0 => Verdict::Superseded("started"),
                 WorkloadState::Stopped | WorkloadState::Failed => Verdict::Succeeded,
@@ -77,25 +77,26 @@ impl WaitGoal {
         }
         let failure = view.rollout.failure.clone();
         if view.revision != self.revision {
-            let own = failure.filter(|failure| failure.revision == self.revision);
-            return own.map_or(Verdict::Superseded("changed"), Verdict::Failed);
+            let revision_failure = failure.filter(|failure| failure.revision == self.revision);
+            return revision_failure.map_or(Verdict::Superseded("changed"), Verdict::Failed);
         }
-        let may_recover = self.changed && self.first_phase == Failed && elapsed < RECOVERY_WAIT;
+        let may_recover = self.changed && self.initial_phase == Failed && elapsed < RECOVERY_WAIT;
         match view.rollout.phase {
             Failed if !may_recover => failure.map_or(Verdict::Waiting, Verdict::Failed),
             // The rollout of a stopped workload does not advance.
             _ if self.was_stopped => Verdict::Succeeded,
             _ if view.stopped => Verdict::Superseded("stopped"),
-            Complete | RolledBack => match self.first_phase {
-                Complete | RolledBack => self.judge_replicas(view, elapsed),
+            Complete | RolledBack => match self.initial_phase {
+                Complete | RolledBack => self.evaluate_replicas(view, elapsed),
                 _ => Verdict::Succeeded,
             },
             _ => Verdict::Waiting,
         }
     }
 
-    /// Scaling and starting have no rollout, so the server does not decide their outcome.
-    fn judge_replicas(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
+    /// Derives the outcome from the replicas. Scaling and starting have no rollout, so the server
+    /// reports no outcome for them.
+    fn evaluate_replicas(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
         let is_current =
             |i: &&InstanceView| i.role == InstanceRole::Replica && i.revision == view.revision;
         let replicas: Vec<_> = view.instances.iter().filter(is_current).collect();
@@ -112,8 +113,8 @@ impl WaitGoal {
                     .iter()
                     .all(|i| i.ready || i.status == ReplicaState::Disconnected);
         let restarts: u64 = replicas.iter().map(|i| u64::from(i.restarts)).sum();
-        let unbroken = self.ready.filter(|(_, before)| *before == restarts);
-        self.ready = is_ready.then_some(unbroken.unwrap_or((elapsed, restarts)));
+        let still_ready = self.ready.filter(|(_, before)| *before == restarts);
+        self.ready = is_ready.then_some(still_ready.unwrap_or((elapsed, restarts)));
         match self.ready {
             Some((_, 0)) if !self.changed => Verdict::Succeeded,
             Some((since, _)) if elapsed >= since + STABLE_FOR => Verdict::Succeeded,
@@ -122,7 +123,7 @@ impl WaitGoal {
     }
 }
 
-/// An instance that the cluster ended does not count, because it will be replaced.
+/// Whether a replica has failed. An instance that the cluster stopped does not count, because it will be replaced.
 fn has_failed(instance: &InstanceView, workload: &WorkloadView) -> bool {
     let is_replaced = matches!(
         instance.reason,

@@ -1,4 +1,5 @@
-//! Finds a node that sees the client's directory and can run the services that mount it.
+//! Chooses the node for a Compose stack's bind mounts. The node must share the client's project
+//! directory and be able to run the services that mount it. Otherwise the files are copied.
 
 use std::collections::BTreeMap;
 use std::iter::once;
@@ -14,14 +15,16 @@ use super::{BindContext, NODE_FORMAT, path_statuses};
 use crate::api_instances::stacks::load;
 use crate::handler::api_error::ApiResult;
 
-/// Nodes with the client's host name come first, so a large cluster needs no more calls.
+/// Maximum number of nodes to query. Those with the client's host name come first, so this suffices
+/// even in a large cluster.
 const CANDIDATES_MAX: usize = 16;
 
-/// The sources that are the same file for the client and a node.
+/// The bind mount sources that resolve to the same file on the client and on a node.
 pub(super) type SharedSources = BTreeMap<String, (HostSource, PathStatus)>;
 
 impl BindContext<'_> {
-    /// The inner error is the reason for copying instead.
+    /// Finds a node that can mount the client's directory directly. The inner `Err` explains why
+    /// the files must be copied instead.
     pub(super) async fn find_directory(
         &self,
         options: &TranslateOptions,
@@ -36,13 +39,13 @@ impl BindContext<'_> {
         for (_, node) in &nodes {
             calls.push(self.shared_sources(*node, local));
         }
-        let answers = futures::future::join_all(calls).await;
+        let responses = futures::future::join_all(calls).await;
         let mut reason = "no schedulable node with --allow-plain sees this directory".to_owned();
-        for ((has_other_name, node), answer) in nodes.into_iter().zip(answers) {
-            let shared = match answer {
+        for ((hostname_differs, node), response) in nodes.into_iter().zip(responses) {
+            let shared = match response {
                 Ok(Some(shared)) => shared,
-                // The choice is permanent, so a slow answer from the likely node must not decide it.
-                Err(error) if !has_other_name => return Err(error),
+                // The choice is permanent, so fail rather than skip a slow node that has the client's host name.
+                Err(error) if !hostname_differs => return Err(error),
                 Ok(None) | Err(_) => continue,
             };
             let sources = shared
@@ -54,15 +57,15 @@ impl BindContext<'_> {
                 path: local.path.clone(),
                 sources,
             };
-            match self.obstacle(&host, &shared, options).await? {
-                Some(obstacle) => reason = obstacle,
+            match self.unusable_reason(&host, &shared, options).await? {
+                Some(unusable_reason) => reason = unusable_reason,
                 None => return Ok(Ok(host)),
             }
         }
         Ok(Err(reason))
     }
 
-    /// The nodes to ask, each with whether its host name differs from the client's.
+    /// The nodes to query, each with whether its host name differs from the client's.
     async fn candidates(&self, local: &ClientDirectory) -> Vec<(bool, NodeId)> {
         let control = &self.task.app.control;
         let mut nodes = Vec::new();
@@ -73,20 +76,23 @@ impl BindContext<'_> {
                 node.id,
             ));
         }
-        let suits = |s: &State, id: NodeId| {
+        let is_eligible = |s: &State, id: NodeId| {
             s.node(id).is_some_and(|it| {
                 it.is_schedulable()
                     && it.record().allow_plain
                     && it.record().facts.data_format >= NODE_FORMAT
             })
         };
-        control.read(|s| nodes.retain(|it| suits(s, it.1))).await;
+        control
+            .read(|s| nodes.retain(|it| is_eligible(s, it.1)))
+            .await;
         nodes.sort_by_key(|it| it.0);
         nodes.truncate(CANDIDATES_MAX);
         nodes
     }
 
-    /// `None` if the node does not see the client's directory.
+    /// Finds the bind mount sources that `node` shares with the client. `None` if it does not share
+    /// the client's directory.
     pub(super) async fn shared_sources(
         &self,
         node: NodeId,
@@ -116,14 +122,14 @@ impl BindContext<'_> {
         Ok(Some(shared))
     }
 
-    /// Why the stack cannot use a directory that its node sees.
-    async fn obstacle(
+    /// Why the stack cannot mount the shared directory, or `None` if it can.
+    async fn unusable_reason(
         &self,
         host: &HostDirectory,
         shared: &SharedSources,
         options: &TranslateOptions,
     ) -> ApiResult<Option<String>> {
-        // Nothing has been uploaded or built yet.
+        // Use placeholders, because nothing has been uploaded or built yet.
         let (mut trial, inputs) = (options.clone(), prism_stack::inputs(self.project));
         for source in prism_stack::config_files(self.project) {
             let tree = SourceTree {
@@ -174,7 +180,7 @@ impl BindContext<'_> {
     }
 }
 
-/// Whether the node suits the constraints, engine and volumes of the services that are pinned to it.
+/// Whether the node satisfies the constraints, engine and volumes of the services that are pinned to it.
 fn fits(state: &State, id: NodeId, stack: &StackSpec) -> bool {
     let Some(node) = state.node(id).map(|node| node.record()) else {
         return false;

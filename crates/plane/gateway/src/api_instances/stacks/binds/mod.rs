@@ -161,7 +161,7 @@ pub(crate) async fn locate_binds(
             imported: Vec::new(),
         });
     }
-    let host_access = app.control.read(|s| request.may_run_plain(s)).await;
+    let host_access = app.control.read(|s| request.may_access_host(s)).await;
     let task = LoadTask::new(app, &key, &body, host_access);
     let mut options = app.control.read(|s| load::options(s, &task)).await?;
     let runtime = tokio::runtime::Handle::current();

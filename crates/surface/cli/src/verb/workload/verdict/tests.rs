@@ -20,7 +20,7 @@ fn goal(view: &WorkloadView, changed: bool) -> WaitGoal {
 }
 
 fn during_update(view: &WorkloadView) -> Verdict {
-    goal(&workload(2, Rolling), true).judge(view, START)
+    goal(&workload(2, Rolling), true).evaluate(view, START)
 }
 
 #[test]
@@ -55,14 +55,14 @@ fn a_stop_supersedes_the_update() {
 fn an_update_of_a_stopped_workload_does_not_wait() {
     let mut view = workload(2, Rolling);
     view.stopped = true;
-    assert_eq!(goal(&view, true).judge(&view, START), Succeeded);
+    assert_eq!(goal(&view, true).evaluate(&view, START), Succeeded);
 }
 
 #[test]
 fn applying_a_failed_spec_again_fails_again() {
     let view = workload(2, Failed);
     assert_eq!(
-        goal(&view, false).judge(&view, START),
+        goal(&view, false).evaluate(&view, START),
         Verdict::Failed(failure(2))
     );
 }
@@ -70,16 +70,16 @@ fn applying_a_failed_spec_again_fails_again() {
 #[test]
 fn applying_the_stable_spec_after_a_rollback_succeeds() {
     let view = rolled_back();
-    assert_eq!(goal(&view, false).judge(&view, START), Succeeded);
+    assert_eq!(goal(&view, false).evaluate(&view, START), Succeeded);
 }
 
 #[test]
 fn a_changed_policy_gives_a_failed_rollout_time_to_recover() {
     let view = workload(2, Failed);
     let mut goal = goal(&view, true);
-    assert_eq!(goal.judge(&view, START), Waiting);
+    assert_eq!(goal.evaluate(&view, START), Waiting);
     assert_eq!(
-        goal.judge(&view, RECOVERY_WAIT),
+        goal.evaluate(&view, RECOVERY_WAIT),
         Verdict::Failed(failure(2))
     );
 }
@@ -88,10 +88,10 @@ fn a_changed_policy_gives_a_failed_rollout_time_to_recover() {
 fn scaling_waits_until_the_replicas_stop_restarting() {
     let mut view = workload(1, Complete);
     let mut goal = goal(&view, true);
-    assert_eq!(goal.judge(&view, START), Waiting);
+    assert_eq!(goal.evaluate(&view, START), Waiting);
     view.instances[0].restarts = 1;
-    assert_eq!(goal.judge(&view, STABLE_FOR), Waiting);
-    assert_eq!(goal.judge(&view, STABLE_FOR * 2), Succeeded);
+    assert_eq!(goal.evaluate(&view, STABLE_FOR), Waiting);
+    assert_eq!(goal.evaluate(&view, STABLE_FOR * 2), Succeeded);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn scaling_fails_when_a_replica_keeps_crashing() {
     view.instances[0] = replica(0, 1, ReplicaState::Restarting);
     view.instances[0].restarts = CRASH_LIMIT;
     assert!(matches!(
-        goal(&view, true).judge(&view, STABLE_FOR),
+        goal(&view, true).evaluate(&view, STABLE_FOR),
         Verdict::Failed(_)
     ));
 }
@@ -111,7 +111,7 @@ fn an_offline_node_does_not_hold_up_a_per_node_workload() {
     (view.per_node, view.status) = (true, WorkloadState::Degraded);
     view.instances
         .push(replica(1, 1, ReplicaState::Disconnected));
-    assert_eq!(goal(&view, false).judge(&view, START), Succeeded);
+    assert_eq!(goal(&view, false).evaluate(&view, START), Succeeded);
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn stopping_waits_for_the_instances_and_ignores_a_failed_rollout() {
     let mut view = workload(1, Failed);
     view.stopped = true;
     let mut goal = goal(&view, true);
-    goal.stops = true;
-    assert_eq!(goal.judge(&view, RECOVERY_WAIT), Waiting);
+    goal.expects_stopped = true;
+    assert_eq!(goal.evaluate(&view, RECOVERY_WAIT), Waiting);
     view.status = WorkloadState::Stopped;
-    assert_eq!(goal.judge(&view, RECOVERY_WAIT), Succeeded);
+    assert_eq!(goal.evaluate(&view, RECOVERY_WAIT), Succeeded);
 }

@@ -19,7 +19,7 @@ impl Worker {
     ///
     /// # Errors
     /// Fails if a message violates the protocol.
-    pub(super) async fn on_orders(
+    pub(super) async fn on_control_messages(
         &mut self,
         orders: impl Iterator<Item = ToWorker>,
         agents: &mut CallerConnection,
@@ -63,7 +63,8 @@ impl Worker {
                 ToWorker::JobOver(job) => self.on_job_finished(job),
                 ToWorker::Renewed { sent } => self.on_renewed(BootMs(sent)),
                 ToWorker::Apply(mut orders) => {
-                    // A replica's start must see the stops in its batch to wait for their volumes.
+                    // Apply replica starts last. A start must see the stops in its batch, so that
+                    // it can wait for their volumes.
                     orders.sort_by_key(|order| order.replica.is_some() && order.spec.is_some());
                     for order in orders {
                         if let Some(spec) = &order.spec
@@ -78,7 +79,9 @@ impl Worker {
                 ToWorker::ServicesKept(keys) => self.shared.membership.on_kept(&keys),
                 ToWorker::ServiceScope(_) => self.shared.membership.on_table_complete(),
                 ToWorker::Traces(links) => self.shared.traces.extend(&links),
-                ToWorker::Given(number, response) => self.staging.on_response(number, response),
+                ToWorker::Given(request_id, response) => {
+                    self.staging.on_response(request_id, response)
+                }
                 ToWorker::LogOwners(owners) => self.on_log_owners(owners),
                 ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),
                 ToWorker::Left => self.on_left(),
@@ -301,7 +304,8 @@ impl Worker {
             // the leader knows why.
             spec.has_gpus()
                 && gpus.select(wanted).is_none()
-                && crate::offers::gpu_piece(&self.shared).is_none_or(|piece| wanted <= piece)
+                && crate::offers::gpu_piece(&self.shared)
+                    .is_none_or(|available| wanted <= available)
         };
         let may_start = |job: &JobId| {
             let has_failed = self.unrecorded_failures.iter().any(|task| task.job == *job);
@@ -318,7 +322,8 @@ impl Worker {
                     || job.attached.has_network()
                     || !job.attached.services.is_empty()
             }) {
-                // A task that is sent ahead could start after a failure, or be returned and lose its turn.
+                // Do not queue these tasks in the runtime ahead of a free slot: one could start
+                // after a failure, or be returned and lose its turn.
                 MayStart::FillSlots
             } else {
                 MayStart::SendAhead
@@ -337,7 +342,7 @@ impl Worker {
     ) {
         let mut batch: Vec<Launch> = Vec::with_capacity(starts.len());
         for (job, task, slots) in starts {
-            let reference = TaskRef {
+            let task_ref = TaskRef {
                 job,
                 index: task.index,
                 attempt: task.attempt,
@@ -356,7 +361,7 @@ impl Worker {
                             (slots, lease.filter(|_| spec.single_instance)),
                         )
                     })
-                    .and_then(|launch| self.attach(reference, spec, launch)),
+                    .and_then(|launch| self.attach(task_ref, spec, launch)),
                 None => Err(RuntimeError::Invalid(input_error.map_or_else(
                     || "the node never received the job's spec".to_owned(),
                     |why| format!("its files could not be written on this node: {why}"),
@@ -365,10 +370,10 @@ impl Worker {
             match built {
                 Ok(launch) => batch.push(launch),
                 Err(RuntimeError::Busy(_)) => {
-                    self.queue.returned(reference);
-                    self.return_tasks(vec![reference]);
+                    self.queue.returned(task_ref);
+                    self.return_tasks(vec![task_ref]);
                 }
-                Err(e) => self.not_started(reference, &e),
+                Err(e) => self.not_started(task_ref, &e),
             }
         }
         let tasks: Vec<TaskRef> = batch.iter().filter_map(|l| l.id.as_task()).collect();

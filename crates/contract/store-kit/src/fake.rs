@@ -23,7 +23,7 @@ pub struct FakeStore {
 struct Faults {
     /// Number of commits still to accept, and the error for later ones.
     commits: Option<(u64, StoreError)>,
-    doubts: bool,
+    confirm_fails: bool,
     /// Receives the sender that resumes the next commit.
     pause: Option<oneshot::Sender<oneshot::Sender<()>>>,
 }

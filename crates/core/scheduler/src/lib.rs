@@ -82,7 +82,7 @@ fn round<T>(
     config: &Config,
     read: impl FnOnce(RoundOutcome<'_, '_>) -> T,
 ) -> T {
-    let mut pool = pool::Pool::new(state, views, config);
+    let mut pool = pool::CandidatePool::new(state, views, config);
     if state.queue().next().is_some() {
         pool.load_all();
     }
@@ -90,7 +90,7 @@ fn round<T>(
 }
 
 fn round_on<T>(
-    pool: pool::Pool<'_>,
+    pool: pool::CandidatePool<'_>,
     config: &Config,
     read: impl FnOnce(RoundOutcome<'_, '_>) -> T,
 ) -> T {

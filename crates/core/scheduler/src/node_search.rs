@@ -270,7 +270,7 @@ pub(crate) fn required_node(affinity: Option<NodeAffinity>) -> Option<NodeId> {
 
 /// Every connected node once. The first sample is scattered, because nodes that joined together tend to be alike.
 pub(crate) fn visit_order<'a>(
-    pool: &Pool<'a>,
+    pool: &CandidatePool<'a>,
     sample: usize,
     seed: Id,
 ) -> Box<dyn Iterator<Item = NodeId> + 'a> {

@@ -393,7 +393,7 @@ impl<'a> CandidatePool<'a> {
 
     /// Loads every schedulable node into an empty pool, in one pass. The fair shares of jobs depend on all of them.
     pub fn load_all(&mut self) {
-        debug_assert!(self.slots.is_empty());
+        debug_assert!(self.nodes.is_empty());
         let (state, views) = (self.state, self.views);
         self.slots.reserve(views.len());
         let mut by_cpu: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
@@ -420,7 +420,7 @@ impl<'a> CandidatePool<'a> {
 
     /// Fills an empty pool with these nodes. Skips borrowed ones, which are used only when all others are full.
     pub fn load_sample(&mut self, nodes: impl Iterator<Item = NodeId>) {
-        debug_assert!(self.slots.is_empty());
+        debug_assert!(self.nodes.is_empty());
         for id in nodes {
             if self
                 .state
@@ -428,13 +428,13 @@ impl<'a> CandidatePool<'a> {
                 .is_some_and(|node| node.record().pool.is_none())
                 && let Some(slot) = self.load(id)
             {
-                self.by_cpu.push((self.slots[slot].free.cpu.0, slot));
+                self.by_cpu.push((self.nodes[slot].free.cpu.0, slot));
             }
         }
         self.by_cpu.sort_unstable();
     }
 
-    /// Loads a node and returns its index in `slots`, or `None` if it accepts no work.
+    /// Loads a node and returns its index in `nodes`, or `None` if it accepts no work.
     pub fn load(&mut self, id: NodeId) -> Option<usize> {
         if let Some(index) = self.loaded(id) {
             return Some(index);

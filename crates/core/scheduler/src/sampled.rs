@@ -7,7 +7,7 @@ use prism_state::{Job, Placement, Plan, State};
 use prism_types::NodeId;
 
 use crate::node_search::visit_order;
-use crate::pool::{PlacementNeeds, Pool};
+use crate::pool::{CandidatePool, PlacementNeeds};
 use crate::{Config, NodeView};
 
 /// Up to this many samples' worth of nodes, a failed attempt would add too much to the cost of a round.
@@ -27,7 +27,7 @@ pub fn plan_on_sample(
         return None;
     }
     let seed = state.queue().next()?.id().0;
-    let mut pool = Pool::new(state, views, config);
+    let mut pool = CandidatePool::new(state, views, config);
     let nodes = visit_order(&pool, config.sample, seed).take(config.sample);
     pool.load_sample(nodes);
     if !state.queue().all(|job| has_choice(&pool, job, config)) {
@@ -55,7 +55,7 @@ fn depends_on_other_nodes(job: &Job) -> bool {
 }
 
 /// Whether enough sampled nodes fit the job for the score to avoid a slow or unreliable one.
-fn has_choice(pool: &Pool<'_>, job: &Job, config: &Config) -> bool {
+fn has_choice(pool: &CandidatePool<'_>, job: &Job, config: &Config) -> bool {
     let need = PlacementNeeds::of_shape(pool.state, job);
     let mut fitting = (0..pool.slots.len()).filter(|slot| pool.fits_now(*slot, &need));
     fitting.nth(config.sample / 4).is_some()

@@ -36,7 +36,7 @@ async fn uncommitted_state_is_never_exposed() {
     assert_eq!(rejection.outcome, Outcome::Unknown, "{rejection}");
     assert!(running.await.expect("no panic").is_err());
     // The store knows of no other leader, but the commit's outcome is unknown.
-    store.take_commits();
+    store.accept_commits();
     assert!(store.status().leader);
     assert!(control.confirm().await.is_err());
     // A read-only handle sees only committed state and accepts no proposals.

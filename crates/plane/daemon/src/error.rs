@@ -51,13 +51,13 @@ pub enum NodeError {
     #[error(
         "cannot listen for other nodes on {0}: {1}; nothing was started; choose another address with --serf"
     )]
-    Serf(SocketAddr, io::Error),
+    ClusterListen(SocketAddr, io::Error),
     /// Communication with another node failed.
     #[error("{0}")]
     Member(MemberError),
     /// The data directory belongs to another node.
     #[error("{0}; nothing was started")]
-    Foreign(String),
+    ForeignDirectory(String),
     /// The server should join a cluster, but its directory holds one that has been used.
     #[error(
         "cannot join another cluster: {0} already holds a cluster with work or tokens, created when this server first started; nothing was started; to abandon that cluster, run: prismd end --data-dir={0} && mv {0} {0}.old"
@@ -75,7 +75,7 @@ pub enum NodeError {
     #[error(
         "{0} belongs to a server in a multi-server cluster, which needs --serf; nothing was started"
     )]
-    NoSerf(String),
+    NoClusterListen(String),
     /// A server of a multi-server cluster was started under a different name: `(old, new)`.
     #[error("this server joined as {0} but was started as {1}; nothing was started")]
     Renamed(prism_types::Name, prism_types::Name),
@@ -133,7 +133,7 @@ pub enum NodeError {
     Removed(String),
     /// A newer version wrote the directory.
     #[error("{0}")]
-    Newer(String),
+    NewerVersion(String),
     /// The Vault configuration is unusable.
     #[error("{0}; nothing was started")]
     Vault(prism_vault::VaultError),

@@ -115,7 +115,7 @@ impl LocalJob {
         let (mut view, mut interrupted) = (typed::<JobView>(saved).ok()?, None);
         if view.finished.is_none()
             && !run_dir.is_running()
-            && !prism_daemon::still_runs(&run_dir.data())
+            && !prism_daemon::has_running_work(&run_dir.data())
         {
             (view.status, view.finished) = (JobState::Cancelled, Some(view.created));
             interrupted = run_dir.unfinished();

@@ -100,7 +100,11 @@ impl Control {
     }
 
     /// Sends under the state lock, so that no later round's messages can overtake these.
-    async fn send_current(&self, node: NodeId, messages: impl FnOnce(&State) -> Vec<ToWorker>) {
+    async fn send_under_state_lock(
+        &self,
+        node: NodeId,
+        messages: impl FnOnce(&State) -> Vec<ToWorker>,
+    ) {
         let guard = self.shared.state.read(&*self.shared.store).await;
         for message in messages(&guard.state) {
             self.send_to_worker(node, message);

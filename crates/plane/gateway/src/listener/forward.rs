@@ -241,7 +241,7 @@ impl Forwarder {
         let offered = self
             .streams
             .as_ref()
-            .and_then(|streams| direct::offer(&**streams, &mut request));
+            .and_then(|streams| direct::attach_ticket(&**streams, &mut request));
         let is_head = request.method() == axum::http::Method::HEAD;
         let sent = tokio::select! {
             sent = connection.try_send_request(for_next_hop(request, leader)) => sent,

@@ -49,7 +49,7 @@ pub struct GatewayDeps {
 impl std::fmt::Debug for GatewayDeps {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("GatewayDeps")
-            .field("seats", &self.leader_watch)
+            .field("leader_watch", &self.leader_watch)
             .finish_non_exhaustive()
     }
 }

@@ -108,7 +108,7 @@ pub(crate) fn claim_for_instances(
     let yielded = |job: &Job, task_slots: u32| if yields(pool, job) { task_slots } else { 0 };
     let mut found: Vec<_> = slots
         .clone()
-        .filter(|n| !pool.slots[*n].node.slots().is_empty())
+        .filter(|n| !pool.nodes[*n].node.slots().is_empty())
         .filter_map(|n| claim_option(pool, n, need, claim.since, &yielded))
         .collect();
     found.sort_unstable();
@@ -116,7 +116,7 @@ pub(crate) fn claim_for_instances(
         found.iter_mut().for_each(|option| option.count = 1);
     }
     let claimed = reserve(pool, need, &mut found.into_iter(), claim.count);
-    for slot in pool.slots[slots]
+    for slot in pool.nodes[slots]
         .iter()
         .filter(|slot| slot.claimed == need.claimant)
     {
@@ -152,7 +152,7 @@ pub(crate) fn claim<'a>(
         };
         claim_option(pool, n, &need, claimant.stats().waits_since(), &yielded)
     };
-    let slots = 0..pool.slots.len();
+    let slots = 0..pool.nodes.len();
     let mut found: Vec<_> = slots.clone().filter_map(|n| rate_node(n, false)).collect();
     if share.task_slots == 0 && found.iter().all(|option| option.is_late) {
         // No node has enough excess capacity to reclaim soon, so empty one node for this job.
@@ -178,7 +178,7 @@ fn claim_option(
     since: TimeMs,
     yielded: &dyn Fn(&Job, u32) -> u32,
 ) -> Option<ClaimOption> {
-    let slot = &pool.slots[n];
+    let slot = &pool.nodes[n];
     if slot.claimed.is_some() || !slot.suits(need) {
         return None;
     }
@@ -210,7 +210,7 @@ fn reserve(
     while missing > 0
         && let Some(option) = options.next()
     {
-        let slot = &mut pool.slots[option.slot];
+        let slot = &mut pool.nodes[option.slot];
         slot.claimed = need.claimant;
         if missing.min(option.count) == 1 {
             slot.spare = spare(pool.state, slot, need.resources);
@@ -229,7 +229,7 @@ fn await_task_exits(
     slots: impl Iterator<Item = usize>,
 ) {
     for n in slots {
-        let slot = &mut pool.slots[n];
+        let slot = &mut pool.nodes[n];
         let mut jobs = slot.node.slots().keys().filter_map(|id| state.job(*id));
         if slot.claimed.is_none()
             && jobs.any(|job| {

@@ -53,9 +53,9 @@ impl<'a> GroupNeeds<'a> {
         let indices: Vec<usize> = views.keys().filter_map(|id| pool.load(*id)).collect();
         let ranks = indices
             .into_iter()
-            .filter(|n| self.infeasible_reason(&pool.slots[*n]).is_none())
+            .filter(|n| self.infeasible_reason(&pool.nodes[*n]).is_none())
             .map(|n| {
-                let candidate = &pool.slots[n];
+                let candidate = &pool.nodes[n];
                 let record = candidate.node.record();
                 let is_full = !self.total.fits(candidate.free_for(None));
                 let stays_full = is_full
@@ -104,7 +104,7 @@ pub(crate) fn explain<'a>(
         return None;
     }
     let largest = pool
-        .slots
+        .nodes
         .iter()
         .max_by_key(|candidate| candidate.node.record().capacity.memory)?;
     let why = GroupNeeds::new(pool.state, namespace, group).infeasible_reason(largest)?;

@@ -105,7 +105,7 @@ pub(crate) fn annotate_claims(
         let slot = state
             .node(node.node)
             .and_then(|n| pool.index_of(n.record().no));
-        let Some(slot) = slot.map(|n| &pool.slots[n]) else {
+        let Some(slot) = slot.map(|n| &pool.nodes[n]) else {
             continue;
         };
         let Some(claimant) = slot.claimed else {

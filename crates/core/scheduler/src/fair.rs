@@ -39,7 +39,7 @@ pub(crate) fn compute_shares(
             .then_some(task_slots)
         };
         let usable = pool
-            .slots
+            .nodes
             .iter()
             .zip(&shareable_capacity)
             .filter_map(slots_on);
@@ -65,7 +65,7 @@ fn shareable_capacity(
     class: &[JobAllocation<'_>],
 ) -> Vec<Resources> {
     let priority = class.first().map_or(i32::MIN, |s| pool.urgency.of(s.job));
-    pool.slots
+    pool.nodes
         .iter()
         .map(|slot| capacity_without(state, slot, |job| pool.urgency.of(job) <= priority))
         .collect()
@@ -133,7 +133,7 @@ impl FairQueue {
             });
             namespaces[index].jobs.push_back(n);
         }
-        let capacities = pool.slots.iter().map(|slot| &slot.node.record().capacity);
+        let capacities = pool.nodes.iter().map(|slot| &slot.node.record().capacity);
         let mut queue = Self {
             total: capacities.fold(Resources::default(), |total, one| total.plus(one, 1)),
             namespaces,

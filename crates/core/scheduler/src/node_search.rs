@@ -132,8 +132,8 @@ impl<'a> NodeSearch<'a> {
 
     /// Allocates one instance on a slot.
     pub fn place(&mut self, pool: &mut CandidatePool<'a>, slot: usize) -> NodeId {
-        let node = pool.slots[slot].node;
-        pool.slots[slot].allocate(&self.need, 1);
+        let node = pool.nodes[slot].node;
+        pool.nodes[slot].allocate(&self.need, 1);
         *self.placed.entry(slot).or_default() += 1;
         self.domains
             .entry(self.spread.value_of(node))
@@ -150,7 +150,7 @@ impl<'a> NodeSearch<'a> {
         affinity: Option<NodeAffinity>,
     ) -> String {
         let rank = self.rank(pool, slot);
-        let value = self.spread.value_of(pool.slots[slot].node);
+        let value = self.spread.value_of(pool.nodes[slot].node);
         let mut note = match (affinity, self.spread, value) {
             (Some(NodeAffinity::Required(_)), ..) => {
                 "the instance is pinned to this node".to_owned()
@@ -176,7 +176,7 @@ impl<'a> NodeSearch<'a> {
         if self.spread == Spread::Off {
             return 0;
         }
-        let node = pool.slots[slot].node.record().id;
+        let node = pool.nodes[slot].node.record().id;
         let existing = self
             .workload
             .map_or(0, |id| pool.state.replicas_on(id, node));
@@ -194,7 +194,7 @@ impl<'a> NodeSearch<'a> {
                 .filter(|slot| pool.fits_now(*slot, &self.need))
             {
                 let rank = self.rank(pool, slot);
-                let value = self.spread.value_of(pool.slots[slot].node);
+                let value = self.spread.value_of(pool.nodes[slot].node);
                 self.domains
                     .entry(value)
                     .or_default()
@@ -225,7 +225,7 @@ impl<'a> NodeSearch<'a> {
             }
             let domain = self
                 .domains
-                .get_mut(&self.spread.value_of(pool.slots[slot].node))?;
+                .get_mut(&self.spread.value_of(pool.nodes[slot].node))?;
             domain.candidates.remove(&stored);
             domain.candidates.extend(fresh);
         }
@@ -237,7 +237,7 @@ impl<'a> NodeSearch<'a> {
             Spread::Off | Spread::Default => true,
             Spread::Nodes => self.replicas_on(pool, slot) == 0,
             Spread::Label(_) => {
-                let value = self.spread.value_of(pool.slots[slot].node);
+                let value = self.spread.value_of(pool.nodes[slot].node);
                 let labelled = self.domains.iter().filter(|(value, _)| value.is_some());
                 let fewest = labelled.map(|(_, domain)| domain.replicas).min();
                 value.is_some() && self.domains.get(&value).map(|d| d.replicas) == fewest
@@ -246,7 +246,7 @@ impl<'a> NodeSearch<'a> {
     }
 
     fn rank(&self, pool: &CandidatePool<'_>, slot: usize) -> NodeRank {
-        let (candidate, replicas) = (&pool.slots[slot], self.replicas_on(pool, slot));
+        let (candidate, replicas) = (&pool.nodes[slot], self.replicas_on(pool, slot));
         NodeRank {
             crowding: match self.spread {
                 Spread::Nodes => replicas,

@@ -310,7 +310,7 @@ pub(crate) struct CandidatePool<'a> {
     pub preemptions: Vec<Preemption>,
     /// The node of each `colocate` group in this round, by namespace and group.
     pub group_nodes: BTreeMap<(&'a Name, &'a Name), Option<NodeId>>,
-    pub slots: Vec<CandidateNode<'a>>,
+    pub nodes: Vec<CandidateNode<'a>>,
     pub urgency: crate::urgency::PriorityOffsets<'a>,
     pub views: &'a BTreeMap<NodeId, NodeView>,
     /// Indices into `nodes` of the nodes that were loaded on demand.
@@ -378,7 +378,7 @@ impl<'a> CandidatePool<'a> {
             state,
             preemptions: Vec::new(),
             group_nodes: BTreeMap::new(),
-            slots: Vec::new(),
+            nodes: Vec::new(),
             urgency: crate::urgency::PriorityOffsets::default(),
             views,
             on_demand: BTreeMap::new(),
@@ -395,7 +395,7 @@ impl<'a> CandidatePool<'a> {
     pub fn load_all(&mut self) {
         debug_assert!(self.nodes.is_empty());
         let (state, views) = (self.state, self.views);
-        self.slots.reserve(views.len());
+        self.nodes.reserve(views.len());
         let mut by_cpu: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
         // Nodes and views are both in ID order.
         let mut views = views.iter().peekable();
@@ -407,7 +407,7 @@ impl<'a> CandidatePool<'a> {
             {
                 self.preloaded.push(id);
                 by_cpu
-                    .entry(self.slots[index].free.cpu.0)
+                    .entry(self.nodes[index].free.cpu.0)
                     .or_default()
                     .push(index);
             }
@@ -454,11 +454,11 @@ impl<'a> CandidatePool<'a> {
         if unschedulable_reason(node, Some(view)).is_some() {
             return None;
         }
-        let index = self.slots.len();
+        let index = self.nodes.len();
         if node.record().pool.is_some() {
             self.borrowed.push(index);
         }
-        self.slots.push(CandidateNode {
+        self.nodes.push(CandidateNode {
             node,
             view: *view,
             free: node.free(),
@@ -500,7 +500,7 @@ impl<'a> CandidatePool<'a> {
         let rotated = (start..all).chain(0..start);
         let mut found: Vec<(f64, usize)> = rotated
             .map(|i| self.by_cpu[from + i].1)
-            .filter(|index| !self.slots[*index].is_borrowed() && self.fits_now(*index, need))
+            .filter(|index| !self.nodes[*index].is_borrowed() && self.fits_now(*index, need))
             .take(self.sample)
             .map(|index| (self.score(index, need.resources).total(), index))
             .collect();
@@ -520,13 +520,13 @@ impl<'a> CandidatePool<'a> {
         }
         let mut found = self.borrowed.clone();
         found.retain(|index| self.fits_now(*index, need));
-        found.sort_unstable_by(|a, b| borrowed::fullest_first(&self.slots[*a], &self.slots[*b]));
+        found.sort_unstable_by(|a, b| borrowed::fullest_first(&self.nodes[*a], &self.nodes[*b]));
         found
     }
 
     /// Whether the node at this index can run the work now.
     pub fn fits_now(&self, candidate: usize, need: &PlacementNeeds<'_>) -> bool {
-        let candidate = &self.slots[candidate];
+        let candidate = &self.nodes[candidate];
         need.resources.fits(candidate.free_for(need.claimant)) && candidate.suits(need)
     }
 
@@ -540,12 +540,12 @@ impl<'a> CandidatePool<'a> {
 
     /// Whether the work would fit any loaded node if that node were idle.
     pub fn could_run(&self, need: &PlacementNeeds<'_>) -> bool {
-        let mut nodes = self.slots.iter();
+        let mut nodes = self.nodes.iter();
         nodes.any(|candidate| need.fits_empty(candidate.node, Some(&candidate.view)))
     }
 
     pub fn score(&self, index: usize, need: &Resources) -> Score {
-        let s = &self.slots[index];
+        let s = &self.nodes[index];
         Score::new(
             &self.weights,
             &s.view,

@@ -84,13 +84,13 @@ pub(crate) fn preempt(
         nodes[n].accept(&victims, need.resources);
         freed += 1;
         if need.ports.is_empty()
-            && nodes[n].freed < need.max_tasks_on(pool.slots[nodes[n].slot].node)
+            && nodes[n].freed < need.max_tasks_on(pool.nodes[nodes[n].slot].node)
         {
             offers.extend(offer(n, &nodes[n]));
         }
     }
     for node in nodes.iter().filter(|node| node.freed > 0) {
-        let slot = &mut pool.slots[node.slot];
+        let slot = &mut pool.nodes[node.slot];
         slot.claimed = Some(claimant);
         slot.is_preempting = need.resources.times_in(&slot.free, node.freed) < node.freed;
         for victim in node.jobs.iter().filter(|victim| victim.chosen > 0) {
@@ -107,7 +107,7 @@ pub(crate) fn preempt(
 
 impl<'a> NodeVictims<'a> {
     fn new(pool: &CandidatePool<'a>, preemptor: &Preemptor<'_>, slot: usize) -> Option<Self> {
-        let (state, candidate) = (pool.state, &pool.slots[slot]);
+        let (state, candidate) = (pool.state, &pool.nodes[slot]);
         if candidate.claimed.is_some() || !candidate.suits(&preemptor.need) {
             return None;
         }

@@ -109,7 +109,7 @@ fn release(pool: &mut CandidatePool<'_>, namespace: &Name, released: &[InstanceI
             used.resources = used.resources.minus(&spec.charged(), 1);
         }
         if let Some(candidate) = pool.load(node) {
-            let candidate = &mut pool.slots[candidate];
+            let candidate = &mut pool.nodes[candidate];
             candidate.free = candidate.free.plus(&spec.requests, 1);
         }
     }
@@ -130,7 +130,7 @@ fn wait_reason(
     };
     let mut nodes = verdicts(pool.state, pool.views, config, &need, requester);
     for (verdict, node) in nodes.iter_mut().zip(pool.state.nodes()) {
-        let candidate = pool.index_of(node.record().no).map(|n| &pool.slots[n]);
+        let candidate = pool.index_of(node.record().no).map(|n| &pool.nodes[n]);
         let Some(candidate) =
             candidate.filter(|candidate| need.fits_empty(node, Some(&candidate.view)))
         else {

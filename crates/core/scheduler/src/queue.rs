@@ -81,7 +81,7 @@ impl<'a> ShapeQueues<'a> {
             }
         });
         let mut running: BTreeMap<_, BTreeSet<JobId>> = BTreeMap::new();
-        for id in pool.slots.iter().flat_map(|slot| slot.node.slots().keys()) {
+        for id in pool.nodes.iter().flat_map(|slot| slot.node.slots().keys()) {
             let job = state.job(*id).filter(|job| state.is_queued(job));
             if let Some(job) = job {
                 let priority = Reverse(pool.urgency.of(job));

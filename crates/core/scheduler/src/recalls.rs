@@ -17,7 +17,7 @@ pub(crate) fn for_claims(
     claimant: JobId,
 ) -> Vec<(JobId, NodeId)> {
     let claimed = pool
-        .slots
+        .nodes
         .iter()
         .filter(|s| s.claimed.or(s.awaited_by.map(Claimant::Job)) == Some(Claimant::Job(claimant)));
     claimed
@@ -46,7 +46,7 @@ pub(crate) fn for_excluded_nodes(
 ) -> Vec<(JobId, NodeId)> {
     let need = PlacementNeeds::of(state, job);
     let is_excluded = |(_, node): &(JobId, NodeId)| {
-        let slot = slot_of(state, pool, *node).map(|slot| &pool.slots[slot]);
+        let slot = slot_of(state, pool, *node).map(|slot| &pool.nodes[slot]);
         slot.is_some_and(|slot| {
             need.infeasible_reason(slot.node, Some(&slot.view))
                 .is_some()

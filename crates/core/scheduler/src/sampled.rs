@@ -57,7 +57,7 @@ fn depends_on_other_nodes(job: &Job) -> bool {
 /// Whether enough sampled nodes fit the job for the score to avoid a slow or unreliable one.
 fn has_choice(pool: &CandidatePool<'_>, job: &Job, config: &Config) -> bool {
     let need = PlacementNeeds::of_shape(pool.state, job);
-    let mut fitting = (0..pool.slots.len()).filter(|slot| pool.fits_now(*slot, &need));
+    let mut fitting = (0..pool.nodes.len()).filter(|slot| pool.fits_now(*slot, &need));
     fitting.nth(config.sample / 4).is_some()
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn plan<'a>(
             count: 1,
             one_per_node: true,
         };
-        let node_indices = 0..pool.slots.len();
+        let node_indices = 0..pool.nodes.len();
         claim_for_instances(pool, &claim, node_indices, plan);
     }
 }

@@ -79,7 +79,7 @@ impl<'a> JobAllocation<'a> {
     fn task_slots_on(&self, pool: &CandidatePool<'_>, node_index: usize) -> u32 {
         match self.assigned.get(&node_index) {
             Some((task_slots, _)) => *task_slots,
-            None => self.job.slots_on(pool.slots[node_index].node.record().no),
+            None => self.job.slots_on(pool.nodes[node_index].node.record().no),
         }
     }
 
@@ -89,7 +89,7 @@ impl<'a> JobAllocation<'a> {
             .assigned
             .get(&node_index)
             .map_or(0, |(_, tasks)| tasks.len());
-        let before = self.job.placed_on(pool.slots[node_index].node.record().no);
+        let before = self.job.placed_on(pool.nodes[node_index].node.record().no);
         before.saturating_add(u32::try_from(assigned).unwrap_or(u32::MAX))
     }
 
@@ -118,7 +118,7 @@ impl<'a> JobAllocation<'a> {
         self.stranded -= reserved;
         self.reserved += reserved;
         let resources = *self.resources();
-        let target = &mut pool.slots[node_index];
+        let target = &mut pool.nodes[node_index];
         target.allocate(&self.need, task_slots + reserved);
         target.task_slots += task_slots;
         self.task_slots += task_slots + reserved;
@@ -164,7 +164,7 @@ impl<'a> JobAllocation<'a> {
         let before = tasks.len();
         let (job, node, allow_failed_nodes) = (
             self.job,
-            pool.slots[node_index].node.record(),
+            pool.nodes[node_index].node.record(),
             self.allow_failed_nodes,
         );
         let avoids = |index: &u32| {
@@ -182,7 +182,7 @@ impl<'a> JobAllocation<'a> {
         }
         let assigned = u32::try_from(tasks.len() - before).unwrap_or(u32::MAX);
         self.unassigned = self.unassigned.saturating_sub(assigned);
-        pool.slots[node_index].tasks += assigned;
+        pool.nodes[node_index].tasks += assigned;
         assigned
     }
 
@@ -213,7 +213,7 @@ impl<'a> JobAllocation<'a> {
             .assigned
             .into_iter()
             .map(move |(node_index, (task_slots, tasks))| {
-                let node = pool.slots[node_index].node.record();
+                let node = pool.nodes[node_index].node.record();
                 let gained_slots = task_slots > job.slots_on(node.no);
                 let placement = Placement {
                     job: job.id(),

@@ -138,7 +138,7 @@ fn preempt_for(pool: &mut CandidatePool<'_>, share: &JobAllocation<'_>, missing:
         priority: spec.priority,
         urgency: pool.urgency.of(share.job),
     };
-    let node_indices = 0..pool.slots.len();
+    let node_indices = 0..pool.nodes.len();
     preempt(pool, &preemptor, node_indices, missing)
 }
 
@@ -175,7 +175,7 @@ fn grant_slots_once(
         }
         let task_slots = need
             .resources
-            .times_in(pool.slots[node_index].free_for(need.claimant), more);
+            .times_in(pool.nodes[node_index].free_for(need.claimant), more);
         let before = share.task_slots;
         let tasks = share.grant_slots(pool, node_index, task_slots);
         *task_budget = task_budget.saturating_sub(tasks);
@@ -198,7 +198,7 @@ fn prefetch(pool: &mut CandidatePool<'_>, share: &mut JobAllocation<'_>, task_bu
         let prefetch_limit =
             u64::from(ready) * u64::from(task_slots) / (2 * u64::from(total_slots));
         let prefetch_limit = u32::try_from(prefetch_limit).unwrap_or(u32::MAX);
-        let target = &pool.slots[node_index];
+        let target = &pool.nodes[node_index];
         let fits = share
             .need()
             .infeasible_reason(target.node, Some(&target.view))
@@ -220,6 +220,6 @@ fn prefetch(pool: &mut CandidatePool<'_>, share: &mut JobAllocation<'_>, task_bu
 
 /// The state refuses new tasks of a job on a node until its preempted tasks there have stopped.
 fn is_preempted_on(pool: &CandidatePool<'_>, share: &JobAllocation<'_>, node_index: usize) -> bool {
-    let node = pool.slots[node_index].node.record().id;
+    let node = pool.nodes[node_index].node.record().id;
     pool.state.preempting(node, share.job.id()) > 0
 }

@@ -85,7 +85,7 @@ impl<'a> Competition<'a> {
         }
         let mut share = WorkloadShare::default();
         let mut usable = Vec::new();
-        for (n, slot) in pool.slots.iter().enumerate() {
+        for (n, slot) in pool.nodes.iter().enumerate() {
             if need.fits_empty(slot.node, Some(&slot.view)) {
                 let room = capacity_without(pool.state, slot, |_| true);
                 share.available = share.available.plus(&room, 1);

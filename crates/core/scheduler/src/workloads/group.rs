@@ -182,7 +182,7 @@ impl<'a> PendingGroup<'a> {
             let waiting = u32::try_from(self.instances.len() + 1).unwrap_or(u32::MAX);
             self.instances.clear();
             let count = quotas.instances(&spec.namespace, &spec.charged(), waiting.min(allowed));
-            let slots = 0..pool.slots.len();
+            let slots = 0..pool.nodes.len();
             self.claim(pool, slots, count, instance.created, plan)
         };
         self.is_first &= count == 0;

@@ -5,14 +5,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Object, ObjectId};
 
-/// An operation on one namespace. A store applies it to its disk, and the leader to the cluster.
+/// An operation on one namespace's objects. A server's store applies it to its own disk. The leader
+/// applies it across the servers' stores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BlobRequest {
     /// Stores one batch durably.
     Put(Vec<Object>),
-    /// Reads one batch. A store omits the objects that it lacks, and the leader fails.
+    /// Reads one batch. A single store omits missing objects from its answer, whereas the leader returns
+    /// an error.
     Get(Vec<ObjectId>),
-    /// Postpones the collection of objects, and returns those that are not stored durably.
+    /// Postpones the garbage collection of objects, and returns those that are not stored durably.
     Touch(Vec<ObjectId>),
     /// Announces the next reads, with their lengths, so that the worker can stream them. It is not
     /// sent to other nodes.

@@ -26,7 +26,7 @@ pub struct AgentRecord {
     /// The agent that spawned this one.
     #[serde(rename = "pa", default, skip_serializing_if = "is_default")]
     pub parent: Option<AgentId>,
-    /// The pinned program.
+    /// The digest of the program, whose image and files are pinned to fixed versions.
     #[serde(rename = "pr")]
     pub program: Digest,
     /// The versions of the program.
@@ -53,7 +53,7 @@ pub struct AgentRecord {
     /// Limits on `usage`.
     #[serde(rename = "b", default, skip_serializing_if = "is_default")]
     pub budget: Option<Box<Budget>>,
-    /// Includes descendants and jobs.
+    /// The usage of the agent, its descendants and their jobs.
     #[serde(rename = "u", default, skip_serializing_if = "is_default")]
     pub usage: Usage,
     /// See [`Self::state`].
@@ -80,7 +80,7 @@ pub struct AgentRecord {
     /// Whether a change has yet to reach children, steps or waiters.
     #[serde(rename = "cs", default, skip_serializing_if = "is_default")]
     pub cascade: bool,
-    /// The number of the latest run, from 1.
+    /// The number of the latest run, from 1. It is a fencing token: calls from older runs are refused.
     #[serde(rename = "f", default, skip_serializing_if = "is_default")]
     pub fence: u64,
     /// The current run.
@@ -364,6 +364,7 @@ impl AgentRecord {
         self.budget.as_ref()?.reached(&self.usage)
     }
 
+    /// When a tick must next process this agent.
     pub(crate) fn next_timer(&self) -> Option<TimeMs> {
         let run = self.run.as_deref().filter(|run| !run.stopping);
         [
@@ -377,6 +378,7 @@ impl AgentRecord {
         .min()
     }
 
+    /// When the journal may be moved out of memory, if the agent is idle and has records to move.
     pub(crate) fn archive_at(&self) -> Option<TimeMs> {
         let idle = self.run.is_none() && !self.needs_run() && !self.deleting;
         let has_records = self.counts.steps > self.counts.open_steps || self.counts.stashes > 0;

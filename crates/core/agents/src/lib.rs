@@ -3,6 +3,8 @@
 //!
 //! The store keeps every record in memory, so the numerous records have short field names and omit
 //! defaults. They need the named encoding; postcard cannot read them.
+//!
+//! `docs/internals/architecture.md` defines fiber, stash, fence and the other terms used here.
 
 #![forbid(unsafe_code)]
 

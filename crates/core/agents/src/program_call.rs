@@ -82,9 +82,9 @@ pub struct BeginStep {
     pub name: Text,
     /// The digest of the canonical input and action.
     pub input: Digest,
-    /// The masked start of the input.
+    /// The start of the input, with secrets masked.
     pub preview: Option<Text>,
-    /// Identifies a resend.
+    /// Stays the same when the request is resent, which distinguishes a resend from a new request.
     pub token: Option<Text>,
     /// The fiber's stash number as the caller knows it.
     pub stash: Option<u64>,

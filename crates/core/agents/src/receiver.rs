@@ -15,13 +15,13 @@ pub struct Receiver {
     /// Accept only this subject.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub subject: Option<Text>,
-    /// The earliest receiver gets a message.
+    /// Position among the waiting `receive` steps. The earliest gets the next message.
     #[serde(rename = "o")]
     pub order: u64,
     /// The end of the timeout.
     #[serde(rename = "d", default, skip_serializing_if = "is_default")]
     pub due: Option<TimeMs>,
-    /// The latest winner of a wait that the step lost.
+    /// The rank of the latest step that was awaited together with this one and finished first.
     #[serde(rename = "l", default, skip_serializing_if = "is_default")]
     pub lost_to: Rank,
     /// The fence of the run that set the step aside, or 0 if no run will replay the cause. The step

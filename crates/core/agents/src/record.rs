@@ -5,12 +5,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AgentName, Payload, StepError, StepResult, Text};
 
-/// The saved state of a fiber.
+/// A stash: the saved state of a fiber (a branch of the program). It replaces the fiber's finished
+/// steps, and the next run continues from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StashRecord {
     /// The agent.
     pub agent: AgentId,
-    /// A prefix of step names; empty for the root.
+    /// The fiber's name, which prefixes the names of its steps. Empty for the root fiber.
     pub fiber: Text,
     /// Counts the fiber's stashes, from 1.
     pub number: u64,

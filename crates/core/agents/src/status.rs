@@ -95,9 +95,9 @@ prism_types::named_enum! {
 /// A reason with its explanation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentCause {
-    /// For programs.
+    /// The machine-readable reason.
     pub reason: AgentReason,
-    /// For people.
+    /// The explanation shown to users.
     pub message: Text,
     /// The step concerned.
     pub step: Option<Text>,

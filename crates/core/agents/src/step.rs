@@ -163,7 +163,7 @@ pub struct StepRecord {
     /// The end of a sleep, timeout or retry backoff.
     #[serde(rename = "d", default, skip_serializing_if = "is_default")]
     pub due: Option<TimeMs>,
-    /// Fencing token of the run that was suspended while waiting for this step.
+    /// Fencing token of the run that was suspended while waiting for this step, or 0 if there is none.
     #[serde(rename = "aw", default, skip_serializing_if = "is_default")]
     pub awaited: u64,
     /// Why the step is blocked until an operator resumes the agent.
@@ -281,7 +281,8 @@ impl StepRecord {
     }
 
     /// Whether this is a `receive` that was awaited together with a step that finished first, and
-    /// has not been awaited since.
+    /// has not been awaited since. Such a step takes no messages, because the program may never read
+    /// them.
     pub fn is_set_aside(&self) -> bool {
         self.state == StepState::Waiting
             && self

@@ -1,5 +1,7 @@
 //! The records of all agents, with their indexes. All maps are shared between agents, because even
 //! a map with one entry would use much of a sleeping agent's memory budget.
+//!
+//! `docs/internals/architecture.md` defines fiber, stash and the other terms used here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,28 +20,43 @@ pub(crate) type PerAgent<K, V> = BTreeMap<(AgentId, K), Arc<V>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentTable {
     pub(crate) agents: BTreeMap<AgentId, Arc<AgentRecord>>,
+    /// The journals, by step name.
     pub(crate) steps: PerAgent<Text, StepRecord>,
+    /// The latest stash (saved program state) of each fiber (branch of the program), by fiber name.
     pub(crate) stashes: PerAgent<Text, StashRecord>,
     pub(crate) messages: PerAgent<u64, MessageRecord>,
     pub(crate) timers: PerAgent<Text, TimerRecord>,
     pub(crate) subscriptions: PerAgent<Text, Subscription>,
+    /// Calls from API clients, and the outcomes of approvals.
     pub(crate) requests: PerAgent<Id, RequestRecord>,
     pub(crate) namespaces: BTreeMap<Name, NamespaceEntry>,
+    /// The last version given to any shared key. With one counter, a key that is deleted and created
+    /// again never repeats a version.
     pub(crate) key_version: u64,
 
+    // The remaining fields are indexes, derived from the records above.
+    /// Pairs of parent and child.
     pub(crate) children: BTreeSet<(AgentId, AgentId)>,
+    /// The number of agents that use each program.
     pub(crate) programs: BTreeMap<Digest, usize>,
     pub(crate) states: BTreeMap<AgentState, usize>,
+    /// Agents that have or need a run.
     pub(crate) active: BTreeSet<AgentId>,
+    /// Finished top-level agents that are not being deleted, by finish time.
     pub(crate) finished: BTreeSet<(TimeMs, AgentId)>,
+    /// Idle agents, by the time from which their journals may be moved out of memory.
     pub(crate) archivable: BTreeSet<(TimeMs, AgentId)>,
+    /// Agents that need to run but whose journals are archived, each with the next archive to load.
     pub(crate) waking: BTreeSet<(AgentId, BlobRef)>,
     pub(crate) open_steps: BTreeSet<(AgentId, Text)>,
     pub(crate) open_requests: BTreeSet<(AgentId, Id)>,
     /// Waiting steps by event, then by their order of arrival.
     pub(crate) waiters: BTreeSet<(WaitKey, u64, AgentId, Text)>,
+    /// Message ids by recipient and subject.
     pub(crate) subjects: BTreeSet<(AgentId, Text, u64)>,
+    /// Subscribers by namespace and topic.
     pub(crate) subscribers: BTreeSet<(Name, Text, AgentId)>,
+    /// Records by the time at which a tick must next process them.
     pub(crate) deadlines: BTreeSet<(TimeMs, RecordKey)>,
 }
 
@@ -47,6 +64,7 @@ pub struct AgentTable {
 pub(crate) struct NamespaceEntry {
     pub agents: BTreeMap<AgentName, AgentId>,
     pub keys: BTreeMap<Text, Arc<SharedKey>>,
+    /// The estimated memory of the namespace's records.
     pub bytes: u64,
     pub directory_bytes: u64,
     pub parked: BTreeSet<AgentId>,
@@ -58,7 +76,7 @@ pub(crate) struct NamespaceEntry {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum WaitKey {
     Message(AgentId, Option<Text>),
-    /// The callee and the call.
+    /// The callee and the call's id, which is the calling step's effect key (idempotency key).
     Call(AgentId, Id),
     Approval(AgentId, Id),
     Join(AgentId),
@@ -100,30 +118,32 @@ impl AgentTable {
             }
             Record::Step(r) => {
                 self.link_step(r, add);
+                // A running program requests its own retry. The end of the backoff needs a deadline only
+                // if a run was suspended on the step (`awaited`) and must be woken.
                 deadline = r
                     .due
                     .filter(|_| r.state != StepState::Retrying || r.awaited != 0);
             }
-            Record::Stash(r) => in_map(&mut self.stashes, (r.agent, r.fiber.clone()), r, add),
+            Record::Stash(r) => update_map(&mut self.stashes, (r.agent, r.fiber.clone()), r, add),
             Record::Message(r) => {
-                in_map(&mut self.messages, (r.agent, r.id), r, add);
+                update_map(&mut self.messages, (r.agent, r.id), r, add);
                 if let Some(subject) = &r.subject {
-                    in_set(&mut self.subjects, (r.agent, subject.clone(), r.id), add);
+                    update_set(&mut self.subjects, (r.agent, subject.clone(), r.id), add);
                 }
             }
             Record::Timer(r) => {
-                in_map(&mut self.timers, (r.agent, r.name.clone()), r, add);
+                update_map(&mut self.timers, (r.agent, r.name.clone()), r, add);
                 deadline = Some(r.due);
             }
             Record::Subscription(r) => {
-                in_map(&mut self.subscriptions, (r.agent, r.topic.clone()), r, add);
+                update_map(&mut self.subscriptions, (r.agent, r.topic.clone()), r, add);
                 let entry = (r.namespace.clone(), r.topic.clone(), r.agent);
-                in_set(&mut self.subscribers, entry, add);
+                update_set(&mut self.subscribers, entry, add);
             }
             Record::Request(r) => {
-                in_map(&mut self.requests, (r.agent, r.id), r, add);
+                update_map(&mut self.requests, (r.agent, r.id), r, add);
                 if r.outcome.is_none() {
-                    in_set(&mut self.open_requests, (r.agent, r.id), add);
+                    update_set(&mut self.open_requests, (r.agent, r.id), add);
                 }
                 deadline = Some(r.due);
             }
@@ -131,7 +151,7 @@ impl AgentTable {
             Record::KeyVersion(version) => self.key_version = *version,
         }
         if let Some(at) = deadline {
-            in_set(&mut self.deadlines, (at, key.clone()), add);
+            update_set(&mut self.deadlines, (at, key.clone()), add);
         }
         self.link_namespace(key, record, add);
     }
@@ -148,21 +168,21 @@ impl AgentTable {
         let entry = self.namespaces.entry(name.clone()).or_default();
         match record {
             Record::Agent(r) => {
-                in_map(&mut entry.agents, r.name.clone(), &r.id, add);
+                update_map(&mut entry.agents, r.name.clone(), &r.id, add);
                 entry.directory_bytes = match add {
                     true => entry.directory_bytes + r.directory_bytes(),
                     false => entry.directory_bytes.saturating_sub(r.directory_bytes()),
                 };
             }
-            Record::Key(r) => in_map(&mut entry.keys, r.key.clone(), r, add),
+            Record::Key(r) => update_map(&mut entry.keys, r.key.clone(), r, add),
             _ => {}
         }
         match record {
             Record::Agent(r) if r.state() == AgentState::Parked => {
-                in_set(&mut entry.parked, r.id, add)
+                update_set(&mut entry.parked, r.id, add)
             }
             Record::Step(r) if matches!(r.wait.as_deref(), Some(StepWait::Approval { .. })) => {
-                in_set(&mut entry.approvals, (r.agent, r.name.clone()), add);
+                update_set(&mut entry.approvals, (r.agent, r.name.clone()), add);
             }
             _ => {}
         }
@@ -177,31 +197,33 @@ impl AgentTable {
 
     fn link_agent(&mut self, agent: &Arc<AgentRecord>, add: bool) {
         let id = agent.id;
-        in_map(&mut self.agents, id, agent, add);
-        in_counts(&mut self.programs, agent.program, add);
-        in_counts(&mut self.states, agent.state(), add);
+        update_map(&mut self.agents, id, agent, add);
+        update_count(&mut self.programs, agent.program, add);
+        update_count(&mut self.states, agent.state(), add);
         if let Some(parent) = agent.parent {
-            in_set(&mut self.children, (parent, id), add);
+            update_set(&mut self.children, (parent, id), add);
         } else if agent.is_finished() && !agent.deleting {
-            in_set(&mut self.finished, (agent.updated, id), add);
+            update_set(&mut self.finished, (agent.updated, id), add);
         }
         if agent.run.is_some() || agent.needs_run() {
-            in_set(&mut self.active, id, add);
+            update_set(&mut self.active, id, add);
         }
         if let Some(at) = agent.archive_at() {
-            in_set(&mut self.archivable, (at, id), add);
+            update_set(&mut self.archivable, (at, id), add);
         }
         if let Some(blob) = agent.archives.last().filter(|_| agent.needs_run()) {
-            in_set(&mut self.waking, (id, *blob), add);
+            update_set(&mut self.waking, (id, *blob), add);
         }
     }
 
     fn link_step(&mut self, step: &Arc<StepRecord>, add: bool) {
         let (agent, name) = (step.agent, &step.name);
-        in_map(&mut self.steps, (agent, name.clone()), step, add);
+        update_map(&mut self.steps, (agent, name.clone()), step, add);
         if step.is_open() {
-            in_set(&mut self.open_steps, (agent, name.clone()), add);
+            update_set(&mut self.open_steps, (agent, name.clone()), add);
         }
+        // A `receive` is set aside when a step awaited together with it finishes first. It is left out
+        // of `waiters`, so that it takes no message that the program may never read.
         let Some(wait) = step.wait.as_deref().filter(|_| !step.is_set_aside()) else {
             return;
         };
@@ -217,11 +239,12 @@ impl AgentTable {
             }
             StepWait::Job { job, .. } => (WaitKey::Job(*job), 0),
         };
-        in_set(&mut self.waiters, (event, order, agent, name.clone()), add);
+        update_set(&mut self.waiters, (event, order, agent, name.clone()), add);
     }
 }
 
-fn in_map<K: Ord, V: Clone>(map: &mut BTreeMap<K, V>, key: K, value: &V, add: bool) {
+/// Inserts the entry if `add` is true, and removes it otherwise.
+fn update_map<K: Ord, V: Clone>(map: &mut BTreeMap<K, V>, key: K, value: &V, add: bool) {
     if add {
         map.insert(key, value.clone());
     } else {
@@ -229,7 +252,8 @@ fn in_map<K: Ord, V: Clone>(map: &mut BTreeMap<K, V>, key: K, value: &V, add: bo
     }
 }
 
-fn in_set<K: Ord>(set: &mut BTreeSet<K>, key: K, add: bool) {
+/// Inserts the key if `add` is true, and removes it otherwise.
+fn update_set<K: Ord>(set: &mut BTreeSet<K>, key: K, add: bool) {
     if add {
         set.insert(key);
     } else {
@@ -237,7 +261,8 @@ fn in_set<K: Ord>(set: &mut BTreeSet<K>, key: K, add: bool) {
     }
 }
 
-fn in_counts<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, add: bool) {
+/// Increments the key's count if `add` is true, and decrements it otherwise.
+fn update_count<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, add: bool) {
     let count = counts.entry(key).or_default();
     *count = if add { *count + 1 } else { *count - 1 };
     if *count == 0 {

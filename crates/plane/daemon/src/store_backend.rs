@@ -113,7 +113,8 @@ impl StoreBackend {
         Self::open_raft(config, starting.number(), starting.is_founder, peer_dialer).await
     }
 
-    /// Opens the built-in store. With `bootstrap`, an empty store starts a new cluster.
+    /// Opens the built-in store as Raft member `number`. With `bootstrap`, an empty store starts a new
+    /// cluster.
     pub(crate) async fn open_raft(
         config: &NodeConfig,
         number: u64,
@@ -127,7 +128,8 @@ impl StoreBackend {
         }
         settings.bootstrap = bootstrap;
         settings.dial = Some(Arc::new(peer_dialer.clone()));
-        // The store's lock excludes a second node before anything else in the directory is touched.
+        // Opening the store locks it, so a second daemon on this data directory fails before it changes
+        // anything.
         let store = prism_raft::open(settings).await.map_err(NodeError::Store)?;
         peer_dialer.track_raft_status(store.raft_status());
         Ok(Self::Raft(store))
@@ -327,6 +329,7 @@ impl StoreBackend {
     }
 }
 
+/// Reports each Raft member's role and replication lag, including members that are being removed.
 fn raft_peers(store: &Arc<RaftStore>) -> Peers {
     let store = store.clone();
     Peers::new(move || {

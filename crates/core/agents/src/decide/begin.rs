@@ -118,7 +118,8 @@ impl Draft<'_> {
         !agent.needs_run() || agent.run.as_ref().is_some_and(|run| run.stop_by.is_some())
     }
 
-    /// Keeps a request from before a stash from running its step a second time.
+    /// Checks that a request does not predate its fiber's latest stash. The stash may have deleted the
+    /// step's record, so the step would run a second time.
     pub fn check_stash_number(
         &self,
         id: AgentId,
@@ -173,7 +174,7 @@ impl Draft<'_> {
             "open steps",
             "wait for some to finish, or cancel them",
         )?;
-        // Receiving is how a namespace that is full of messages recovers.
+        // A `receive` is exempt, because it lets a namespace that is full of messages free memory.
         if kind != StepKind::Receive {
             self.check_memory(&agent.namespace)?;
         }

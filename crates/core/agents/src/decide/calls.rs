@@ -15,7 +15,8 @@ use crate::{
 };
 
 impl Draft<'_> {
-    /// A starting callee can declare its methods between a call's check and its commit.
+    /// Rejects a call if the callee's method schemas changed after its argument was validated. This can
+    /// happen while the callee starts and declares its methods.
     pub fn check_schemas(&self, callee: AgentId, checked: Option<&Payload>) -> Result<()> {
         let callee = self.agent(callee);
         if callee.methods.as_deref() == checked {
@@ -115,7 +116,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Never uses the code `cancelled`, which tells a program that it was cancelled itself.
+    /// The outcome of a step that joins this agent. It never has the error code `cancelled`, which would
+    /// tell the joining program that it was cancelled itself.
     pub fn join_outcome(&self, id: AgentId) -> Outcome {
         let agent = self.agent(id);
         if agent.phase == AgentPhase::Completed {

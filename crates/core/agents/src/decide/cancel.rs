@@ -94,14 +94,15 @@ impl Draft<'_> {
         })
     }
 
-    /// Returns the message that the step held. The caller stores the step.
+    /// Cancels a step at the program's request. Returns the message that it held. The caller stores the
+    /// step.
     pub fn withdraw(&mut self, step: &mut StepRecord) -> Option<Arc<MessageRecord>> {
         if step.state == StepState::Cancelled || step.blocked.is_some() {
             return None;
         }
         let message = step.message().cloned();
         let result = step.result.take().filter(|_| message.is_none());
-        // The waits that the step has won must keep their winner.
+        // Keep a finished step's rank, so that a replayed wait for several steps returns the same one.
         let rank = step.state.is_finished().then(|| Box::new(step.rank()));
         let unsettled = step.state == StepState::Running && step.attempt > 0;
         self.end_early(

@@ -11,7 +11,8 @@ use crate::{AgentPhase, StepError, StepKind, StepRecord, StepWait};
 const SEARCH_MAX: usize = 10_000;
 
 impl Draft<'_> {
-    /// Follows only steps of one kind, because a parent may serve calls from a child that it joins.
+    /// Rejects a call or join that would close a cycle. The search follows only steps of the same kind,
+    /// because a parent may serve calls from a child that it joins.
     pub fn check_cycle(&self, from: AgentId, to: AgentId, kind: StepKind) -> Result<()> {
         let mut reached_from = BTreeMap::from([(to, from)]);
         let mut queue = VecDeque::from([to]);

@@ -60,7 +60,7 @@ impl Draft<'_> {
     }
 }
 
-/// Programs choose the file names in a warning.
+/// Truncates a warning and replaces its control characters, because it contains untrusted file names.
 fn one_line(text: &str) -> Text {
     let printable = text.chars().map(|c| if c.is_control() { ' ' } else { c });
     String::from_iter(printable.take(WARNING_CHARS_MAX)).into()

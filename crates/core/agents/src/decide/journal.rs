@@ -25,6 +25,7 @@ pub(super) fn with_prefix<'a, V>(
 }
 
 impl Draft<'_> {
+    /// The number of the fiber's latest stash, or 0 if it has none.
     pub fn stash_number(&self, id: AgentId, fiber: &str) -> u64 {
         self.table
             .stashes
@@ -32,6 +33,7 @@ impl Draft<'_> {
             .map_or(0, |stash| stash.number)
     }
 
+    /// Saves a fiber's state, and deletes the finished steps and nested stashes that the state replaces.
     pub fn stash(&mut self, id: AgentId, new: &NewStash) -> Result {
         let (fiber, number) = (&new.fiber, new.number);
         let record = Record::Stash(Arc::new(StashRecord {

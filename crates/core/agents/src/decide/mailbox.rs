@@ -104,7 +104,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A retried call has the same id, but another message.
+    /// Whether a caller still waits for the reply to message `id`. The call id alone is not enough,
+    /// because a retry reuses it with a new message.
     fn awaits_reply(&self, callee: AgentId, call: Id, id: u64) -> bool {
         let mut callers = self.table.waiting_for(WaitKey::Call(callee, call));
         self.table.open_requests.contains(&(callee, call))

@@ -40,7 +40,7 @@ impl Draft<'_> {
             }
             (P::Suspend { .. }, _) if stopping => return Ok(CommandReply::Suspended(true)),
             _ if run.is_none() => return self.fenced(id),
-            // An outcome is worth recording for as long as no other process exists.
+            // Accept outcomes and reports until another run has replaced this one.
             (P::Finish(_) | P::Files(_) | P::ReportCpu(_), _) => {}
             _ if agent.is_finished() => return self.fenced(id),
             (P::Complete { .. } | P::Fail { .. }, AgentPhase::Parked) => return self.fenced(id),
@@ -165,7 +165,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Commits the directory even if the process must stay, so that every success means "saved".
+    /// Suspends the agent until one of the named steps finishes, and returns whether it did. The
+    /// directory is committed in either case.
     fn suspend(&mut self, id: AgentId, names: &[Text], directory: Option<BlobRef>) -> Result<bool> {
         let mut steps = self.awaited_steps(id, names)?;
         // A receive can lose one wait while another still needs it.

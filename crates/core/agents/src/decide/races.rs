@@ -1,4 +1,5 @@
-//! Decides which step wins a wait, and keeps the receives that lose from holding messages.
+//! Decides the result of a wait for several steps. The step that finishes first *wins*. A `receive` that
+//! loses is *set aside*: it returns its message and takes no other until it is awaited or polled.
 //!
 //! A receive remembers the latest winner that it lost to, and always ranks after it. A replayed wait
 //! therefore has the same winner and changes nothing.
@@ -71,7 +72,7 @@ impl Draft<'_> {
         self.oldest_message(step.agent, receiver.subject.as_ref())
     }
 
-    /// Returns the message that the step held.
+    /// Stops a `receive` that lost to `winner` from taking messages. Returns the message that it held.
     pub fn set_aside(&mut self, mut step: StepRecord, winner: Rank) -> Option<Arc<MessageRecord>> {
         let mut receiver = step
             .receiver

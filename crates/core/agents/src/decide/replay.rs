@@ -25,7 +25,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Warns once for each label, because an added step may really replace a recorded one.
+    /// Warns that a new step ran during a replay, because it may replace a recorded one. Steps with the
+    /// same label share one warning.
     pub fn warn_of_insertion(&mut self, id: AgentId, name: &str) {
         let agent = self.agent(id);
         if enclosing_steps(self.table, agent, name).next().is_some() {
@@ -39,7 +40,8 @@ impl Draft<'_> {
         self.report_files(id, &FileReport::Warnings(vec![warning.into()]));
     }
 
-    /// Waives by epoch, because the steps may be archived.
+    /// Lets a diverged agent continue without replaying the steps recorded so far. It starts a new epoch
+    /// instead of marking each step, because the steps may be archived.
     pub fn accept_divergence(&mut self, id: AgentId) -> Result<()> {
         let agent = self.agent(id);
         if agent
@@ -57,7 +59,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Keeps receives on an abandoned path from swallowing messages. A request revives them.
+    /// Sets aside the `receive` steps from before an accepted divergence, whose messages the program may
+    /// never read. They take messages again once the program requests them.
     pub fn set_aside_waived_receives(&mut self, id: AgentId) {
         let (table, epochs) = (self.table, self.agent(id).epochs);
         if epochs.accepted == 0 {
@@ -134,7 +137,7 @@ fn are_parallel_items(left: &str, right: &str) -> bool {
         .is_some_and(|(a, b)| label(a) == label(b))
 }
 
-/// The message has no previews, because events and webhooks repeat it.
+/// Describes a divergence. The message omits step inputs, because events and webhooks repeat it.
 fn diverged_cause(divergence: &Divergence) -> AgentCause {
     let (recorded, requested) = (&divergence.recorded, &divergence.requested);
     let call = match &*requested.kind {

@@ -120,7 +120,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Only a new run is free of the command's remaining processes and partial writes.
+    /// Treats a command step as crashed and replaces the run, which is the only way to discard the
+    /// command's remaining processes and partial writes.
     pub fn interrupt_command(&mut self, id: AgentId, name: &Text, cause: &str) -> Result<()> {
         self.interrupt_step(self.require_step(id, name)?, cause);
         self.update_run(id, |run| run.replace = true);

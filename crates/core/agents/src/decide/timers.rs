@@ -113,7 +113,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// A repeat is skipped while the previous one is unread or the mailbox refuses it.
+    /// Sends a timer's message and schedules the next. The message is skipped if the previous one is
+    /// unread or the mailbox refuses it.
     fn fire(&mut self, mut timer: TimerRecord) {
         let mut not_before = self.now;
         if self
@@ -130,7 +131,8 @@ impl Draft<'_> {
         self.put(Record::Timer(Arc::new(timer)));
     }
 
-    /// Sleeps and timeouts follow the wall clock, so a step of the clock rewrites no sleeping agent.
+    /// Shifts active agents' grace deadlines and usage timestamps after a clock jump of `by`
+    /// milliseconds. Sleeps and timeouts follow the wall clock, so sleeping agents need no change.
     pub fn step_clock(&mut self, by: i64) {
         for id in self.table.active() {
             if self.agent(id).phase == AgentPhase::Cancelling {

@@ -1,4 +1,5 @@
-//! Tells a poll of a `receive` that lost a wait from the replay of its start.
+//! Classifies a request for a `receive` that was set aside. The request either replays the start of the
+//! step or polls for a message, and only a poll may take one.
 
 use std::collections::BTreeMap;
 

@@ -100,7 +100,8 @@ impl State {
 }
 
 impl RestoreBuilder {
-    /// Also ends pending runs, because their specs hold fences from before the restore.
+    /// Ends the agents' runs after a restore. This includes pending runs, whose specs hold outdated
+    /// fencing tokens.
     fn end_agent_runs(&mut self) -> Result<(), Rejection> {
         let runs = self
             .state
@@ -123,7 +124,8 @@ impl RestoreBuilder {
         Ok(())
     }
 
-    /// Pauses the agents' jobs here, because the scheduler could otherwise start them first.
+    /// Marks the agents as restored from a backup. Their jobs are paused at once, before the scheduler
+    /// can start them.
     fn hold_agents(&mut self) -> Result<(), Rejection> {
         let table = &self.state.agents;
         let agents = table.agents().map(|agent| {

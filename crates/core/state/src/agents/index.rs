@@ -62,7 +62,7 @@ impl State {
         self.agents.apply(change);
     }
 
-    /// The queue in which an agent waits for an instance, if it needs one.
+    /// The start queue in whose backlog the agent waits, or `None` if it does not need a new instance.
     pub fn backlog_of(&self, agent: &AgentRecord) -> Option<StartQueue> {
         match agent.process_want(agent.due) {
             ProcessWant::Start(_) => Some(self.agent_programs.get(&agent.program)?.queue),
@@ -100,7 +100,8 @@ pub(crate) fn changed_agent(change: &AgentChange) -> Option<(AgentId, Option<&Ag
     }
 }
 
-/// A cancelled agent goes first, because its time for cleanup is running.
+/// An agent's sort key in a backlog. A cancelling agent goes first, because its time for cleanup is
+/// running out.
 fn position(agent: &AgentRecord) -> (TimeMs, AgentId) {
     match agent.phase {
         AgentPhase::Cancelling => (TimeMs(0), agent.id),

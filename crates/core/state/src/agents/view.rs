@@ -81,7 +81,10 @@ impl State {
         self.instance(agent.instance()?)
     }
 
-    /// The instance that explains where an agent runs or why it waits: its own, or the first in its queue.
+    /// The instance whose scheduling status shows where an agent runs or why it waits.
+    ///
+    /// This is normally the agent's own instance. An agent in a start queue's backlog has none yet, so
+    /// the queue's first pending instance, which has the same placement needs, stands in for it.
     pub fn agent_placement(&self, agent: &AgentRecord) -> Option<&InstanceRecord> {
         match self.backlog_of(agent) {
             Some(queue) => self.instance(*self.index.instances.pending_runs.get(&queue)?.first()?),
@@ -89,7 +92,7 @@ impl State {
         }
     }
 
-    /// The queues that have a backlog.
+    /// The start queues that have a backlog: agents that need to run but have no instance yet.
     pub fn start_queues(&self) -> impl Iterator<Item = StartQueue> {
         self.index.agent_backlog.keys().copied()
     }
@@ -135,22 +138,24 @@ impl State {
         self.agent_job_usage.get(&job).copied().unwrap_or_default()
     }
 
-    /// What an agent requires of a step's job, unless the job already complies.
+    /// The desired state (running, paused or cancelled) of a job that an agent's step submitted. Returns
+    /// `None` if the job is already in that state, has finished or is being cancelled.
     pub fn agent_job_change(&self, job: JobId) -> Option<JobWant> {
         let (step, record) = (self.agents.job_step(job)?, self.job(job)?.record());
         let want = match step.state.is_finished() {
             true => JobWant::Cancel,
             false => self.agents.agent(step.agent)?.job_want(step.cleanup),
         };
+        // After a restore from a backup, the job stays paused until an operator decides about its step.
         let want = match (want, step.blocked) {
             (JobWant::Run, Some(prism_agents::AgentReason::Restored)) => JobWant::Pause,
             _ => want,
         };
-        let has = if record.paused {
+        let current = if record.paused {
             JobWant::Pause
         } else {
             JobWant::Run
         };
-        (want != has && !record.state.is_final() && record.cancel.is_none()).then_some(want)
+        (want != current && !record.state.is_final() && record.cancel.is_none()).then_some(want)
     }
 }

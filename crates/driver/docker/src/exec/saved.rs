@@ -1,4 +1,5 @@
-//! Remembers unreleased commands across daemon restarts.
+//! Keeps a file for each exec command until the worker releases it, so that a restarted daemon can still
+//! report how the command ended.
 
 use std::fs;
 use std::path::PathBuf;
@@ -17,7 +18,7 @@ const FILE_PREFIX: &str = "exec.";
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedExec {
     pub target: ExecTarget,
-    /// Says that the command is lost until its exit is known.
+    /// The outcome to report after a restart. Its cause is `Lost` until the command's exit is known.
     pub report: RunReport,
 }
 
@@ -26,7 +27,8 @@ impl DockerHost {
         self.instance_dir(id).join(format!("{FILE_PREFIX}{exec}"))
     }
 
-    /// Not synced, and a failure is not fatal: health checks run often, also on a full disk.
+    /// Writes a command's record. Health checks are commands too: they run often and must work on a full
+    /// disk, so the file is not synced and a failure is only logged.
     pub(super) async fn save_exec(&self, id: InstanceId, exec: &str, saved: &SavedExec) {
         let (path, json) = (self.exec_file(id, exec), serde_json::to_vec(saved));
         if let Err(e) = blocking("save an exec record", move || fs::write(path, json?)).await {

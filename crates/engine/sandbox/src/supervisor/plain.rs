@@ -1,4 +1,4 @@
-//! Starts unsandboxed programs without forking when they need no files, terminal or new directory.
+//! Starts plain (unsandboxed) programs with vfork when they need no files, terminal or new directory.
 //! `child::plain` handles the rest.
 
 use std::fs::{File, OpenOptions};
@@ -101,6 +101,8 @@ impl Supervisor {
         let work_dir = open_working_dir(program)?;
         let plan = child::plan(program).ok()?;
         let cgroup = self.cgroup_driver.as_deref().zip(slot.group.as_ref());
+        // The child enters its cgroup by writing to the `joins` files, or is cloned `into` a cgroup v2
+        // directory.
         let (mut joins, mut into) = (Vec::new(), None);
         if let Some((driver, group)) = cgroup {
             let needed = group.inherited_bytes() + plan.bytes() as u64 + EXEC_HEADROOM;

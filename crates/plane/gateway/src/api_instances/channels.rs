@@ -46,9 +46,10 @@ impl Channel {
     }
 
     async fn from_request(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
+        let allow_stopped = true;
         let instance = match request.route.resource_type {
-            Noun::Workloads => locate::for_exec(app, request, true).await?,
-            _ => locate(app, request, true).await?,
+            Noun::Workloads => locate::for_exec(app, request, allow_stopped).await?,
+            _ => locate(app, request, allow_stopped).await?,
         };
         let number = u64::from_str_radix(id, 16)
             .map_err(|_| ApiError::not_found("there is no such channel"))?;
@@ -87,14 +88,21 @@ impl Channel {
         self.instance.node.call(call).await
     }
 
-    /// Responds with the channel's output. With `closes`, a failure in the sandbox aborts the response.
+    /// Streams the channel's output as the response body. Any error closes the channel and aborts the
+    /// body.
+    ///
+    /// With `close_at_end`, the channel is also closed after its last byte. Closing reports failures in
+    /// the sandbox, so the client cannot mistake partial output for a complete download.
     pub(crate) async fn respond(
         self,
         app: &App,
         request: &ApiRequest,
-        closes: bool,
+        close_at_end: bool,
     ) -> Response<Body> {
-        let (stop, once) = (app.stop.clone(), !closes && request.query.flag("once"));
+        let (stop, once) = (
+            app.stop.clone(),
+            !close_at_end && request.query.flag("once"),
+        );
         let delivery = StreamDelivery::new(app, request).await;
         delivery.respond(app, BYTES, move |delivery, sink| async move {
             let mut sent = tokio::select! {
@@ -102,7 +110,7 @@ impl Channel {
                 () = sink.closed() => Err("the client disconnected".to_owned()),
                 sent = self.send(delivery, &sink, once) => sent.map_err(|e| e.message),
             };
-            if closes || sent.is_err() {
+            if close_at_end || sent.is_err() {
                 sent = sent.and(self.close().await.map_err(|e| e.message));
             }
             if let Err(why) = sent {
@@ -111,7 +119,8 @@ impl Channel {
         })
     }
 
-    /// With `once`, sends only the next bytes. That uses calls, because a stream reads ahead.
+    /// Copies the output to `sink`. With `once`, sends only the next chunk and reads it with node calls,
+    /// because a stream would read ahead and lose the bytes after that chunk.
     async fn send(
         &self,
         mut delivery: StreamDelivery,
@@ -180,7 +189,8 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             ));
         }
     };
-    let place = locate(app, request, false).await?;
+    let allow_stopped = false;
+    let place = locate(app, request, allow_stopped).await?;
     let channel = app
         .on_node(
             request,
@@ -195,9 +205,10 @@ pub(crate) async fn open_console(
     app: &Arc<App>,
     request: &ApiRequest,
 ) -> ApiResult<Response<Body>> {
+    let allow_stopped = false;
     let LocatedInstance {
         id, node, subject, ..
-    } = locate::for_exec(app, request, false).await?;
+    } = locate::for_exec(app, request, allow_stopped).await?;
     let call = node.call(rpc::OpenConsole(id));
     let number = app.on_node(request, subject, call).await?;
     response::json(&ConsoleView {
@@ -208,8 +219,10 @@ pub(crate) async fn open_console(
 
 pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::from_request(app, request, request.param("channel")?).await?;
+    // Read zero bytes to check that the channel exists while an error status can still be sent.
     channel.read(0).await?;
-    let mut response = channel.respond(app, request, false).await;
+    let close_at_end = false;
+    let mut response = channel.respond(app, request, close_at_end).await;
     response.headers_mut().insert(
         "x-accel-buffering",
         axum::http::HeaderValue::from_static("no"),
@@ -219,7 +232,8 @@ pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
 
 pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::from_request(app, request, request.param("channel")?).await?;
-    let upload = NodeUpload::new(app, request, &channel.instance.node, false).await?;
+    let write_all = false;
+    let upload = NodeUpload::new(app, request, &channel.instance.node, write_all).await?;
     let bytes = channel.write(&upload, 0, request.query.flag("eof")).await? as u64;
     response::json(&ChannelTaken { bytes })
 }

@@ -16,7 +16,8 @@ const OBJECTS_PER_STREAM: usize = 4096;
 const ATTEMPTS_MAX: usize = 8;
 
 impl DataRequester {
-    /// The other nodes' content in one scope.
+    /// A source for the objects that other nodes hold. `scope` names a partition of the content store:
+    /// one namespace's files, or the images. An `image` digest selects nodes that have that image.
     pub fn peers<'a>(&'a self, scope: &'a str, image: Option<&'a str>) -> impl Peers {
         ContentPeers {
             leader: self,
@@ -26,8 +27,8 @@ impl DataRequester {
     }
 
     /// Streams objects from one source after another. Before each attempt, `missing` returns the
-    /// remaining objects and an argument for `store`. Returns `false` if the caller must read the
-    /// rest in chunks.
+    /// remaining objects and a value that tells `store` where to resume, such as their byte ranges.
+    /// Returns `false` if the caller must read the rest in chunks.
     pub(crate) fn stream_objects<T>(
         &self,
         missing: impl Fn() -> io::Result<Option<(ObjectSet, T)>>,
@@ -35,21 +36,22 @@ impl DataRequester {
     ) -> io::Result<bool> {
         let mut history = FetchHistory::default();
         for attempt in 0..ATTEMPTS_MAX {
-            let Some((objects, position)) = missing()? else {
+            let Some((objects, resume_at)) = missing()? else {
                 return Ok(true);
             };
             let request = DataRequest::Fetch(Box::new(objects), history.clone());
             let (holder, route) = match self.call(request) {
                 Ok(DataAnswer::Source(holder, route)) => (holder, route),
                 Err(error) if attempt == 0 => return Err(error),
-                // A source that failed may only have lost its leader.
+                // No source is left to stream from. Fall back to chunks instead of failing: a node that
+                // failed earlier may only have been disconnected from the leader for a moment.
                 _ => break,
             };
             let is_direct = matches!(route, StreamRoute::Direct(_));
             let Some(reader) = self.open(route) else {
                 break;
             };
-            let Err(error) = store(position, reader) else {
+            let Err(error) = store(resume_at, reader) else {
                 tracing::debug!(node = %holder, is_direct, "fetched objects");
                 return Ok(true);
             };

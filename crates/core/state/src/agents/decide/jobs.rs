@@ -109,7 +109,8 @@ pub(crate) fn check_unlinked(state: &State, id: JobId, subcommand: &str) -> Resu
     Err(Rejection::new(Reason::WrongState, message))
 }
 
-/// Sums the usage of attempts. Results are no substitute, because a retry discards the failed attempt's.
+/// Sums the usage of task attempts. Task results would undercount, because a retry discards the failed
+/// attempt's result.
 #[derive(Default)]
 pub(crate) struct JobMeter(BTreeMap<JobId, Option<Usage>>);
 

@@ -65,7 +65,8 @@ pub(crate) fn command(
     }
 }
 
-/// The table does not see the builder's changes, so a decision may call this only once.
+/// Runs a command on the agent table. Call it at most once per decision, because the table does not see
+/// the builder's uncommitted changes.
 fn run(d: &mut ChangeBuilder<'_>, command: &AgentCommand) -> Result<CommandReply, Rejection> {
     let decision = prism_agents::decide(&d.state.agents, command, d.now)?;
     Ok(accept(d, decision))
@@ -120,7 +121,8 @@ fn created(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
     emit(d, agent, "agent.created", "was created");
 }
 
-/// Starting, suspending and waking are too frequent for events.
+/// Records the event for an agent's new state. Starting, suspending and waking are too frequent to
+/// record.
 fn entered_state(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
     let (kind, what) = match agent.state() {
         AgentState::Paused if agent.pause.is_some() => ("agent.paused", "is paused"),
@@ -153,7 +155,8 @@ fn announce_approval(d: &mut ChangeBuilder<'_>, step: &StepRecord) {
     }
 }
 
-/// The nodes of earlier runs remove their logs when they find that the agent is gone.
+/// Cleans up after a deleted agent. The nodes of earlier runs remove their logs when they find that it
+/// is gone.
 fn removed(d: &mut ChangeBuilder<'_>, id: AgentId) {
     let state = d.state;
     let node = state

@@ -63,7 +63,8 @@ pub(crate) fn empty_namespace(d: &mut ChangeBuilder<'_>, name: &Name) {
     }
 }
 
-/// Each deletion is decided on the same table, so one that overlaps an earlier one is left for later.
+/// Deletes a batch of agents. The deletions do not see each other's changes, so one that overlaps an
+/// earlier one is left for a later batch.
 fn delete(d: &mut ChangeBuilder<'_>, agents: impl Iterator<Item = AgentId>) {
     let mut touched = BTreeSet::new();
     for id in agents.take(CHANGES_MAX) {

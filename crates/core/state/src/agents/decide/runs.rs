@@ -86,7 +86,8 @@ pub(crate) fn end(d: &mut ChangeBuilder<'_>, id: AgentId) -> Result<Reply, Rejec
     Ok(Reply::Ok)
 }
 
-/// A copy of an instance that is about to finish. For an agent, it has the end of the lease wait.
+/// Copies the record of an instance that is about to finish. If an agent's exit is unconfirmed, sets
+/// `expires` to the time by which its node's lease has run out.
 pub(crate) fn with_lease_wait(
     d: &ChangeBuilder<'_>,
     old: &InstanceRecord,
@@ -112,7 +113,7 @@ pub(crate) fn evidence(run: &InstanceRecord, phase: &InstancePhase) -> Option<Lo
     }
 }
 
-/// A new leader cannot rely on deadlines from another clock.
+/// Restarts the waits for nodes' leases, because their deadlines came from the previous leader's clock.
 pub(crate) fn restart_lease_waits(d: &mut ChangeBuilder<'_>) {
     let state = d.state;
     for run in state

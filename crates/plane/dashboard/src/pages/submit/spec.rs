@@ -20,7 +20,8 @@ pub(super) fn prepare(form: &mut SpecForm) -> Result<SpecRequest, Problem> {
             "the spec is empty; paste one or choose a file",
         ));
     }
-    // Jobs can have `services` too, so the keys of Compose come last.
+    // The first of these keys that the file has decides its type. `services` and `include` indicate a
+    // Compose file, and come last because a job spec can also have `services`.
     let keys = [
         "job", "sweep", "sandbox", "workload", "agent", "services", "include",
     ];
@@ -57,7 +58,8 @@ fn job(form: &SpecForm, draft: UnresolvedJob) -> Result<SpecRequest, Problem> {
     )
 }
 
-/// Instances receive files only as an uploaded tree.
+/// Builds the request for a workload. Unlike a job, a workload cannot list files in its spec, so the
+/// attachments become a directory tree that is uploaded with the request.
 fn workload(form: &SpecForm) -> Result<SpecRequest, Problem> {
     let WorkloadDraft { mut spec, inputs } = parse_workload_draft(SPEC_NAME, form.text.as_bytes())?;
     let mut inputs = resolve(form, inputs)?;
@@ -76,7 +78,8 @@ fn workload(form: &SpecForm) -> Result<SpecRequest, Problem> {
     Ok(request.named(spec.name))
 }
 
-/// Fills in the files that the spec names. Browsers send neither directories nor file modes.
+/// Fills in the files that the spec names from the attachments. Browsers send neither directories nor
+/// file modes, so files are matched by base name, and scripts and ELF files become executable.
 fn resolve(form: &SpecForm, draft: UnresolvedJob) -> Result<Submission, Problem> {
     let wanted = draft.required_files();
     let (mut contents, mut used) = (BTreeMap::new(), BTreeSet::new());

@@ -1,4 +1,5 @@
-//! Creates and upgrades agents. Both pin the program's image and files.
+//! Creates and upgrades agents. Both *pin* the program: they resolve its image and files to fixed
+//! versions, so that every run uses the same code.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use prism_spec::{AgentSpec, ImageRef, IsolationSpec, WorkloadSpec, parse_agent_r
 use prism_state::{AgentStateCommand, Command, Proposal, State, instance_reaches_node};
 use prism_types::{AgentId, Name, Reason};
 
-use super::{agent_reply, check_owner, find, first_reply, path_text, read, unexpected};
+use super::{agent_reply, check_owner, find, path_text, read, stored_reply, unexpected};
 use crate::api_data::admission::{AdmissionMode, AdmissionRequest};
 use crate::api_data::{contents, secrets};
 use crate::api_instances::{sandbox_start, workloads};
@@ -20,8 +21,9 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
+/// Creates an agent, or *attaches* to it: returns the agent that an identical spec created earlier.
 pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let reply = match first_reply(app, request).await? {
+    let reply = match stored_reply(app, request).await? {
         Some(reply) => reply,
         None => create(app, request).await?,
     };
@@ -41,7 +43,8 @@ async fn create(app: &App, request: &ApiRequest) -> ApiResult<CommandReply> {
     let (ms, entropy) = app.control.new_id_parts();
     let (id, digest) = (AgentId::new(ms, entropy), spec.request_digest());
     let mut new = Box::new(prism_state::new_agent(&spec, id, digest));
-    // Attaching must work without the registry and the uploads.
+    // Look for an agent created from the same spec before pinning. Returning that agent must succeed
+    // even if the image registry is down or the uploaded files are gone.
     let preview = |s: &State| {
         prism_agents::decide(
             s.agents(),
@@ -70,10 +73,10 @@ async fn create(app: &App, request: &ApiRequest) -> ApiResult<CommandReply> {
     admit_and_propose(app, request, id, spec, command).await
 }
 
-/// The budget stays as it is, because `resume` may have raised it.
+/// Replaces an agent's program. The budget stays as it is, because `resume` may have raised it.
 pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let agent = find(app, request).await?;
-    if first_reply(app, request).await?.is_none() {
+    if stored_reply(app, request).await?.is_none() {
         let spec = parse(app, request, agent.name.as_str(), Some(&agent.namespace)).await?;
         check_owner(app, request, &agent, true).await?;
         if let Some(new) = input(&spec)? {
@@ -105,6 +108,7 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
     response::json(&read::view(app, agent.id).await?)
 }
 
+/// Parses the spec and resolves its namespace. `existing` is the namespace of the agent being upgraded.
 async fn parse(
     app: &App,
     request: &ApiRequest,
@@ -170,9 +174,10 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
     if spec.program.external {
         return Ok(spec);
     }
-    let written = spec.program.instance.clone();
-    let (namespace, trees) = (&written.namespace, written.tree_digests());
-    if let Some(why) = instance_reaches_node(&written)
+    let submitted = spec.program.instance.clone();
+    let (namespace, trees) = (&submitted.namespace, submitted.tree_digests());
+    // A spec that gives access to the node itself needs a token with `--allow-plain`.
+    if let Some(why) = instance_reaches_node(&submitted)
         && !app.control.read(|s| request.may_access_host(s)).await
     {
         return Err(workloads::host_access_denied(&why));
@@ -180,7 +185,7 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
     let instance = Arc::make_mut(&mut spec.program.instance);
     instance.resolved.secret_versions = app
         .control
-        .read(|s| secrets::versions(s, namespace, &written.attached))
+        .read(|s| secrets::versions(s, namespace, &submitted.attached))
         .await?;
     let quota = app
         .control
@@ -191,9 +196,9 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
         instance.requests.disk = instance.resources.disk;
     }
     contents::check(app, namespace, &trees).await?;
-    if let Some(image) = written.written_image() {
+    if let Some(image) = submitted.written_image() {
         let mut replica =
-            WorkloadSpec::new(super::jobs::last_segment(&spec.name), 1, written.clone());
+            WorkloadSpec::new(super::jobs::last_segment(&spec.name), 1, submitted.clone());
         instance.set_resolved_image(workloads::image::resolve(app, &replica, image).await?);
         replica.instance = Arc::new(instance.clone());
         replica
@@ -216,7 +221,8 @@ async fn admit_and_propose(
     command: impl Fn(&AgentSpec) -> Command,
 ) -> ApiResult<CommandReply> {
     if !spec.program.external && admit(app, request, id, &mut spec, AdmissionMode::DryRun).await? {
-        // The volumes are persistent, so nothing would remove them after a refusal.
+        // Admission will create or grow persistent volumes, which a rejection would leave behind. Check
+        // first, without committing, that the command would be accepted.
         let proposal = Proposal {
             command: command(&spec),
             key: None,
@@ -230,7 +236,7 @@ async fn admit_and_propose(
     agent_reply(app.propose(request, command(&spec)).await?)
 }
 
-/// Returns whether the spec creates or grows a volume.
+/// Runs the admission checks. Returns whether the spec creates or grows a volume.
 async fn admit(
     app: &App,
     request: &ApiRequest,

@@ -6,7 +6,7 @@ use prism_agents::{AgentCommand, AgentRecord, Resolution, Resume, Text};
 use prism_api::Op;
 use prism_api::agent::{ResumeBody, parse_body};
 
-use super::{find, first_reply, propose, read};
+use super::{find, propose, read, stored_reply};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -63,7 +63,7 @@ async fn resume(app: &App, request: &ApiRequest, agent: &AgentRecord) -> ApiResu
 }
 
 pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    if first_reply(app, request).await?.is_none() {
+    if stored_reply(app, request).await?.is_none() {
         let id = find(app, request).await?.id;
         propose(app, request, AgentCommand::Delete(id)).await?;
     }

@@ -105,8 +105,9 @@ async fn check_owner(
     Err(ApiError::new(Reason::Forbidden, message))
 }
 
-/// The stored reply to a repeated request.
-async fn first_reply(app: &App, request: &ApiRequest) -> ApiResult<Option<CommandReply>> {
+/// The reply stored under the request's idempotency key, if the request is a retry of one that
+/// committed.
+async fn stored_reply(app: &App, request: &ApiRequest) -> ApiResult<Option<CommandReply>> {
     let Some(key) = &request.key else {
         return Ok(None);
     };

@@ -41,7 +41,8 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     };
     // A hosted agent's sub-agents run any command with the owner's rights.
     check_owner(app, request, &agent, agent.external).await?;
-    // A follower resends requests that have a key.
+    // A follower may resend a request that has an idempotency key, so the step must recognize the
+    // resend.
     if let (AgentCall::Step(step), Some(key)) = (&mut call, &request.key) {
         step.token.get_or_insert_with(|| key.key.to_string());
     }

@@ -177,7 +177,7 @@ pub(crate) async fn steps(app: &App, request: &ApiRequest) -> ApiResult<Response
     })
 }
 
-/// Steps that began in the same millisecond sort by their finish.
+/// A step's sort key. Steps that began in the same millisecond sort in the order in which they finished.
 fn position(step: &StepRecord) -> String {
     format!(
         "{:016x}{:016x}{}",

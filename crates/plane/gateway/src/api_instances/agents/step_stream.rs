@@ -20,7 +20,7 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::response::{X_ATTEMPT, X_OFFSET};
 use crate::handler::stream::{self, Sink};
 
-/// Nodes do not hold reads of a stream.
+/// The delay between reads of a stream. Nodes answer at once instead of waiting for more text.
 const POLL: Duration = Duration::from_millis(100);
 
 /// A position in the text that one attempt of a step has streamed.
@@ -35,7 +35,8 @@ struct StreamReader {
     offset: u64,
 }
 
-/// A newer attempt than the requested one is served from its start, as `X-Attempt` and `X-Offset` report.
+/// Serves a step's text. A newer attempt than the requested one is served from its start, as `X-Attempt`
+/// and `X-Offset` report.
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let mut reader = StreamReader::open(app, request).await?;
     let (attempt, offset) = (reader.attempt, reader.offset);

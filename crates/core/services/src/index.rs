@@ -38,8 +38,4 @@ impl<K: Ord, V: Ord + Copy> MultiIndex<K, V> {
     {
         self.0.get(key).into_iter().flatten().copied()
     }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
 }

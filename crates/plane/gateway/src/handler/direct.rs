@@ -228,7 +228,7 @@ impl StreamDelivery {
 }
 
 /// Adds a new ticket to a request that is about to be forwarded.
-pub(crate) fn offer(
+pub(crate) fn attach_ticket(
     acceptor: &dyn StreamAcceptor,
     request: &mut Request<Body>,
 ) -> Option<NodeStream> {

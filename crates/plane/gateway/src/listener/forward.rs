@@ -238,7 +238,7 @@ impl Forwarder {
         mut request: Request<Body>,
         replay: Option<Box<ReplayableRequest>>,
     ) -> Result<Response<Body>, ForwardError> {
-        let offered = self
+        let direct_stream = self
             .streams
             .as_ref()
             .and_then(|streams| direct::attach_ticket(&**streams, &mut request));

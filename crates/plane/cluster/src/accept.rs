@@ -12,7 +12,7 @@ use prism_control::Control;
 use prism_pki::{Peer, handshake_kind, is_certificate_rejection};
 use prism_state::DataFormat;
 use prism_store::BoxFuture;
-use prism_transport::{WireError, versions};
+use prism_transport::{WireError, format_versions};
 use prism_types::NodeId;
 use rustls::server::Acceptor;
 use tokio::io::AsyncBufReadExt;

@@ -211,7 +211,7 @@ pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Ve
     for context in contexts {
         for FailedCheck {
             name,
-            impact: impact,
+            impact,
         } in &context.failed_checks
         {
             add(

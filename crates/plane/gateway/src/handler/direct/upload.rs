@@ -7,7 +7,6 @@ use bytes::Bytes;
 use prism_protocol::{DirectTarget, HeldBody, NodeRpc, StreamTicket};
 use prism_types::Reason;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -25,8 +24,8 @@ pub(crate) const PREVIEW_BYTES: usize = 1024;
 pub(crate) struct BodyOffer {
     pub ticket: StreamTicket,
     pub length: usize,
-    /// The body's SHA-256, if the request has an idempotency key.
-    pub digest: Option<[u8; 32]>,
+    /// The body's [`fingerprint`], if the request has an idempotency key.
+    pub digest: Option<[u8; 8]>,
 }
 
 impl BodyOffer {
@@ -35,11 +34,17 @@ impl BodyOffer {
     }
 }
 
-/// Returns the whole body's SHA-256, so that a retry matches whichever path it takes.
-pub(crate) fn digest(headers: &HeaderMap, body: &[u8]) -> [u8; 32] {
+/// A body's length and CRC-32. It only has to notice a client that reuses its own idempotency key,
+/// and SHA-256 halves the upload rate on CPUs without SHA instructions.
+pub(crate) fn fingerprint(body: &[u8]) -> [u8; 8] {
+    (((body.len() as u64) << 32) | u64::from(crc32fast::hash(body))).to_be_bytes()
+}
+
+/// Returns the whole body's fingerprint, so that a retry matches whichever path it takes.
+pub(crate) fn digest(headers: &HeaderMap, body: &[u8]) -> [u8; 8] {
     BodyOffer::from_headers(headers)
         .and_then(|offer| offer.digest)
-        .unwrap_or_else(|| Sha256::digest(body).into())
+        .unwrap_or_else(|| fingerprint(body))
 }
 
 /// Delivers a request's body to a node.

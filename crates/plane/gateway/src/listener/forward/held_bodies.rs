@@ -12,13 +12,12 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use prism_api::Route;
 use prism_protocol::{NodeError, StreamItem};
-use sha2::{Digest, Sha256};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::direct::StreamAcceptor;
-use crate::handler::direct::upload::{BodyOffer, PREVIEW_BYTES, X_UPLOAD};
+use crate::handler::direct::upload::{BodyOffer, PREVIEW_BYTES, X_UPLOAD, fingerprint};
 use crate::handler::memory_budget::{MemoryBudget, MemoryPermit};
 
 /// Smaller bodies go through the leader.
@@ -135,7 +134,7 @@ pub(super) fn offer(
     let offer = BodyOffer {
         ticket,
         length,
-        digest: has_key.then(|| Sha256::digest(&data).into()),
+        digest: has_key.then(|| fingerprint(&data)),
     };
     let offer = HeaderValue::try_from(serde_json::to_string(&offer).ok()?).ok()?;
     let (mut head, whole) = std::mem::take(request).into_parts();

@@ -1,5 +1,5 @@
 //! `failover`: repeatedly kills the leader of three servers under load. Measures the time until writes succeed again, and checks
-//! for lost or duplicated acknowledged writes. Then repeats this with a large state, whose size `PRISM_BENCH_RECORDS` overrides.
+//! for lost or duplicated acknowledged writes. Then repeats this with a large state. `PRISM_BENCH_RECORDS` runs only that part, at the given size.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,12 +30,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 type Acknowledged = Arc<Mutex<BTreeMap<String, String>>>;
 
 pub fn run(scale: Scale) -> Result<Value> {
-    let records = match std::env::var("PRISM_BENCH_RECORDS") {
-        Ok(count) => count
+    if let Ok(count) = std::env::var("PRISM_BENCH_RECORDS") {
+        let records = count
             .parse()
-            .context("PRISM_BENCH_RECORDS must be a number")?,
-        Err(_) => scale.pick(100_000, 200),
-    };
+            .context("PRISM_BENCH_RECORDS must be a number")?;
+        return block_on(measure(scale.pick(10, 2), records, scale));
+    }
+    let records = scale.pick(100_000, 200);
     let mut metrics = block_on(measure(scale.pick(100, 2), 0, scale))?;
     metrics["large_state"] = block_on(measure(scale.pick(10, 2), records, scale))?;
     Ok(metrics)

@@ -9,15 +9,29 @@ use prism_client::Client;
 use serde_json::json;
 
 const CONCURRENCY: usize = 128;
+const ATTEMPTS: u32 = 6;
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 const JOB_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Adds `count` jobs and `count` agents.
 pub async fn fill(client: &Client, count: u64) -> Result<()> {
     stream::iter(1..=count)
-        .map(|number| add_job_and_agent(client, number))
+        .map(|number| add_with_retries(client, number))
         .buffer_unordered(CONCURRENCY)
         .try_collect()
         .await
+}
+
+/// The leader can change while the host is saturated. A repeated attempt adds nothing twice.
+async fn add_with_retries(client: &Client, number: u64) -> Result<()> {
+    for _ in 1..ATTEMPTS {
+        let Err(error) = add_job_and_agent(client, number).await else {
+            return Ok(());
+        };
+        eprintln!("retrying record {number}: {error:#}");
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    add_job_and_agent(client, number).await
 }
 
 async fn add_job_and_agent(client: &Client, number: u64) -> Result<()> {

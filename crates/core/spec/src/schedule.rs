@@ -62,10 +62,14 @@ impl ScheduleSpec {
             .to_zoned_datetime(time_zone(&self.time_zone)?);
         // Without a year field, croner searches up to the year 5000, and skipped hours second by second.
         let (first, last) = (start.year() - SEARCH_YEARS, start.year() + SEARCH_YEARS);
+        let fields = six_fields(&self.cron)?;
         let cron = CronParser::builder()
+            .dom_and_dow(needs_day_and_weekday(&fields))
+            // Accepts `0/5`, as Kubernetes and Quartz do.
+            .sloppy_ranges(true)
             .fixed_time_rule(FixedTimeRule::NoWildcard)
             .build()
-            .parse(&format!("{} {first}-{last}", six_fields(&self.cron)?))
+            .parse(&format!("{fields} {first}-{last}"))
             .map_err(|error| format!("{:?} is not a cron expression: {error}", self.cron))?;
         Ok((cron, start))
     }
@@ -95,6 +99,17 @@ fn six_fields(cron: &str) -> Result<String, String> {
             "{cron:?} is not a cron expression: expected minute, hour, day, month and weekday, such as \"0 3 * * *\""
         )),
     }
+}
+
+/// In Vixie cron, one of the two fields is enough only if neither starts with `*`.
+fn needs_day_and_weekday(fields: &str) -> bool {
+    const DAY: usize = 3;
+    const WEEKDAY: usize = 5;
+    // croner reads `?` as `*`, and `/2` as `*/2`.
+    fields
+        .split_whitespace()
+        .enumerate()
+        .any(|(index, field)| matches!(index, DAY | WEEKDAY) && field.starts_with(['*', '?', '/']))
 }
 
 /// A step starts again in each period of the next field, so one beyond the range has no effect.

@@ -51,6 +51,27 @@ fn an_interval_continues_through_a_repeated_hour() {
 }
 
 #[test]
+fn day_and_weekday_must_both_match_if_one_starts_with_a_star() {
+    assert_consecutive("0 3 */1 * 1", ["01-05T02:00", "01-12T02:00", "01-19T02:00"]);
+    assert_consecutive("0 3 5 * */1", ["01-05T02:00", "02-05T02:00", "03-05T02:00"]);
+    assert_consecutive("0 3 */2 * 1", ["01-05T02:00", "01-19T02:00", "02-09T02:00"]);
+}
+
+#[test]
+fn day_or_weekday_may_match_if_neither_starts_with_a_star() {
+    assert_consecutive("0 3 7 * 1", ["01-05T02:00", "01-07T02:00", "01-12T02:00"]);
+}
+
+#[test]
+fn a_step_from_a_number_continues_to_the_end_of_the_range() {
+    assert_consecutive("0/5 * * * *", ["01-05T02:50", "01-05T02:55", "01-05T03:00"]);
+    assert_consecutive(
+        "30/20 * * * *",
+        ["01-05T02:30", "01-05T02:50", "01-05T03:30"],
+    );
+}
+
+#[test]
 fn a_wrong_schedule_is_refused_with_its_line_and_field() {
     for (fields, field) in [
         ("cron: '0 0 30 2 *'", "cron"),

@@ -91,6 +91,9 @@ async fn response_for_client(
     })
 }
 
+/// The same limit as on routes.
+const RESPONSE_HEADERS_MAX: usize = 1_000;
+
 pub(crate) async fn proxy_connection(
     policy: &Policy,
     to: Upstream<'_>,
@@ -98,6 +101,7 @@ pub(crate) async fn proxy_connection(
     server: Box<dyn Stream>,
 ) -> BoxedResult<()> {
     let (sender, upstream) = hyper::client::conn::http1::Builder::new()
+        .max_headers(RESPONSE_HEADERS_MAX)
         .preserve_header_case(true)
         .title_case_headers(true)
         .handshake(TokioIo::new(server))

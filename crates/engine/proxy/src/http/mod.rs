@@ -31,6 +31,8 @@ use crate::upstream::Upstreams;
 
 /// The largest request or response head.
 const MAX_HEAD_BYTES: usize = 64 * 1024;
+/// The most fields in an HTTP/1 response. hyper's default of 100 is too few for sites with many cookies.
+const MAX_RESPONSE_HEADERS: usize = 1_000;
 /// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// The time that a client may leave a body unsent or unread.

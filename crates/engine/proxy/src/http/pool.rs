@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::body::RequestBody;
-use super::{MAX_HEAD_BYTES, STREAM_WINDOW_BYTES};
+use super::{MAX_HEAD_BYTES, MAX_RESPONSE_HEADERS, STREAM_WINDOW_BYTES};
 use crate::upstream::{EndpointHandle, UpstreamStream};
 
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,6 +56,7 @@ impl RequestSender {
         }
         let (sender, connection) = http1::Builder::new()
             .max_buf_size(MAX_HEAD_BYTES)
+            .max_headers(MAX_RESPONSE_HEADERS)
             .title_case_headers(true)
             .handshake::<_, RequestBody>(io)
             .await?;

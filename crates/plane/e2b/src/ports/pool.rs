@@ -22,6 +22,8 @@ const CONNECTIONS_MAX: usize = 100;
 /// Below the keep-alive time of common servers, so that they don't close a connection as it is reused.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 const BUFFER_BYTES_MAX: usize = 128 << 10;
+/// The same limit as on routes.
+const RESPONSE_HEADERS_MAX: usize = 1_000;
 
 /// Connections by sandbox ID.
 #[derive(Clone, Default)]
@@ -78,6 +80,7 @@ impl Pool {
         };
         let (sender, driver) = http1::Builder::new()
             .max_buf_size(BUFFER_BYTES_MAX)
+            .max_headers(RESPONSE_HEADERS_MAX)
             .title_case_headers(true)
             .handshake(TokioIo::new(stream))
             .await

@@ -81,3 +81,16 @@ async fn an_oversized_head_is_refused() {
         .await;
     assert_contains(&read_head(&mut client).await, &[" 431 "]);
 }
+
+#[tokio::test]
+async fn a_response_can_have_a_thousand_headers() {
+    let site = TestSite::new().await;
+    let mut client = site.request(GET).await;
+    let mut instance = site.accept().await;
+    read_head(&mut instance).await;
+    let cookies = "Set-Cookie: a=1\r\n".repeat(999);
+    let response = format!("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n{cookies}\r\n");
+    send(&mut instance, &response).await;
+    let head = read_head(&mut client).await;
+    assert_eq!(head.matches("set-cookie: a=1").count(), 999, "{head}");
+}

@@ -198,3 +198,12 @@ ends 1 wl rm web --volumes 2> error; says 'volume db on node w1: the node is off
 wl rm web"#,
     );
 }
+
+#[test]
+fn an_instance_and_its_exec_each_take_a_thousand_variables() {
+    on_one_node(
+        r#"flags=$(seq -f '--env V%g=x' 1000)
+prismctl sandbox create --name box $flags
+same "$(prismctl sandbox exec ${flags//V/W} box -- env | grep -c '^[VW][0-9]*=x$')" 2000"#,
+    );
+}

@@ -44,8 +44,6 @@ pub const ARGS_MAX: usize = 1_024;
 pub const ARGS_BYTES_MAX: usize = 128 << 10;
 /// Maximum size of one argument or variable value, in bytes: the kernel's limit minus space for a name.
 pub const ARG_MAX: usize = 120 << 10;
-/// Maximum number of variables in an `env` table.
-pub const ENV_MAX: usize = 256;
 /// Maximum total size of the names and values in an `env` table, in bytes.
 pub const ENV_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of labels.

@@ -6,6 +6,9 @@ use std::ops::Range;
 use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// Lookups scan this many variables, so a typical environment needs no index.
+const SCANNED: usize = 64;
+
 /// Environment variables with unique names, in insertion order. Serialized as a list of pairs.
 ///
 /// All variables share one buffer. A task has about thirty, and allocating two strings for each
@@ -15,6 +18,8 @@ pub struct Env {
     text: String,
     /// Where each name and its value are in `text`.
     spans: Vec<[Range<u32>; 2]>,
+    /// The positions in `spans` from `SCANNED` on, sorted by name.
+    index: Vec<usize>,
 }
 
 impl Env {
@@ -23,6 +28,7 @@ impl Env {
         Self {
             text: String::with_capacity(768),
             spans: Vec::with_capacity(32),
+            index: Vec::new(),
         }
     }
 
@@ -55,6 +61,12 @@ impl Env {
     pub fn remove(&mut self, name: &str) {
         if let Some(n) = self.position(name) {
             self.spans.remove(n);
+            // Removing a scanned variable moves the first indexed one into the scanned range.
+            let dropped = n.max(SCANNED);
+            self.index.retain(|position| *position != dropped);
+            for position in &mut self.index {
+                *position -= usize::from(*position > n);
+            }
         }
     }
 
@@ -68,7 +80,24 @@ impl Env {
     fn position(&self, name: &str) -> Option<usize> {
         self.spans
             .iter()
+            .take(SCANNED)
             .position(|[key, _]| key.len() == name.len() && self.slice(key) == name)
+            .or_else(|| self.search_index(name).ok().map(|slot| self.index[slot]))
+    }
+
+    fn search_index(&self, name: &str) -> Result<usize, usize> {
+        self.index
+            .binary_search_by(|n| self.slice(&self.spans[*n][0]).cmp(name))
+    }
+
+    /// Adds a variable whose name is new.
+    fn push_spans(&mut self, pair: [Range<u32>; 2]) {
+        if self.spans.len() >= SCANNED
+            && let Err(slot) = self.search_index(self.slice(&pair[0]))
+        {
+            self.index.insert(slot, self.spans.len());
+        }
+        self.spans.push(pair);
     }
 
     fn slice(&self, span: &Range<u32>) -> &str {
@@ -83,7 +112,7 @@ impl Env {
         let start = self.end();
         self.text.push_str(name);
         let pair = [start..self.end(), self.append(value)];
-        self.spans.push(pair);
+        self.push_spans(pair);
     }
 
     fn append(&mut self, value: &dyn Display) -> Range<u32> {
@@ -178,7 +207,7 @@ impl<'de> Visitor<'de> for PairSeed<'_> {
         let value = value.ok_or_else(|| A::Error::missing_field("value"))?;
         match env.position(env.slice(&name)) {
             Some(n) => env.spans[n][1] = value,
-            None => env.spans.push([name, value]),
+            None => env.push_spans([name, value]),
         }
         Ok(())
     }
@@ -212,6 +241,20 @@ impl Visitor<'_> for TextSeed<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_environment_finds_its_variables_after_removals() {
+        let mut env = Env::from_iter((0..300).chain(0..300).map(|n| (format!("V{n}"), n)));
+        let removed = [SCANNED, 0, 200, 299];
+        for n in removed {
+            env.remove(&format!("V{n}"));
+        }
+        assert_eq!(env.iter().len(), 296);
+        for n in 0..300 {
+            let expected = (!removed.contains(&n)).then(|| n.to_string());
+            assert_eq!(env.get(&format!("V{n}")), expected.as_deref());
+        }
+    }
 
     #[test]
     fn overwriting_a_variable_keeps_its_position() {

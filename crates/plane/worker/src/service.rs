@@ -255,15 +255,12 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
         return bad("argv: the program is empty or an argument contains a NUL");
     }
     let name_ok = |k: &str| !k.is_empty() && !k.contains(['=', '\0']);
-    if request.env.len() > 256
-        || request
-            .env
-            .iter()
-            .any(|(k, v)| !name_ok(k) || v.contains('\0'))
+    if request
+        .env
+        .iter()
+        .any(|(k, v)| !name_ok(k) || v.contains('\0'))
     {
-        return bad(
-            "env: expected at most 256 variables, with no = in names and no NUL in names or values",
-        );
+        return bad("env: expected non-empty names, no = in names and no NUL in names or values");
     }
     let size: usize = request.argv.iter().map(String::len).sum::<usize>()
         + request

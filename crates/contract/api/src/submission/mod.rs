@@ -9,9 +9,9 @@ mod workload;
 
 use prism_spec::JobSpec;
 use prism_spec::limits::{
-    ADAPTIVE_BEAMS_MAX, AFTER_MAX, ARGS_MAX, ATTACHED_MAX, CHOICES_MAX, ENV_MAX, FILES_MAX,
-    LABELS_MAX, LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX,
-    RUNNERS_MAX, TASK_TEXT_MAX, VOLUMES_MAX,
+    ADAPTIVE_BEAMS_MAX, AFTER_MAX, ARGS_MAX, ATTACHED_MAX, CHOICES_MAX, FILES_MAX, LABELS_MAX,
+    LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX, RUNNERS_MAX,
+    TASK_TEXT_MAX, VOLUMES_MAX,
 };
 use serde_json::{Map, Value, json};
 
@@ -94,6 +94,11 @@ fn string_or_number() -> Value {
 
 fn table(most: usize) -> Value {
     json!({"type": "object", "additionalProperties": string_or_number(), "maxProperties": most})
+}
+
+/// The limit is on the total size, which JSON Schema cannot express.
+fn variables() -> Value {
+    json!({"type": "object", "additionalProperties": string_or_number()})
 }
 
 fn files() -> Value {
@@ -184,7 +189,7 @@ fn program() -> Value {
 fn shared(defs: &mut Definitions) -> Map<String, Value> {
     let fields = json!({
         "namespace": name(),
-        "env": table(ENV_MAX),
+        "env": variables(),
         "image": short_text(256),
         "resources": resources(defs),
         "volumes": {
@@ -290,7 +295,7 @@ fn job(defs: &mut Definitions) -> Value {
     let mut fields = batch(defs);
     let task = object(
         &[],
-        json!({"name": name(), "command": reference("Command"), "env": table(ENV_MAX)}),
+        json!({"name": name(), "command": reference("Command"), "env": variables()}),
     );
     let lines = json!({"type": "array", "items": string_or_number(), "minItems": 1, "maxItems": LISTED_MAX});
     fields.insert("job".to_owned(), name());

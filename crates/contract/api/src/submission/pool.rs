@@ -1,7 +1,7 @@
 //! Schemas of a pool spec, and of the job fields that refer to pools and other clusters.
 
 use prism_spec::PoolSpec;
-use prism_spec::limits::{ENV_MAX, LABELS_MAX};
+use prism_spec::limits::LABELS_MAX;
 use serde_json::{Value, json};
 
 use super::workload::keyword;
@@ -40,7 +40,7 @@ pub(super) fn schema() -> Value {
         "session_token_secret": text(),
     });
     let command = json!({
-        "run": strings(), "env": table(ENV_MAX),
+        "run": strings(), "env": super::variables(),
         "secrets": {"type": "object", "additionalProperties": text()},
     });
     let fields = json!({

@@ -106,10 +106,6 @@ pub(super) fn env_allowing(
         return Ok(BTreeMap::new());
     };
     let entries = table.entries("a table of variables")?;
-    if entries.len() > limits::ENV_MAX {
-        let limit = limits::ENV_MAX;
-        return Err(table.error(format!("{} variables; the limit is {limit}", entries.len())));
-    }
     let mut env = BTreeMap::new();
     let mut bytes = 0;
     for entry in entries {

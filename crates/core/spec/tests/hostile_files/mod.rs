@@ -305,12 +305,15 @@ fn oversized_fields_are_rejected() {
             "{message}"
         );
     }
-    let env: String = (0..300).map(|i| format!("  A{i}: x\n")).collect();
+    let env: String = (0..10_000).map(|i| format!("  A{i:05}: x\n")).collect();
     let message = error_message(
         YAML_FILE,
         format!("job: a\ncommand: [x]\nenv:\n{env}").as_bytes(),
     );
-    assert_contains!(message, "300 variables; the limit is 256");
+    assert_contains!(
+        message,
+        "70000 bytes of names and values; the limit is 65536"
+    );
     let file = "x".repeat(9 << 20);
     let text = format!("job: a\ncommand: [x]\nfiles: [{{path: a, content: {file}}}]\n");
     assert!(parse_file(YAML_FILE, text.as_bytes()).is_ok());

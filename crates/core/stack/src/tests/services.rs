@@ -216,3 +216,14 @@ fn timings_without_a_test_tune_the_check_of_the_image() {
     assert_eq!(check.probe, HealthProbe::Command(strings(&["check"])));
     assert_eq!((check.interval, check.retries), (Millis(1_000), 5));
 }
+
+#[test]
+fn the_environment_is_limited_by_size_and_not_by_count() {
+    let keys = |value: &str| {
+        let pairs = Vec::from_iter((0..335).map(|n| format!("V{n}={value}")));
+        format!("environment: [{}]", pairs.join(", "))
+    };
+    assert_eq!(workload(&keys("x")).instance.env.len(), 335);
+    let service = format!("a: {{image: x, {}}}", keys(&"x".repeat(200)));
+    assert_eq!(refused(&[&service], ""), ["2 services.a.environment"]);
+}

@@ -157,3 +157,17 @@ prismctl stack down --volumes
 "#,
     );
 }
+
+#[test]
+fn a_push_to_gitea_deploys_with_either_content_type() {
+    const GITEA: &str = "/opt/prism-test/servers/bin/gitea";
+    if !std::path::Path::new(GITEA).exists() {
+        prism_test_kit::skip!("no {GITEA}; sudo scripts/setup-test-host installs it");
+    }
+    let (setup, lines) = (
+        include_str!("stacks/binds.sh"),
+        include_str!("stacks/gitea.sh"),
+    );
+    // Gitea refuses to run as root.
+    run_as(AS_USER, &format!("gitea={GITEA}\n{setup}{lines}"));
+}

@@ -29,6 +29,19 @@ fn each_provider_needs_the_right_secret() {
 }
 
 #[test]
+fn a_signature_can_cover_only_the_payload_of_a_form() {
+    let mac = "515aae133b435d4000956731f68ae5cf5eb85d4f0dc6a546d2bfcd3595ec1ae1";
+    let headers = header("x-gitea-signature", mac);
+    assert!(is_authentic(&headers, b"payload=b%6Fdy", b"key"));
+    assert!(!is_authentic(&headers, b"payload=body", b"other"));
+    assert!(!is_authentic(
+        &headers,
+        b"payload=changed&payload=body",
+        b"key"
+    ));
+}
+
+#[test]
 fn only_a_push_to_the_followed_ref_deploys() {
     for (event, body, deploys) in [
         ("push", r#"{"ref":"refs/heads/main","after":"0a"}"#, true),

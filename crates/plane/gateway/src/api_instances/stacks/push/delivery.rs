@@ -1,5 +1,7 @@
 //! The signatures and payloads of GitHub, GitLab and Gitea.
 
+use std::borrow::Cow;
+
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use axum::http::HeaderMap;
@@ -14,16 +16,27 @@ struct PushPayload {
     after: Option<String>,
 }
 
+/// The JSON of a delivery that is sent as a form, which is GitHub's default.
+fn form_payload(body: &[u8]) -> Option<Cow<'_, str>> {
+    if !body.starts_with(b"payload=") {
+        return None;
+    }
+    Some(url::form_urlencoded::parse(body).next()?.1)
+}
+
 /// All comparisons take constant time.
 pub fn is_authentic(headers: &HeaderMap, body: &[u8], secret: &[u8]) -> bool {
     let header = |name: &str| headers.get(name).map(|value| value.as_bytes());
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     let github = header("x-hub-signature-256").and_then(|value| value.strip_prefix(b"sha256="));
     if let Some(signature) = github.or(header("x-gitea-signature")) {
-        let expected = <[u8; 32]>::try_from(hmac::sign(&key, body).as_ref());
-        return expected.is_ok_and(|tag| {
-            verify_slices_are_equal(hex::encode(tag).as_bytes(), signature).is_ok()
-        });
+        let is_signed = |bytes: &[u8]| {
+            let expected = hex::encode(hmac::sign(&key, bytes).as_ref());
+            verify_slices_are_equal(expected.as_bytes(), signature).is_ok()
+        };
+        // GitHub signs the whole form, and Gitea only the JSON in it.
+        return is_signed(body)
+            || form_payload(body).is_some_and(|json| is_signed(json.as_bytes()));
     }
     // GitLab sends the secret itself. Comparing MACs also hides its length.
     header("x-gitlab-token")
@@ -50,12 +63,8 @@ pub fn reason_to_ignore(
             ));
         }
     }
-    // GitHub sends a form by default.
-    let form = body
-        .starts_with(b"payload=")
-        .then(|| url::form_urlencoded::parse(body).next())
-        .flatten();
-    let json = form.as_ref().map_or(body, |(_, value)| value.as_bytes());
+    let form = form_payload(body);
+    let json = form.as_ref().map_or(body, |value| value.as_bytes());
     let push: PushPayload = serde_json::from_slice(json)
         .map_err(|why| ApiError::invalid(format!("invalid push payload: {why}")))?;
     let is_deletion = push

@@ -2,6 +2,7 @@
 
 use crate::field::KeyField;
 use crate::report::StackReport;
+use crate::tuning;
 
 const SECTIONS: &[&str] = &["networks", "volumes", "secrets", "configs"];
 
@@ -28,7 +29,8 @@ fn check_key(section: &str, field: &KeyField<'_>, report: &mut StackReport) {
         ("volumes", "driver_opts", _) if bound_device(field).is_some() => {}
         (_, "labels", _) => report.no_effect(field, "only services have labels"),
         ("networks", "ipam" | "enable_ipv6", _) => report.no_effect(field, "services get IPv4 addresses from 10.212.0.0/14"),
-        ("networks", "driver" | "driver_opts", _) => report.refuse(field, "services use Prism's service network, which has no drivers or driver options; remove this key"),
+        ("networks", "driver_opts", _) => tuning::check_network_options(field, report),
+        ("networks", "driver", _) => report.refuse(field, "services use Prism's service network, which has no drivers; remove this key"),
         ("volumes", "driver" | "driver_opts", _) => report.refuse(field, "volumes are directories of a node; mount the file system on the node and bind its absolute path"),
         _ => { report.refusals.insert(field.unsupported()); }
     }

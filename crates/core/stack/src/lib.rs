@@ -17,6 +17,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 mod translate;
+mod tuning;
 
 pub use binds::{docker_import_warning, source_label};
 pub use host_binds::{HostBinds, redirected_source, retained_sources, sources_overlap};

@@ -17,10 +17,10 @@ mod volumes;
 use prism_spec::{StackEngine, limits};
 use prism_types::is_default;
 
-use crate::StackPermission;
 use crate::field::{KeyField, KeyResult};
 use crate::report::StackReport;
 use crate::translate::StackContext;
+use crate::{StackPermission, tuning};
 use draft::ServiceDraft;
 pub(crate) use finish::finish;
 
@@ -99,7 +99,11 @@ impl ServiceReader<'_> {
             "devices" => self.each_item(field, Self::device),
             "sysctls" => self.each(field.entries(), Self::sysctl),
             "privileged" | "pid" | "ipc" | "group_add" | "cpu_shares" => self.host_key(field)?,
-            _ => self.container_key(field)?,
+            "blkio_config" => tuning::check_block_io(field, self.report),
+            key => match tuning::ignored_because(key) {
+                Some(reason) => self.report.no_effect(field, reason),
+                None => self.container_key(field)?,
+            },
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ mod host_binds;
 mod network;
 mod services;
 mod storage;
+mod tuning;
 
 use std::collections::BTreeMap;
 

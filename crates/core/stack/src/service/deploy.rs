@@ -48,7 +48,10 @@ impl ServiceReader<'_> {
             ("order", Some("stop-first")) => update.order = Some(UpdateOrder::StopFirst),
             ("failure_action", Some("rollback")) => update.rollback = true,
             ("failure_action", Some("pause")) => update.rollback = false,
-            ("failure_action" | "max_failure_ratio", _) => {
+            ("max_failure_ratio", _) => self
+                .report
+                .no_effect(field, "a rollout stops at its first failure"),
+            ("failure_action", _) => {
                 return Err(field.note("a rollout stops at its first failure; remove this key"));
             }
             ("parallelism", _) => {

@@ -6,9 +6,9 @@ use prism_spec::ContainerOptions;
 use prism_types::{EgressRule, HOST_NAMES, is_host_name, is_private};
 
 use super::ServiceReader;
-use crate::StackPermission;
 use crate::field::{KeyField, KeyResult};
 use crate::names::workload_name;
+use crate::{StackPermission, tuning};
 
 /// The ranges of RFC 1918. Other private ranges contain cloud metadata services.
 const PRIVATE_RANGES: &[&str] = &["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"];
@@ -26,6 +26,7 @@ impl ServiceReader<'_> {
         self.each(field.settings(), |reader, setting| {
             match setting.key {
                 "aliases" => reader.each_item(setting, |reader, alias| reader.alias(alias, &name)),
+                "driver_opts" => tuning::check_network_options(setting, reader.report),
                 "priority" | "gw_priority" => reader
                     .report
                     .no_effect(setting, "one interface serves all of a service's networks"),

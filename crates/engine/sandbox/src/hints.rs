@@ -43,9 +43,8 @@ const UNFILTERED: &str = "cannot create sandboxes, although this container has n
     none` on a server started with --allow-plain";
 
 const APPARMOR: &str = "cannot create sandboxes; this distribution requires an AppArmor profile to \
-    create user namespaces: install the prism package, which includes one, or \
-    lift the restriction: sudo sysctl \
-    kernel.apparmor_restrict_unprivileged_userns=0";
+    create user namespaces: install the profile that `prismctl doctor` prints, \
+    or the prism package, which includes one";
 
 const USERNS: &str = "cannot create sandboxes as a non-root user; allow user namespaces: sudo sysctl kernel.unprivileged_userns_clone=1";
 
@@ -85,13 +84,24 @@ const EMULATED: &str = "cannot create sandboxes under a CPU emulator: build Pris
 
 const OTHER: &str = "cannot create sandboxes; see the failed checks below";
 
+fn sysctl_is(path: &str, value: &str) -> bool {
+    std::fs::read_to_string(Path::new("/proc/sys").join(path))
+        .is_ok_and(|found| found.trim() == value)
+}
+
+fn is_rootless() -> bool {
+    !rustix::process::getuid().is_root() || !in_initial_user_namespace()
+}
+
+/// Whether this account's programs can use user namespaces only with an AppArmor profile.
+pub fn needs_apparmor_profile() -> bool {
+    is_rootless()
+        && !in_container()
+        && sysctl_is("kernel/apparmor_restrict_unprivileged_userns", "1")
+}
+
 /// Explains why sandboxes cannot be created on this host and suggests a fix.
 pub fn no_sandbox() -> String {
-    let sysctl_is = |path: &str, value: &str| {
-        std::fs::read_to_string(Path::new("/proc/sys").join(path))
-            .is_ok_and(|found| found.trim() == value)
-    };
-    let is_rootless = !rustix::process::getuid().is_root() || !in_initial_user_namespace();
     if let Some(setting) = forbidden_namespace() {
         return format!(
             "cannot create sandboxes; a required namespace type is disabled: sudo sysctl {setting}=15000"
@@ -107,11 +117,11 @@ pub fn no_sandbox() -> String {
         UNFILTERED
     } else if in_container() {
         CONTAINER
-    } else if is_rootless && sysctl_is("kernel/apparmor_restrict_unprivileged_userns", "1") {
+    } else if needs_apparmor_profile() {
         APPARMOR
-    } else if is_rootless && sysctl_is("kernel/unprivileged_userns_clone", "0") {
+    } else if is_rootless() && sysctl_is("kernel/unprivileged_userns_clone", "0") {
         USERNS
-    } else if is_rootless && is_older_than((5, 11)) {
+    } else if is_rootless() && is_older_than((5, 11)) {
         OLD_KERNEL
     } else if has_seccomp_filter() {
         SECCOMP_FILTER

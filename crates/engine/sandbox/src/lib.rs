@@ -51,7 +51,7 @@ pub use client::{Config, ProcessRuntime};
 pub use container::{in_container, is_ephemeral_in_container};
 pub use etc::HostFingerprint;
 pub use file_ops::{FileOp, FileOutcome, Helpers, image_error};
-pub use hints::{has_user_unit, is_noexec};
+pub use hints::{has_user_unit, is_noexec, needs_apparmor_profile};
 pub use login::{RunLifetime, ends_at_logout, own_server_ends_at_logout};
 pub use oom_score::oom_score_warning;
 pub use private::drop_default_acl;

@@ -1,5 +1,6 @@
 //! `doctor`: probe which features this machine supports. Needs no server.
 
+mod apparmor;
 mod clusters;
 mod guests;
 mod network;
@@ -130,11 +131,15 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     capabilities.extend(daemon_only_failures(&capabilities, &contexts));
     capabilities.extend(lost_session());
     let missing = capabilities.iter().any(|c| c.required && !c.works);
+    let profile = missing.then(apparmor::required_profile).flatten();
     if out.format == Format::Table {
         out.table(&host_table(&host))?;
         out.print("\n")?;
         out.table(&capability_table(&capabilities))?;
         out.print(&failure_details(&capabilities, out.width()))?;
+        if let Some(profile) = &profile {
+            out.print(&profile.instructions())?;
+        }
         out.print("\n")?;
         out.table(&guests::table(&virtualization))?;
         out.print(&guests::problems(&virtualization, out.width()))?;
@@ -147,6 +152,9 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     } else {
         let mut document = document(&host, &capabilities, &contexts);
         document["virtualization"] = serde_json::json!(virtualization);
+        if let Some(profile) = &profile {
+            document["apparmor_profile"] = serde_json::json!(profile.text);
+        }
         out.doc(&document, Table::fields)?;
     }
     if prism_sandbox::own_server_ends_at_logout() {

@@ -100,6 +100,14 @@ pub fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
     response.headers().get(name)?.to_str().ok()
 }
 
+/// Returns the delay in a response's `Retry-After` header.
+pub fn requested_delay(response: &Response) -> Option<Duration> {
+    retry::parse_delay(
+        header(response, "retry-after")?,
+        std::time::SystemTime::now(),
+    )
+}
+
 /// Reads a response body. Fails if it exceeds `max_bytes`.
 pub fn body(response: Response, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
@@ -127,8 +135,7 @@ pub fn success(response: Response) -> io::Result<Response> {
         408 | 429 | 500.. => io::ErrorKind::Other,
         _ => io::ErrorKind::InvalidData,
     };
-    let retry_after = header(&response, "retry-after")
-        .and_then(|value| retry::parse_delay(value, std::time::SystemTime::now()));
+    let retry_after = requested_delay(&response);
     let text = String::from_utf8(body(response, 64 << 10).unwrap_or_default()).unwrap_or_default();
     let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     let detail = json["errors"][0]["message"]

@@ -1,7 +1,9 @@
 //! The failures of an order, classified for the retry schedule.
 
+use std::time::{Duration, Instant};
+
 use instant_acme::Error;
-use prism_types::Rejection;
+use prism_types::{Millis, Rejection};
 
 use crate::schedule::FailureKind;
 
@@ -23,7 +25,32 @@ pub(crate) enum OrderError {
     TimedOut,
 }
 
+/// A busy server's response with `Retry-After`. instant-acme's own errors omit that header.
+#[derive(Debug, thiserror::Error)]
+#[error("{detail}")]
+pub(crate) struct Postponed {
+    pub(crate) detail: String,
+    pub(crate) delay: Duration,
+}
+
+/// Limits a server's delay to a day, so that one wrong header cannot let a certificate expire.
+pub(crate) fn limit_delay(delay: Duration) -> Millis {
+    Millis(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)).min(Millis::DAY)
+}
+
 impl OrderError {
+    /// The time that the certificate authority asked us to wait.
+    pub(crate) fn requested_delay(&self) -> Option<Millis> {
+        let delay = match self {
+            Self::Acme(Error::Other(error)) => error.downcast_ref::<Postponed>()?.delay,
+            Self::Acme(Error::Timeout(Some(next))) => {
+                next.saturating_duration_since(Instant::now())
+            }
+            _ => return None,
+        };
+        Some(limit_delay(delay))
+    }
+
     /// The error type of RFC 8555, section 6.7.
     pub(crate) fn problem_type(&self) -> Option<&str> {
         let Self::Acme(Error::Api(problem)) = self else {
@@ -39,7 +66,9 @@ impl OrderError {
         match (self, self.problem_type()) {
             (_, Some("rateLimited")) => FailureKind::RateLimited,
             (_, Some("badNonce" | "serverInternal"))
-            | (Self::Account(_) | Self::Acme(Error::Other(_)), _) => FailureKind::Transient,
+            | (Self::Account(_) | Self::Acme(Error::Other(_) | Error::Timeout(Some(_))), _) => {
+                FailureKind::Transient
+            }
             _ => FailureKind::Refused,
         }
     }

@@ -5,9 +5,11 @@ use std::io;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt;
-use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
 use ureq::Agent;
-use ureq::http::{Request, Response, request::Parts};
+use ureq::http::{Request, Response, Uri, request::Parts};
+
+use crate::error::Postponed;
 
 const RESPONSE_MAX: u64 = 256 << 10;
 const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
@@ -35,8 +37,15 @@ impl HttpClient for DirectoryClient {
                     .unwrap_or_else(|error| Err(io::Error::other(error))),
                 Err(error) => Err(error),
             };
-            result.map_err(|error| Error::Other(format!("request to {uri} failed: {error}").into()))
+            result.map_err(|error| request_error(error, &uri))
         })
+    }
+}
+
+fn request_error(error: io::Error, uri: &Uri) -> Error {
+    match error.downcast::<Postponed>() {
+        Ok(postponed) => Error::Other(Box::new(postponed)),
+        Err(error) => Error::Other(format!("request to {uri} failed: {error}").into()),
     }
 }
 
@@ -45,6 +54,21 @@ fn exchange(agent: &Agent, head: Parts, body: &[u8]) -> io::Result<BytesResponse
         [] => send(agent, Request::from_parts(head, ()))?,
         _ => send(agent, Request::from_parts(head, body))?,
     };
+    read_response(response)
+}
+
+fn read_response(response: prism_http::Response) -> io::Result<BytesResponse> {
+    let status = response.status();
+    if matches!(status.as_u16(), 429 | 500..)
+        && let Some(delay) = prism_http::requested_delay(&response)
+    {
+        let body = prism_http::body(response, RESPONSE_MAX).unwrap_or_default();
+        let detail = serde_json::from_slice::<Problem>(&body)
+            .ok()
+            .and_then(|problem| problem.detail)
+            .unwrap_or_else(|| format!("the certificate authority returned {status}"));
+        return Err(io::Error::other(Postponed { detail, delay }));
+    }
     // The error page of a gateway or a wrong URL would otherwise be reported as bad JSON.
     let is_json =
         prism_http::header(&response, "content-type").is_some_and(|kind| kind.contains("json"));
@@ -71,4 +95,34 @@ fn send(
         .timeout_global(Some(REQUEST_TIMEOUT))
         .build();
     agent.run(request).map_err(ureq::Error::into_io)
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_types::Millis;
+
+    use super::*;
+    use crate::error::OrderError;
+
+    fn failure(status: u16, retry_after: &str, body: &str) -> OrderError {
+        let response = Response::builder()
+            .status(status)
+            .header("retry-after", retry_after)
+            .body(ureq::Body::builder().data(body));
+        let error = read_response(response.unwrap()).map(drop).unwrap_err();
+        request_error(error, &Uri::default()).into()
+    }
+
+    #[test]
+    fn a_rate_limit_keeps_its_delay_and_explanation() {
+        let error = failure(429, "90", r#"{"detail": "too many orders"}"#);
+        assert_eq!(error.requested_delay(), Some(Millis(90_000)));
+        assert_eq!(error.to_string(), "too many orders");
+    }
+
+    #[test]
+    fn a_delay_is_limited_to_a_day() {
+        let error = failure(503, "99999999", "<html>");
+        assert_eq!(error.requested_delay(), Some(Millis::DAY));
+    }
 }

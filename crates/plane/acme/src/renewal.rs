@@ -98,7 +98,9 @@ impl RenewalLoop {
                 control.set_acme_error(&host, None);
             }
             Err(error) => {
-                let retry = history.record_failure(error.kind(), control.now()).utc();
+                let retry = history
+                    .record_failure(error.kind(), error.requested_delay(), control.now())
+                    .utc();
                 tracing::warn!(%host, %error, %retry, "could not obtain a certificate");
                 control.set_acme_error(&host, Some(format!("{error} (next try at {retry})")));
             }

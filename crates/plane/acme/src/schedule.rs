@@ -11,6 +11,7 @@ pub(crate) enum FailureKind {
     Transient,
     /// The order was rejected, which may count against the certificate authority's rate limits.
     Refused,
+    /// A rate limit without `Retry-After`.
     RateLimited,
 }
 
@@ -39,14 +40,21 @@ impl OrderHistory {
     }
 
     /// Records a failure and returns the time of the next attempt.
-    pub(crate) fn record_failure(&mut self, kind: FailureKind, now: TimeMs) -> TimeMs {
+    pub(crate) fn record_failure(
+        &mut self,
+        kind: FailureKind,
+        requested_delay: Option<Millis>,
+        now: TimeMs,
+    ) -> TimeMs {
         let backoff = match kind {
             FailureKind::Transient => Backoff::from_millis(2_000, 10 * MINUTE),
             FailureKind::Refused => Backoff::from_millis(MINUTE, 360 * MINUTE).with_factor(4),
             FailureKind::RateLimited => Backoff::from_millis(60 * MINUTE, Millis::DAY.0),
         };
         let count = &mut self.failures[kind as usize];
-        let pause = backoff.delay_ms(*count);
+        let pause = backoff
+            .delay_ms(*count)
+            .max(requested_delay.unwrap_or_default());
         *count = count.saturating_add(1);
         self.next_try = now.after(pause);
         self.next_try
@@ -81,10 +89,21 @@ mod tests {
     }
 
     #[test]
+    fn a_retry_waits_for_the_requested_delay() {
+        let mut history = OrderHistory::default();
+        let next = history.record_failure(FailureKind::Transient, Some(Millis(MINUTE)), TimeMs(0));
+        assert_eq!(next, TimeMs(MINUTE));
+    }
+
+    #[test]
     fn refusals_back_off_to_six_hours() {
         let mut history = OrderHistory::default();
-        let pauses =
-            [(); 100].map(|()| history.record_failure(FailureKind::Refused, TimeMs(0)).0 / MINUTE);
+        let pauses = [(); 100].map(|()| {
+            history
+                .record_failure(FailureKind::Refused, None, TimeMs(0))
+                .0
+                / MINUTE
+        });
         assert_eq!(pauses[..5], [1, 4, 16, 64, 256]);
         assert_eq!(pauses[99], 360);
     }

@@ -4,7 +4,7 @@ use crate::dotenv::EnvFile;
 use crate::error::Result;
 use crate::interpolate::VariableMap;
 use crate::loader::ProjectLoader;
-use crate::{ComposeNode, NodeMap, SourceLocation, WarningKind, paths};
+use crate::{ComposeError, ComposeNode, NodeMap, SourceLocation, WarningKind, paths};
 
 impl ProjectLoader<'_> {
     pub fn read_dotenv(&mut self, directory: &str, env: &mut VariableMap) -> Result<()> {
@@ -125,6 +125,7 @@ impl ProjectLoader<'_> {
     /// Folds `env_file` into `environment`, and `label_file` into `labels`.
     pub fn read_service_files(
         &mut self,
+        service_name: &str,
         service: &mut ComposeNode,
         env: &VariableMap,
     ) -> Result<()> {
@@ -135,18 +136,26 @@ impl ProjectLoader<'_> {
                     .map(String::as_str)
                     .or_else(|| service.get(target)?.str_of(name))
             };
+            let in_key =
+                |error: ComposeError| error.in_key(&format!("services.{service_name}.{source}"));
             for file in service.items_of(source) {
                 let path = &self.locate(file.get("path").unwrap_or(file).text());
-                let overlay = self.overlay_for(path, &file.location)?;
+                let overlay = self.overlay_for(path, &file.location).map_err(in_key)?;
                 let is_required = overlay.is_none() && file.bool_of("required") != Some(false);
-                if is_required || self.read_optional(path, &file.location)?.is_some() {
-                    let text = &self.read(path, &file.location)?;
+                if is_required
+                    || self
+                        .read_optional(path, &file.location)
+                        .map_err(in_key)?
+                        .is_some()
+                {
+                    let text = &self.read(path, &file.location).map_err(in_key)?;
                     EnvFile {
                         path,
                         text,
                         raw: file.has("format"),
                     }
-                    .parse(&lookup, &mut entries, &mut self.state)?;
+                    .parse(&lookup, &mut entries, &mut self.state)
+                    .map_err(in_key)?;
                 }
                 entries.extend(overlay.unwrap_or_default());
             }

@@ -71,6 +71,14 @@ pub struct ComposeError {
     pub message: String,
 }
 
+impl ComposeError {
+    /// Names the key, such as `services.web.ports`, whose value caused the error.
+    pub(crate) fn in_key(mut self, path: &str) -> Self {
+        self.message = format!("{path}: {}", self.message);
+        self
+    }
+}
+
 /// The class of a [`ComposeError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {

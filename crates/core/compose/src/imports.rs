@@ -115,7 +115,8 @@ impl ProjectLoader<'_> {
         {
             resolved.push((
                 name.to_owned(),
-                self.extended(document, name, scope, &service.location, &mut walk)?,
+                self.extended(document, name, scope, &service.location, &mut walk)
+                    .map_err(|error| error.in_key(&format!("services.{name}.extends")))?,
             ));
         }
         if !resolved.is_empty() {

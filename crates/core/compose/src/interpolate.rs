@@ -14,21 +14,48 @@ pub(crate) fn interpolate_tree(
     env: &VariableMap,
     state: &mut LoadState,
 ) -> Result<()> {
-    if let NodeValue::String(text) = &mut node.value
-        && text.contains('$')
-    {
-        let lookup = |name: &str| env.get(name).map(String::as_str);
-        *text = VariableExpander {
-            lookup: &lookup,
-            state,
-            at: &node.location,
-            env_key: None,
+    let mut keys = Vec::new();
+    interpolate_node(node, env, state, &mut keys).map_err(|error| {
+        keys.reverse();
+        match keys.is_empty() {
+            true => error,
+            false => error.in_key(&keys.join(".")),
         }
-        .expand(text)?;
+    })
+}
+
+/// On failure, `keys` receives the path of the faulty value, innermost key first.
+fn interpolate_node(
+    node: &mut ComposeNode,
+    env: &VariableMap,
+    state: &mut LoadState,
+    keys: &mut Vec<String>,
+) -> Result<()> {
+    match &mut node.value {
+        NodeValue::String(text) if text.contains('$') => {
+            let lookup = |name: &str| env.get(name).map(String::as_str);
+            *text = VariableExpander {
+                lookup: &lookup,
+                state,
+                at: &node.location,
+                env_key: None,
+            }
+            .expand(text)?;
+        }
+        NodeValue::List(items) => {
+            for item in items {
+                interpolate_node(item, env, state, keys)?;
+            }
+        }
+        NodeValue::Map(map) => {
+            for (key, value) in map {
+                interpolate_node(value, env, state, keys)
+                    .inspect_err(|_| keys.push(key.clone()))?;
+            }
+        }
+        _ => {}
     }
-    node.children_mut()
-        .into_iter()
-        .try_for_each(|child| interpolate_tree(child, env, state))
+    Ok(())
 }
 
 /// Expands the variables of one value.

@@ -47,8 +47,8 @@ pub fn load(
     defaults::apply(&mut root, &name, &mut loader.state)?;
     let disabled_services = take_disabled(&mut root, &profiles);
     consistency::check(&mut root, &disabled_services)?;
-    for service in root.select("services.*") {
-        loader.read_service_files(service, &env)?;
+    for (service_name, service) in root.section("services").entries_mut() {
+        loader.read_service_files(service_name, service, &env)?;
     }
     Ok(ComposeProject {
         name,

@@ -14,7 +14,7 @@ pub(crate) type KeyResult<T = ()> = Result<T, KeyRefusal>;
 pub(crate) struct KeyField<'a> {
     pub node: &'a ComposeNode,
     pub key: &'a str,
-    path: String,
+    pub path: String,
 }
 
 impl<'a> KeyField<'a> {

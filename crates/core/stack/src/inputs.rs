@@ -23,6 +23,8 @@ pub struct BindInput {
     pub source: String,
     /// Whether any service mounts the path writable.
     pub writable: bool,
+    /// The key of the first use, such as `services.web.volumes`.
+    pub key: String,
     /// The position of the first use.
     pub location: SourceLocation,
 }
@@ -71,13 +73,18 @@ pub(crate) const BUILD_KEYS: &[&str] = &[
 /// Lists the inputs of a project.
 pub fn inputs(project: &ComposeProject) -> StackInputs {
     let mut binds = relative_binds(project);
-    for (source, node) in used_files(project, "configs") {
-        bind_entry(&mut binds, source, node);
+    for (source, node, service) in used_files(project, "configs") {
+        bind_entry(
+            &mut binds,
+            source,
+            node,
+            format!("services.{service}.configs"),
+        );
     }
     StackInputs {
         binds: binds.into_values().collect(),
         secret_files: used_files(project, "secrets")
-            .map(|(path, _)| path)
+            .map(|(path, ..)| path)
             .collect(),
         builds: project.services().filter_map(build_input).collect(),
     }
@@ -86,23 +93,21 @@ pub fn inputs(project: &ComposeProject) -> StackInputs {
 /// The files behind the `configs` that services use.
 pub fn config_files(project: &ComposeProject) -> BTreeSet<String> {
     used_files(project, "configs")
-        .map(|(path, _)| path)
+        .map(|(path, ..)| path)
         .collect()
 }
 
 /// The relative binds of the enabled services, by source.
 pub fn relative_binds(project: &ComposeProject) -> BTreeMap<String, BindInput> {
     let mut binds = BTreeMap::new();
-    for mount in project
-        .services()
-        .flat_map(|(_, service)| service.items_of("volumes"))
-    {
+    for (name, mount) in service_items(project, "volumes") {
         if mount.str_of("type") == Some("bind")
             && let Some(source) = mount
                 .str_of("source")
                 .filter(|path| !path.is_empty() && !path.starts_with('/'))
         {
-            bind_entry(&mut binds, clean_path(source), mount).writable |=
+            let key = format!("services.{name}.volumes");
+            bind_entry(&mut binds, clean_path(source), mount, key).writable |=
                 mount.bool_of("read_only") != Some(true);
         }
     }
@@ -113,26 +118,36 @@ fn bind_entry<'a>(
     binds: &'a mut BTreeMap<String, BindInput>,
     source: String,
     node: &ComposeNode,
+    key: String,
 ) -> &'a mut BindInput {
     binds.entry(source.clone()).or_insert_with(|| BindInput {
         source,
         writable: false,
+        key,
         location: node.location.clone(),
     })
 }
 
+/// The items of one list in every service, each with the service's name.
+fn service_items<'a>(
+    project: &'a ComposeProject,
+    key: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a ComposeNode)> {
+    project
+        .services()
+        .flat_map(move |(name, service)| service.items_of(key).iter().map(move |item| (name, item)))
+}
+
+/// The path, the `file` key and the service of each use.
 fn used_files<'a>(
     project: &'a ComposeProject,
     section: &'a str,
-) -> impl Iterator<Item = (String, &'a ComposeNode)> {
-    let uses = project
-        .services()
-        .flat_map(move |(_, service)| service.items_of(section));
-    uses.filter_map(move |entry| {
+) -> impl Iterator<Item = (String, &'a ComposeNode, &'a str)> {
+    service_items(project, section).filter_map(move |(service, entry)| {
         let file = project
             .root
             .get_path(&[section, entry.str_of("source")?, "file"])?;
-        Some((clean_path(file.as_str()?), file))
+        Some((clean_path(file.as_str()?), file, service))
     })
 }
 

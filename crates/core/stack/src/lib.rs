@@ -10,6 +10,7 @@ mod host_binds;
 mod inputs;
 mod names;
 mod options;
+mod origins;
 mod outcome;
 mod placement;
 mod report;
@@ -24,5 +25,6 @@ pub use host_binds::{HostBinds, redirected_source, retained_sources, sources_ove
 pub use inputs::{BindInput, BuildInput, StackInputs, config_files, inputs, relative_binds};
 pub use names::{bind_volume_name, stack_name};
 pub use options::{SecretBytes, SourceTree, TranslateOptions};
+pub use origins::ServiceKeys;
 pub use outcome::{KeyNote, KeyRefusal, PermissionNeed, PullPolicy, StackPermission, Translation};
 pub use translate::translate;

@@ -7,7 +7,7 @@ use prism_compose::SourceLocation;
 use prism_spec::StackSpec;
 use prism_types::Name;
 
-use crate::SecretBytes;
+use crate::{SecretBytes, ServiceKeys};
 
 /// A translated project. Lists are ordered by file and line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub struct Translation {
     pub volumes: BTreeMap<Name, String>,
     /// How to resolve each service's image.
     pub pull_policies: BTreeMap<String, PullPolicy>,
+    /// The keys of each service, for errors that are found after the translation.
+    pub service_keys: BTreeMap<String, ServiceKeys>,
     /// The keys that need the Docker engine.
     pub docker_reasons: Vec<KeyNote>,
     /// The permissions that the stack needs. The caller enforces them.

@@ -142,10 +142,8 @@ fn check_constraints(
                     }
                     false => "they share a volume; give them the same constraint",
                 };
-                report.refuse(
-                    &service.field,
-                    format!("needs {own} and service {name} needs {other}, but {fix}"),
-                );
+                let reason = format!("needs {own} and service {name} needs {other}, but {fix}");
+                service.refuse("constraints", &reason, report);
             }
             earlier.insert(own, service.field.key);
         }

@@ -9,8 +9,8 @@ use crate::binds::BindLayout;
 use crate::field::{KeyField, KeyResult};
 use crate::report::StackReport;
 use crate::{
-    KeyRefusal, PullPolicy, StackPermission, TranslateOptions, Translation, definitions, placement,
-    service,
+    KeyRefusal, PullPolicy, ServiceKeys, StackPermission, TranslateOptions, Translation,
+    definitions, origins, placement, service,
 };
 
 /// A stack is applied in one commit.
@@ -62,6 +62,15 @@ impl<'a> TranslatedService<'a> {
     pub fn field_for(&self, key: &str) -> KeyField<'a> {
         self.field.get(key).unwrap_or_else(|| self.field.clone())
     }
+
+    /// Refuses the key that sets the workload's top-level `field`.
+    pub fn refuse(&self, field: &str, reason: &str, report: &mut StackReport) {
+        match origins::sources(&self.field, field).first() {
+            Some(key) => report.refuse(key, reason),
+            None if field.is_empty() => report.refuse(&self.field, reason),
+            None => report.refuse(&self.field, format!("{field}: {reason}")),
+        }
+    }
 }
 
 /// Translates the enabled services. The caller sets the spec's `source` and `revision_id`.
@@ -98,9 +107,12 @@ pub fn translate(
     }
     check_conflicts(&services, &mut report);
     if !report.refusals.is_empty() {
-        return Err(report.refusals.into_iter().collect());
+        return Err(origins::name_users(project, report.refusals));
     }
+    let keys = |field: &KeyField<'_>| (field.key.to_owned(), ServiceKeys::new(field, &report));
+    let service_keys = services.iter().map(|it| keys(&it.field)).collect();
     Ok(Translation {
+        service_keys,
         pull_policies: services
             .iter()
             .map(|service| (service.field.key.to_owned(), service.pull_policy))

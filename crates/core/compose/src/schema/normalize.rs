@@ -19,7 +19,7 @@ pub(crate) fn normalize(
     }
     for layer in shape.layers() {
         match layer {
-            Short(expand, _) => expand(node, state)?,
+            Short(expand, _) => expand(node, state).map_err(|error| error.in_key(path))?,
             Wrapped(key, _) if node.as_str().is_some() => {
                 state.charge(MAP_BYTES, &node.location)?;
                 let value = std::mem::take(&mut node.value);

@@ -221,3 +221,19 @@ fn an_overlay_reaches_services_that_read_dotenv() {
         assert_eq!(project["services"]["a"]["environment"], expected);
     }
 }
+
+#[test]
+fn a_bad_value_is_refused_with_its_service_and_key() {
+    for text in [
+        "user: ${A:?}",
+        "ports: [70000]",
+        "volumes: [':/a']",
+        "command: a 'b",
+        "env_file: none",
+        "extends: b",
+    ] {
+        let error = load_text(&service(text)).expect_err(text);
+        let path = format!("services.a.{}", text.split_once(':').unwrap().0);
+        assert!(error.message.starts_with(&path), "{error}");
+    }
+}

@@ -36,13 +36,7 @@ pub(crate) fn finish<'a>(
         pull_policy: draft.pull_policy,
     };
     if let Err(error) = service.workload.validate() {
-        let key = match top_field(&error) {
-            "env" => "environment",
-            "publish" => "ports",
-            "replicas" | "update" | "spread" | "constraints" => "deploy",
-            key => key,
-        };
-        report.refuse(&service.field_for(key), &error.message);
+        service.refuse(top_field(&error), &error.message, report);
     } else if let Some(table) = service.field.get("x-prism") {
         apply_extension(&mut service.workload, &table, report);
     }
@@ -139,21 +133,18 @@ impl TranslatedService<'_> {
 
 /// Adds a constraint that the file's own constraints cannot override.
 fn require(service: &mut TranslatedService<'_>, required: Constraint, report: &mut StackReport) {
+    for stated in &service.workload.instance.attached.placement.constraints {
+        if stated.key == required.key
+            && !stated.matches(required.values.first().map(String::as_str))
+        {
+            let reason = format!("the constraint {stated} contradicts {required}; remove it");
+            service.refuse("constraints", &reason, report);
+        }
+    }
     let constraints = &mut Arc::make_mut(&mut service.workload.instance)
         .attached
         .placement
         .constraints;
-    for stated in constraints
-        .iter()
-        .filter(|stated| stated.key == required.key)
-    {
-        if !stated.matches(required.values.first().map(String::as_str)) {
-            report.refuse(
-                &service.field,
-                format!("the constraint {stated} contradicts {required}; remove it"),
-            );
-        }
-    }
     constraints.retain(|stated| stated.key != required.key);
     constraints.push(required);
     constraints.sort();

@@ -227,3 +227,31 @@ fn the_environment_is_limited_by_size_and_not_by_count() {
     let service = format!("a: {{image: x, {}}}", keys(&"x".repeat(200)));
     assert_eq!(refused(&[&service], ""), ["2 services.a.environment"]);
 }
+
+#[test]
+fn a_refused_definition_names_a_service_that_uses_it() {
+    for (keys, rest) in [
+        ("networks: [n.1]", "networks: {n.1: {driver: macvlan}}"),
+        ("volumes: ['v:/v']", "volumes: {v: {driver: other}}"),
+        ("secrets: [s]", "secrets: {s: {file: missing}}"),
+    ] {
+        let services = ["a: {image: x}", &format!("b: {{image: x, {keys}}}")];
+        let notes = translate(&project(&services, rest), &options()).unwrap_err();
+        assert!(
+            notes[0].message.ends_with("(used by service b)"),
+            "{notes:?}"
+        );
+    }
+}
+
+#[test]
+fn workload_fields_lead_back_to_compose_keys() {
+    let result = stack(
+        &["a: {image: x, ports: [80]}", "b: {image: x, pid: host}"],
+        "",
+    );
+    let keys = &result.service_keys;
+    assert_eq!(keys["a"].behind("publish[0]"), ["ports"]);
+    assert_eq!(keys["a"].behind("kind"), ["services.b.pid"]);
+    assert_eq!(keys["b"].behind("privileged"), ["pid"]);
+}

@@ -157,7 +157,10 @@ fn different_nodes_need_placement_any() {
         "a: {image: x, x-prism: {constraints: {node.name: one}}}",
         "b: {image: x, deploy: {placement: {constraints: [node.hostname == two]}}}",
     ];
-    assert_eq!(refused(&services, ""), ["3 services.b"]);
+    assert_eq!(
+        refused(&services, ""),
+        ["3 services.b.deploy.placement.constraints"]
+    );
     stack(&services, "x-prism: {placement: any}");
 }
 

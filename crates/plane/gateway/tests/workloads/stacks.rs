@@ -73,6 +73,19 @@ async fn a_repeated_revision_id_is_skipped() {
 }
 
 #[tokio::test]
+async fn a_refusal_by_admission_names_the_service_and_key() {
+    let client = TestClient::new().await;
+    let text = compose("secrets: [key]\nsecrets: {key: {external: true}}");
+    let error = apply_stack(&client, json!({"compose": text}))
+        .await
+        .error(400);
+    assert!(
+        error.to_string().contains("service web (secrets): "),
+        "{error}"
+    );
+}
+
+#[tokio::test]
 async fn a_memory_quota_requires_a_limit() {
     let client = TestClient::new().await;
     let admin = client.server.token(Role::Admin).await;

@@ -61,7 +61,7 @@ impl ImageResolver<'_> {
         let image = self
             .find(&service.workload, name, policy)
             .await
-            .map_err(|e| about_service(&service.name, e))?;
+            .map_err(|e| about_service(&service.name, &["image"], e))?;
         Arc::make_mut(&mut service.workload.instance).set_resolved_image(image);
         Ok(())
     }

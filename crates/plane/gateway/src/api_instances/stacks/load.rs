@@ -107,7 +107,7 @@ fn load_project(
             let image = build::run(task, input, &files, translation.spec.engine, runtime);
             options.built_images.insert(
                 input.service.clone(),
-                image.map_err(|e| about_service(&input.service, e))?,
+                image.map_err(|e| about_service(&input.service, &["build"], e))?,
             );
         }
         translation = translate(task, &project, &options)?;
@@ -161,7 +161,10 @@ pub(super) fn translate(
             Arc::make_mut(&mut service.workload.instance)
                 .labels
                 .extend(labels.clone());
-            service.workload.validate()?;
+            service
+                .workload
+                .validate()
+                .map_err(|e| about_service(&service.name, &["labels"], e.into()))?;
         }
     }
     Ok(translation)

@@ -151,11 +151,13 @@ fn tagged_json(body: &impl serde::Serialize, version: u64) -> ApiResult<Response
     ))
 }
 
-fn about_service(service: &str, mut error: ApiError) -> ApiError {
-    error
-        .rejection
-        .message
-        .insert_str(0, &format!("service {service}: "));
+/// Names the service of an error, and the Compose keys that it concerns.
+fn about_service(service: &str, keys: &[&str], mut error: ApiError) -> ApiError {
+    let subject = match keys.is_empty() {
+        true => format!("service {service}: "),
+        false => format!("service {service} ({}): ", keys.join(", ")),
+    };
+    error.rejection.message.insert_str(0, &subject);
     error.detail("service", service)
 }
 

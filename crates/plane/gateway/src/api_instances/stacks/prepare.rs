@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use prism_api::{Op, StackBody};
 use prism_spec::{StackService, StackSource, StackSpec};
+use prism_stack::ServiceKeys;
 use prism_state::{StackRequest, State, check_stack};
 use prism_types::{Id, Name, NodeId, TimeMs};
 
@@ -78,7 +79,8 @@ impl PreparedStack {
         let (mut services, versions) = (Vec::new(), secrets.versions());
         for StackService { name, workload } in std::mem::take(&mut header.services) {
             let service = PreparedApply::for_service(app, request, workload, &versions).await;
-            let service = service.map_err(|e| about_service(&name, e))?;
+            let service = service
+                .map_err(|e| admission_error(&name, translation.service_keys.get(&name), e))?;
             services.push((name, service));
         }
         let (ms, entropy) = app.control.new_id_parts();
@@ -149,12 +151,16 @@ impl PreparedStack {
             let eligible = BTreeSet::from_iter(
                 service
                     .eligible_nodes(state)
-                    .map_err(|e| about_service(name, e))?,
+                    .map_err(|e| about_service(name, &["volumes"], e))?,
             );
             nodes.retain(|node| eligible.contains(node));
             if nodes.is_empty() {
                 let message = "no node can run it together with the services that it must share a node with; check their volumes, images and constraints";
-                return Err(about_service(name, ApiError::invalid(message)));
+                return Err(about_service(
+                    name,
+                    &["volumes"],
+                    ApiError::invalid(message),
+                ));
             }
             kept.extend(state.kept_data_nodes(&service.spec).into_values());
             new.extend(
@@ -192,7 +198,7 @@ impl PreparedStack {
                 service
                     .admit(app, request, AdmissionMode::Apply)
                     .await
-                    .map_err(|e| about_service(name, e))?;
+                    .map_err(|e| about_service(name, &["volumes"], e))?;
                 request.effect.mark();
             }
         }
@@ -212,6 +218,16 @@ impl PreparedStack {
             self.seed,
         )
     }
+}
+
+/// Admission reports a workload's field, which can have another name in the Compose file.
+fn admission_error(service: &str, keys: Option<&ServiceKeys>, error: ApiError) -> ApiError {
+    let field = error
+        .details
+        .get("field")
+        .and_then(serde_json::Value::as_str);
+    let keys = keys.zip(field).map(|(keys, field)| keys.behind(field));
+    about_service(service, &keys.unwrap_or_default(), error)
 }
 
 /// The stack's lock makes a version condition unnecessary.

@@ -40,6 +40,7 @@ pub(super) fn enforce(state: &State, stack: &mut StackSpec) -> ApiResult<Option<
                 );
                 return Err(about_service(
                     &service.name,
+                    &[key],
                     ApiError::invalid(message).detail("field", key),
                 ));
             }

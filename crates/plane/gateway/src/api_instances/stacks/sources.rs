@@ -103,7 +103,10 @@ impl SourceFiles {
                 .map_err(|mut error| {
                     error.rejection.message.insert_str(
                         0,
-                        &format!("{}: cannot mount {}: ", bind.location, bind.source),
+                        &format!(
+                            "{}: {}: cannot mount {}: ",
+                            bind.location, bind.key, bind.source
+                        ),
                     );
                     error
                 })?;

@@ -176,7 +176,10 @@ pub(super) async fn upload_all(
         let Some(path) = directory.resolve(&bind.source)? else {
             continue;
         };
-        let subject = format!("{}: cannot upload {}", bind.location, bind.source);
+        let subject = format!(
+            "{}: {}: cannot upload {}",
+            bind.location, bind.key, bind.source
+        );
         let unreadable = move |e: io::Error| {
             Failure::file(format!("{subject}: {e}"))
                 .next("use a named volume, or an absolute path to mount it from the node")

@@ -98,7 +98,13 @@ impl AcmeClient {
     }
 
     fn builder(&self) -> AccountBuilder {
-        let agent = prism_http::agent(&self.settings.directory, self.settings.roots());
-        Account::builder_with_http(Box::new(DirectoryClient(agent)))
+        Account::builder_with_http(Box::new(self.http()))
+    }
+
+    pub(crate) fn http(&self) -> DirectoryClient {
+        DirectoryClient(prism_http::agent(
+            &self.settings.directory,
+            self.settings.roots(),
+        ))
     }
 }

@@ -1,20 +1,42 @@
 //! Connects instant-acme to Prism's blocking HTTP client.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
+use serde::de::DeserializeOwned;
 use ureq::Agent;
 use ureq::http::{Request, Response, Uri, request::Parts};
 
 use crate::error::Postponed;
 
 const RESPONSE_MAX: u64 = 256 << 10;
-const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct DirectoryClient(pub(crate) Agent);
+
+impl DirectoryClient {
+    /// Fetches a document that needs no account. Also returns its `Retry-After`.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        url: &str,
+    ) -> Result<(T, Option<Duration>), Error> {
+        let request = Request::get(url).body(BodyWrapper::<Bytes>::default())?;
+        let BytesResponse { parts, mut body } = self.request(request).await?;
+        let bytes = body.into_bytes().await.map_err(Error::Other)?;
+        let head = Response::from_parts(parts, ureq::Body::builder().data(""));
+        if !head.status().is_success() {
+            return Err(Error::Api(serde_json::from_slice(&bytes)?));
+        }
+        Ok((
+            serde_json::from_slice(&bytes)?,
+            prism_http::requested_delay(&head),
+        ))
+    }
+}
 
 impl HttpClient for DirectoryClient {
     fn request(

@@ -8,6 +8,7 @@ mod error;
 mod http;
 mod order;
 mod renewal;
+mod renewal_info;
 mod schedule;
 mod settings;
 

@@ -13,6 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::account::AcmeClient;
 use crate::error::{OrderError, describe};
+use crate::renewal_info::identifier;
+use crate::schedule::FailureKind;
 
 /// The time for a challenge to reach every node's proxy.
 const PROPAGATION: Duration = Duration::from_secs(1);
@@ -25,7 +27,7 @@ const STORE_PAUSE: Duration = Duration::from_secs(5);
 impl AcmeClient {
     /// Orders a certificate and stores it.
     pub(crate) async fn obtain(&self, host: &AcmeHost) -> Result<ValidityPeriod, OrderError> {
-        let issued = timeout(ORDER_TIMEOUT, self.issue(&host.name))
+        let issued = timeout(ORDER_TIMEOUT, self.issue(host))
             .await
             .map_err(|_| OrderError::TimedOut)??;
         // Authorities limit duplicate certificates, so this one is kept while servers reconnect.
@@ -41,7 +43,7 @@ impl AcmeClient {
         }
     }
 
-    async fn issue(&self, host: &str) -> Result<IssuedCertificate, OrderError> {
+    async fn issue(&self, host: &AcmeHost) -> Result<IssuedCertificate, OrderError> {
         let mut order = self.new_order(host).await?;
         let challenges = self.answer_challenges(&mut order).await?;
         let polled = order.poll_ready(&POLLING).await;
@@ -55,7 +57,7 @@ impl AcmeClient {
         }
         polled?;
         drop(challenges);
-        let (request, key_pem) = signing_request(host)?;
+        let (request, key_pem) = signing_request(&host.name)?;
         order.finalize_csr(&request).await?;
         let chain_pem = order.poll_certificate(&POLLING).await?;
         Ok(IssuedCertificate {
@@ -65,10 +67,24 @@ impl AcmeClient {
         })
     }
 
-    async fn new_order(&self, host: &str) -> Result<Order, OrderError> {
-        let identifiers = [Identifier::Dns(host.to_owned())];
+    async fn new_order(&self, host: &AcmeHost) -> Result<Order, OrderError> {
+        let identifiers = [Identifier::Dns(host.name.clone())];
         let request = NewOrder::new(&identifiers);
         let account = self.account(None).await?;
+        if let Some(old) = &host.certificate {
+            // Authorities exempt an order from rate limits if it names the certificate that it replaces.
+            let renewal = NewOrder::new(&identifiers).replaces(identifier(old));
+            match account.new_order(&renewal).await.map_err(OrderError::Acme) {
+                // The authority may lack ARI, or know of another replacement or account.
+                Err(error)
+                    if error.requested_delay().is_none()
+                        && error.kind() != FailureKind::RateLimited =>
+                {
+                    tracing::debug!(host = %host.name, %error, "ordering without naming the old certificate");
+                }
+                result => return result,
+            }
+        }
         match account.new_order(&request).await.map_err(OrderError::Acme) {
             Err(error) if error.problem_type() == Some("accountDoesNotExist") => {
                 let replacement = self.account(Some(account.id())).await?;

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use crate::AcmeSettings;
 use crate::account::AcmeClient;
 use crate::error::OrderError;
+use crate::renewal_info::RenewalAdvice;
 use crate::schedule::OrderHistory;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,6 +30,7 @@ pub fn run(mut leaders: LeaderWatch, settings: AcmeSettings) -> BoxFuture<'stati
             let renewals = RenewalLoop {
                 client: Arc::new(AcmeClient::new(control.clone(), settings.clone())),
                 histories: BTreeMap::new(),
+                advice: RenewalAdvice::default(),
                 hosts_in_progress: BTreeSet::new(),
                 order_tasks: JoinSet::new(),
             };
@@ -43,6 +45,7 @@ pub fn run(mut leaders: LeaderWatch, settings: AcmeSettings) -> BoxFuture<'stati
 struct RenewalLoop {
     client: Arc<AcmeClient>,
     histories: BTreeMap<String, OrderHistory>,
+    advice: RenewalAdvice,
     /// The host names that have a certificate order in progress.
     hosts_in_progress: BTreeSet<String>,
     order_tasks: JoinSet<OrderOutcome>,
@@ -55,6 +58,7 @@ impl RenewalLoop {
         let mut cleanup = tokio::time::interval(CLEANUP_INTERVAL);
         loop {
             let hosts = control.read(|s| control.acme_hosts(s, directory)).await;
+            self.advice.refresh(&client, &hosts);
             self.start_due(hosts);
             tokio::select! {
                 Some(joined) = self.order_tasks.join_next() => match joined {
@@ -75,7 +79,7 @@ impl RenewalLoop {
             let history = self.histories.entry(host.name.clone()).or_default();
             if self.order_tasks.len() < CONCURRENT_ORDERS
                 && host.can_order
-                && history.is_due(host.validity, now)
+                && history.is_due(host.validity, self.advice.renewal_time(&host), now)
                 && self.hosts_in_progress.insert(host.name.clone())
             {
                 let client = Arc::clone(&self.client);

@@ -25,11 +25,17 @@ pub(crate) struct OrderHistory {
 
 impl OrderHistory {
     /// Whether to order a certificate now: the retry delay has passed, and the certificate is
-    /// missing or in the last third of its lifetime.
-    pub(crate) fn is_due(&self, validity: Option<ValidityPeriod>, now: TimeMs) -> bool {
+    /// missing or has reached its renewal time, which the authority may have `suggested`.
+    pub(crate) fn is_due(
+        &self,
+        validity: Option<ValidityPeriod>,
+        suggested: Option<TimeMs>,
+        now: TimeMs,
+    ) -> bool {
         now >= self.next_try
-            && validity
-                .is_none_or(|period| period.not_after.since(now) <= third_of_lifetime(period))
+            && validity.is_none_or(|period| {
+                period.not_after.since(now) <= renewal_margin(period, suggested)
+            })
     }
 
     /// Resets the failure counts and delays the next order. The delay prevents a renewal loop when
@@ -61,6 +67,15 @@ impl OrderHistory {
     }
 }
 
+/// How long before its expiry a certificate is renewed. A tenth of the lifetime always remains for retries.
+fn renewal_margin(period: ValidityPeriod, suggested: Option<TimeMs>) -> Millis {
+    let tenth = Millis(period.not_after.since(period.not_before).0 / 10);
+    match suggested {
+        Some(time) => period.not_after.since(time).max(tenth),
+        None => third_of_lifetime(period),
+    }
+}
+
 fn third_of_lifetime(period: ValidityPeriod) -> Millis {
     Millis(period.not_after.since(period.not_before).0 / 3)
 }
@@ -77,15 +92,15 @@ mod tests {
     #[test]
     fn renewal_starts_after_two_thirds_of_the_lifetime() {
         let history = OrderHistory::default();
-        assert!(!history.is_due(Some(PERIOD), TimeMs(59 * MINUTE)));
-        assert!(history.is_due(Some(PERIOD), TimeMs(60 * MINUTE)));
+        assert!(!history.is_due(Some(PERIOD), None, TimeMs(59 * MINUTE)));
+        assert!(history.is_due(Some(PERIOD), None, TimeMs(60 * MINUTE)));
     }
 
     #[test]
     fn a_certificate_that_arrives_expired_is_not_ordered_again_at_once() {
         let mut history = OrderHistory::default();
         history.record_success(PERIOD, TimeMs(100 * MINUTE));
-        assert!(!history.is_due(Some(PERIOD), TimeMs(101 * MINUTE)));
+        assert!(!history.is_due(Some(PERIOD), None, TimeMs(101 * MINUTE)));
     }
 
     #[test]
@@ -93,6 +108,16 @@ mod tests {
         let mut history = OrderHistory::default();
         let next = history.record_failure(FailureKind::Transient, Some(Millis(MINUTE)), TimeMs(0));
         assert_eq!(next, TimeMs(MINUTE));
+    }
+
+    #[test]
+    fn a_suggested_time_applies_up_to_the_last_tenth_of_the_lifetime() {
+        let history = OrderHistory::default();
+        for (suggested, due) in [(5, 5), (70, 70), (500, 81)] {
+            let suggested = Some(TimeMs(suggested * MINUTE));
+            assert!(!history.is_due(Some(PERIOD), suggested, TimeMs(due * MINUTE - 1)));
+            assert!(history.is_due(Some(PERIOD), suggested, TimeMs(due * MINUTE)));
+        }
     }
 
     #[test]

@@ -52,8 +52,8 @@ pub use agent_calls::AgentHandler;
 pub use agent_signals::AgentSignal;
 pub use backup_gaps::backup_warning;
 pub use certificates::{
-    AcmeHost, CertificateState, CertificateStatus, IssuedCertificate, PublishedChallenge,
-    ValidityPeriod,
+    AcmeHost, CertificateId, CertificateState, CertificateStatus, IssuedCertificate,
+    PublishedChallenge, ValidityPeriod,
 };
 pub use clock::Clock;
 pub use committed::ReadMode;

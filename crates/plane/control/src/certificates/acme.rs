@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ValidityPeriod;
 use super::loader::LoadError;
-use super::validation::validate;
+use super::validation::{CertificateId, validate};
 use crate::Control;
 
 const ACCOUNT_SECRET: &str = ".acme-account";
@@ -36,6 +36,8 @@ pub struct AcmeHost {
     pub can_order: bool,
     /// The validity of its certificate from the current directory.
     pub validity: Option<ValidityPeriod>,
+    /// The ID of that certificate.
+    pub certificate: Option<CertificateId>,
 }
 
 /// A certificate from ACME, stored as one secret so that chain and key change together.
@@ -84,14 +86,15 @@ impl Control {
         {
             let result = known.current(state, name);
             let is_unknown = matches!(result, None | Some(Err(LoadError::Unavailable(_))));
+            let issued = result
+                .and_then(|result| result.as_ref().ok())
+                .filter(|loaded| loaded.directory.as_deref() == Some(directory));
             hosts.push(AcmeHost {
                 name: name.clone(),
                 namespace: known.source.namespace.clone(),
                 can_order: is_listening && !is_unknown,
-                validity: result
-                    .and_then(|result| result.as_ref().ok())
-                    .filter(|loaded| loaded.directory.as_deref() == Some(directory))
-                    .map(|loaded| loaded.validity),
+                certificate: issued.and_then(|loaded| loaded.id.clone()),
+                validity: issued.map(|loaded| loaded.validity),
             });
         }
         hosts

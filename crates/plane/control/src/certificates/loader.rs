@@ -8,7 +8,7 @@ use prism_spec::{RouteSpec, RouteTls};
 use prism_state::{SecretRecord, State};
 use prism_types::{Name, Reason, Rejection};
 
-use super::validation::validate;
+use super::validation::{CertificateId, certificate_id, validate};
 use super::{CertificateSource, IssuedCertificate, ValidityPeriod};
 use crate::Control;
 use crate::secrets::missing_key;
@@ -16,6 +16,7 @@ use crate::secrets::missing_key;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct LoadedCertificate {
+    pub(super) id: Option<CertificateId>,
     pub(super) validity: ValidityPeriod,
     /// The ACME directory that issued it.
     pub(super) directory: Option<String>,
@@ -145,6 +146,7 @@ async fn load(
     let host = request.host.clone();
     let validity = validate(&host, &chain_pem, &key_pem)
         .map_err(|why| LoadError::Invalid(format!("{origin}: {why}")))?;
+    let id = certificate_id(&chain_pem);
     Ok((
         RouteCertificate {
             host,
@@ -152,6 +154,7 @@ async fn load(
             key_pem,
         },
         LoadedCertificate {
+            id,
             validity,
             directory,
         },

@@ -14,7 +14,7 @@ use crate::services::ServicePublisher;
 pub use acme::{AcmeHost, IssuedCertificate, PublishedChallenge};
 pub(crate) use loader::run;
 pub use status::{CertificateState, CertificateStatus};
-pub use validation::ValidityPeriod;
+pub use validation::{CertificateId, ValidityPeriod};
 
 /// The secrets that hold a host's certificate.
 #[derive(Clone, PartialEq, Eq)]

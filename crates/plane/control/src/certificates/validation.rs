@@ -5,6 +5,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
+use x509_parser::extensions::ParsedExtension;
 
 /// The time in which a certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +14,34 @@ pub struct ValidityPeriod {
     pub not_before: TimeMs,
     /// The end.
     pub not_after: TimeMs,
+}
+
+/// Identifies a certificate to its issuer.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct CertificateId {
+    /// The authority key identifier.
+    pub authority_key: Vec<u8>,
+    /// The serial number's bytes as in DER, with any leading zero.
+    pub serial: Vec<u8>,
+}
+
+/// The ID of a chain's first certificate, if that names its issuer's key.
+pub(super) fn certificate_id(chain_pem: &str) -> Option<CertificateId> {
+    let leaf = CertificateDer::from_pem_slice(chain_pem.as_bytes()).ok()?;
+    let (_, fields) = x509_parser::parse_x509_certificate(&leaf).ok()?;
+    let key =
+        fields
+            .iter_extensions()
+            .find_map(|extension| match extension.parsed_extension() {
+                ParsedExtension::AuthorityKeyIdentifier(authority) => {
+                    authority.key_identifier.as_ref()
+                }
+                _ => None,
+            })?;
+    Some(CertificateId {
+        authority_key: key.0.to_vec(),
+        serial: fields.raw_serial().to_vec(),
+    })
 }
 
 /// PEM errors are not passed on, because they can quote a secret.

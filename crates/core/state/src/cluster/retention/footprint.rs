@@ -15,6 +15,10 @@ use crate::{Job, State};
 const JOB_OVERHEAD: u64 = 4 << 10;
 /// Estimated store overhead per key, in bytes.
 const KEY_OVERHEAD: u64 = 200;
+/// Estimated bytes per environment variable besides its text.
+const VARIABLE_OVERHEAD: u64 = 100;
+/// Older versions allowed this many variables. They are not charged, so older jobs keep their size.
+const UNCHARGED_VARIABLES: usize = 256;
 
 /// The memory usage of one namespace.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +83,8 @@ fn stored_size(value: &impl Serialize) -> u64 {
 /// A spec is held in the store and again in the state. The estimate ignores the data format, so an
 /// upgrade neither unbalances the sums nor pushes a namespace over its retention limit.
 fn size_of_spec(spec: &JobSpec) -> u64 {
-    JOB_OVERHEAD + 2 * stored_size(spec)
+    let variables = spec.env.len().saturating_sub(UNCHARGED_VARIABLES) as u64;
+    JOB_OVERHEAD + 2 * stored_size(spec) + variables * VARIABLE_OVERHEAD
 }
 
 impl Footprints {

@@ -111,7 +111,7 @@ pub use jobs::view::{TaskView, files_of};
 pub use pools::change::PoolChange;
 pub use pools::{
     CREATE_DEADLINE, CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolCommand,
-    PoolPause, PoolRecord, may_outlive_node, pool_mismatch, with_unlimited_disk,
+    PoolDeferral, PoolPause, PoolRecord, may_outlive_node, pool_mismatch, with_unlimited_disk,
 };
 pub use prefix::{BACKUP_PREFIXES, RESTORED_FIRST, record_prefixes};
 pub use proposal::{IdempotencyKey, Proposal};

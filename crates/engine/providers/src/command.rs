@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use prism_spec::{PoolSpec, ProviderCommandSpec};
+use prism_types::Millis;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -29,6 +30,12 @@ struct RefusalResponse {
 }
 
 #[derive(Deserialize)]
+struct LaterResponse {
+    later: String,
+    retry_after_seconds: Option<f64>,
+}
+
+#[derive(Deserialize)]
 struct CreateResponse {
     id: String,
 }
@@ -52,6 +59,13 @@ impl CommandProvider<'_> {
             command.env(variable, secret(self.secrets, name)?);
         }
         let output = program::run(command, &format!("{request}\n"), deadline)?;
+        if let Ok(response) = serde_json::from_str::<LaterResponse>(&output.stdout) {
+            let seconds = response.retry_after_seconds.unwrap_or_default();
+            return Err(ProviderError::Later(
+                response.later,
+                Millis((seconds * 1000.0) as u64),
+            ));
+        }
         match serde_json::from_str(&output.stdout) {
             Ok(RefusalResponse { refused }) => Err(ProviderError::Refused(refused)),
             Err(_) => output.success(),

@@ -4,6 +4,7 @@ use std::process::{Command, ExitStatus};
 use std::time::Instant;
 
 use prism_fs::process::{BoundedRun, RunError};
+use rustix::io::Errno;
 
 use crate::{ProviderError, ProviderResult};
 
@@ -80,7 +81,13 @@ pub(crate) fn run(
     };
     let output = run.output(&mut command).map_err(|error| match error {
         RunError::Spawn(error) => {
-            ProviderError::Refused(format!("cannot start {program}: {error}"))
+            let message = format!("cannot start {program}: {error}");
+            match Errno::from_io_error(&error) {
+                Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE | Errno::TXTBSY) => {
+                    ProviderError::later(message)
+                }
+                _ => ProviderError::Refused(message),
+            }
         }
         error => ProviderError::Unknown(format!("{program}: {error}")),
     })?;

@@ -68,7 +68,7 @@ pub trait Provider {
     /// Requests a machine and returns the provider's ID for it.
     ///
     /// # Errors
-    /// `Refused` only if this call certainly created nothing.
+    /// `Refused` or `Later` only if this call certainly created nothing.
     fn create(&self, machine: &MachineRequest, deadline: Instant) -> ProviderResult<String>;
 
     /// Returns the pool's machines, without terminated ones. A new machine may appear late.

@@ -14,6 +14,21 @@ use crate::{
 /// Options with which a request would not be exactly one job that `squeue` shows.
 const UNSUPPORTED: &[&str] = &["--array", "-a", "--cluster", "-M", "--wrap", "--test-only"];
 
+/// Parts of `sbatch`'s messages for rejections that need no change to the pool. Its exit status is
+/// the same for all.
+const TEMPORARY_REJECTIONS: &[&str] = &[
+    "MaxSubmitJob",
+    "GrpSubmitJobsLimit",
+    "Required partition not available",
+    "Required node not available",
+    "not available now",
+    "System submissions disabled",
+    "temporarily",
+];
+
+/// An overloaded controller can fail both a submission and its trial, and still answer `squeue`.
+const CONNECTION_FAILURES: &[&str] = &["Socket timed out", "Unable to contact slurm controller"];
+
 const FINAL_STATES: &[&str] = &[
     "BOOT_FAIL",
     "CANCELLED",
@@ -36,6 +51,17 @@ pub(crate) struct SlurmProvider<'a> {
 /// Follows the machine's name in a job name.
 fn job_suffix(tag: &PoolTag) -> String {
     format!(":{}:prism-{}", tag.pool, tag.cluster)
+}
+
+fn rejection(message: String) -> ProviderError {
+    let mentions = |parts: &[&str]| parts.iter().any(|part| message.contains(*part));
+    if mentions(CONNECTION_FAILURES) {
+        ProviderError::Unknown(message)
+    } else if mentions(TEMPORARY_REJECTIONS) {
+        ProviderError::later(message)
+    } else {
+        ProviderError::Refused(message)
+    }
 }
 
 fn parse_queue(output: &str, tag: &PoolTag) -> ProviderResult<Vec<ListedMachine>> {
@@ -118,15 +144,15 @@ impl Provider for SlurmProvider<'_> {
                 "slurm.args cannot contain {arg}: each machine must be one job on the default Slurm cluster"
             )));
         }
-        let earlier = (self.job_ids(&machine.name, deadline))
-            .map_err(|error| ProviderError::Refused(error.to_string()))?;
+        let earlier =
+            (self.job_ids(&machine.name, deadline)).map_err(ProviderError::before_request)?;
         if let Some(id) = earlier.into_iter().next() {
             return Ok(id);
         }
         let script = start_script(self.spec, machine);
         let output = program::run(self.sbatch(&machine.name), &script, deadline)?;
         if !output.status.success() && self.was_rejected(&machine.name, deadline) {
-            return Err(ProviderError::Refused(output.failure()));
+            return Err(rejection(output.failure()));
         }
         let printed = output.success()?;
         let id = printed.lines().last().and_then(|l| l.split(';').next());
@@ -181,6 +207,23 @@ mod tests {
             parse(output).unwrap(),
             expected.map(|(name, status)| (name.to_owned(), status))
         );
+    }
+
+    #[test]
+    fn only_a_lasting_rejection_is_a_refusal() {
+        let of = |cause: &str| rejection(format!("sbatch: error: {cause}"));
+        assert!(matches!(
+            of("QOSMaxSubmitJobPerUserLimit"),
+            ProviderError::Later(..)
+        ));
+        assert!(matches!(
+            of("Socket timed out on send/recv operation"),
+            ProviderError::Unknown(_)
+        ));
+        assert!(matches!(
+            of("QOSMaxWallDurationPerJobLimit"),
+            ProviderError::Refused(_)
+        ));
     }
 
     #[test]

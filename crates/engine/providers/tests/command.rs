@@ -63,3 +63,15 @@ fn messages_are_one_short_line_without_secrets() {
     assert!(text.starts_with("bad [redacted] é") && text.ends_with("é end"));
     assert!(text.chars().count() < 700);
 }
+
+#[test]
+fn a_program_can_ask_for_a_later_attempt() {
+    let busy = create(r#"echo '{"later": "sold out"}'; exit 1"#);
+    assert_eq!(busy, Err(ProviderError::later("sold out")));
+    let throttled = list(r#"echo '{"later": "busy", "retry_after_seconds": 30}'"#);
+    let delay = prism_types::Millis(30_000);
+    assert_eq!(
+        throttled,
+        Err(ProviderError::Later("busy".to_owned(), delay))
+    );
+}

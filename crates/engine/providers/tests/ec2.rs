@@ -22,7 +22,7 @@ fn serve(listener: &TcpListener, (status, body): (u16, String)) -> std::io::Resu
     let mut request = String::new();
     stream.by_ref().take(length).read_to_string(&mut request)?;
     let head = format!("HTTP/1.1 {status} X\r\ncontent-length: {}", body.len());
-    write!(stream.get_mut(), "{head}\r\n\r\n{body}")?;
+    write!(stream.get_mut(), "{head}\r\nretry-after: 7\r\n\r\n{body}")?;
     Ok(request)
 }
 
@@ -100,19 +100,26 @@ fn a_bad_page_fails_the_listing() {
 }
 
 #[test]
-fn only_errors_that_rule_out_an_instance_are_refusals() {
-    for (response, is_refusal) in [
-        (failure(401, "AuthFailure"), true),
-        (failure(400, "VcpuLimitExceeded"), true),
-        (failure(500, "InsufficientInstanceCapacity"), true),
-        (failure(500, "InternalError"), false),
-        (failure(400, "IdempotentParameterMismatch"), false),
-        ((408, "from a proxy".to_owned()), false),
+fn errors_are_refusals_temporary_or_unknown() {
+    for (response, expected) in [
+        (failure(401, "AuthFailure"), "refused"),
+        (failure(400, "Unsupported"), "refused"),
+        (failure(400, "VcpuLimitExceeded"), "in 7000 ms"),
+        (failure(500, "InsufficientInstanceCapacity"), "in 7000 ms"),
+        (failure(503, "RequestLimitExceeded"), "in 7000 ms"),
+        ((429, "from a proxy".to_owned()), "in 7000 ms"),
+        (failure(500, "InternalError"), "unknown"),
+        (failure(400, "IdempotentParameterMismatch"), "unknown"),
+        ((408, "from a proxy".to_owned()), "unknown"),
     ] {
         let (created, _) = exchange(vec![response], |p| p.create(&machine(), deadline()));
         let error = created.unwrap_err();
-        let refused = matches!(error, ProviderError::Refused(_));
-        assert_eq!(refused, is_refusal, "{error}");
+        let found = match &error {
+            ProviderError::Refused(_) => "refused".to_owned(),
+            ProviderError::Later(_, delay) => format!("in {} ms", delay.0),
+            ProviderError::Unknown(_) => "unknown".to_owned(),
+        };
+        assert_eq!(found, expected, "{error}");
     }
 }
 

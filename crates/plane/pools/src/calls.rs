@@ -11,7 +11,7 @@ use prism_providers::{
 };
 use prism_spec::PoolSpec;
 use prism_state::{CREATE_DEADLINE, Command, CreateOutcome, ListedMachine, PoolCommand, State};
-use prism_types::{Name, TokenId};
+use prism_types::{Millis, Name, TokenId};
 
 use crate::PoolSettings;
 
@@ -28,14 +28,23 @@ fn refused(message: impl Into<String>) -> ProviderError {
     ProviderError::Refused(message.into())
 }
 
+fn requested_delay<T>(result: &ProviderResult<T>) -> Millis {
+    match result {
+        Err(ProviderError::Later(_, delay)) => *delay,
+        _ => Millis(0),
+    }
+}
+
 impl ProviderCaller {
-    pub async fn perform(&self, call: &ProviderCall) {
+    /// Returns how long the provider asked to wait before this call is repeated.
+    pub async fn perform(&self, call: &ProviderCall) -> Millis {
+        let mut delay = Millis(0);
         let deadline = Instant::now() + CALL_LIMIT;
         let pool = call.pool().clone();
         let result = match call.clone() {
             ProviderCall::Create { machine, .. } => {
                 let Some(outcome) = self.create(&pool, &machine, deadline).await else {
-                    return;
+                    return delay;
                 };
                 PoolCommand::Created {
                     pool,
@@ -47,6 +56,7 @@ impl ProviderCaller {
                 let name = machine.to_string();
                 let remove = move |p: &dyn Provider| p.remove(&name, deadline);
                 let removed = self.call(&pool, "", deadline, remove).await;
+                delay = requested_delay(&removed);
                 PoolCommand::Removed {
                     pool,
                     machine,
@@ -57,6 +67,7 @@ impl ProviderCaller {
                 let started = self.control.now();
                 let list = move |p: &dyn Provider| p.list(deadline)?.iter().map(listed).collect();
                 let listing = self.call(&pool, "", deadline, list).await;
+                delay = requested_delay(&listing);
                 PoolCommand::Listed {
                     pool,
                     started,
@@ -68,6 +79,7 @@ impl ProviderCaller {
         if let Err(error) = self.control.propose(Command::Pool(result), None).await {
             tracing::debug!(?call, %error, "could not record the result of a provider call");
         }
+        delay
     }
 
     /// Returns `None` if the provider must not be called, because the launch did not commit.
@@ -102,6 +114,7 @@ impl ProviderCaller {
         Some(match self.call(pool, &token, deadline, create).await {
             Ok(id) => CreateOutcome::Accepted(id),
             Err(ProviderError::Refused(message)) => CreateOutcome::Refused(message),
+            Err(ProviderError::Later(message, delay)) => CreateOutcome::Later(message, delay),
             Err(ProviderError::Unknown(message)) => CreateOutcome::Unknown(message),
         })
     }
@@ -133,13 +146,16 @@ impl ProviderCaller {
         let work = move || {
             let result = match Instant::now() < deadline {
                 true => prism_providers::open(&spec, &tag, &secrets).and_then(|p| call(&*p)),
-                false => Err(refused("the leader was too slow to call the provider")),
+                false => Err(ProviderError::later(
+                    "the leader was too slow to call the provider",
+                )),
             };
             let hidden = Vec::from_iter(secrets.values().chain([&token]).map(String::as_str));
             let _no_longer_leader = sender.send(result.map_err(|e| e.sanitised(&hidden)));
         };
         let thread = std::thread::Builder::new().name("provider".to_owned());
-        (thread.spawn(work)).map_err(|error| refused(format!("cannot start a thread: {error}")))?;
+        (thread.spawn(work))
+            .map_err(|error| ProviderError::later(format!("cannot start a thread: {error}")))?;
         let crashed = |_| ProviderError::Unknown("the provider call crashed".to_owned());
         receiver.await.map_err(crashed)?
     }
@@ -171,8 +187,13 @@ impl ProviderCaller {
                     "there is no secret {name}; create it with: prismctl secret set {name} --namespace {namespace}"
                 ))
             })?;
-            let value = self.control.unseal(namespace, name, &sealed).await;
-            let text = String::from_utf8(value.map_err(refused)?)
+            let value = self.control.try_unseal(namespace, name, &sealed).await;
+            let value = value.map_err(ProviderError::later)?.ok_or_else(|| {
+                refused(format!(
+                    "no server has the key of secret {name}; set the secret again"
+                ))
+            })?;
+            let text = String::from_utf8(value)
                 .map_err(|_| refused(format!("secret {name} is not UTF-8 text")))?;
             secrets.insert(name.to_owned(), text);
         }

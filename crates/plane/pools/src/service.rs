@@ -44,15 +44,15 @@ async fn serve(caller: &ProviderCaller) {
         for call in due.calls {
             let caller = caller.clone();
             running.spawn(async move {
-                caller.perform(&call).await;
-                call
+                let delay = caller.perform(&call).await;
+                (call, delay)
             });
         }
         let wait = due.wake_at.map(|at| at.since(control.now()));
         let sleep = Duration::from_millis(wait.unwrap_or_default().0);
         tokio::select! {
             Some(joined) = running.join_next() => match joined {
-                Ok(call) => schedule.finished(&call, control.now()),
+                Ok((call, delay)) => schedule.finished_with_delay(&call, control.now(), delay),
                 Err(error) => {
                     // The schedule would wait for that call for ever.
                     tracing::error!(%error, "a provider call crashed; restarting the pool service");

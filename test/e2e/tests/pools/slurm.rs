@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{
     MAX, apply, directories_are_deleted, finishes_and_shrinks, machine_cpus, machines, offline,
-    pause_message, pool_spec, submit, submit_large_job,
+    pause_message, pool, pool_spec, submit, submit_large_job,
 };
 
 struct SlurmSite {
@@ -98,5 +98,22 @@ fn an_unknown_partition_pauses_the_pool() {
         submit_large_job(&site.server);
         let message = pause_message(&site.server);
         assert!(message.contains("invalid partition"), "{message}");
+    });
+}
+
+#[test]
+fn a_drained_partition_only_delays_the_pool() {
+    offline("slurm::a_drained_partition_only_delays_the_pool", || {
+        let site = SlurmSite::start("main");
+        site.run("scontrol", &["update", "PartitionName=main", "State=DRAIN"]);
+        let job = submit(&site.server, 1, "touch out.txt");
+        // Three refusals would pause the pool. Each error names another machine.
+        let mut errors = std::collections::BTreeSet::new();
+        until("three attempts", || {
+            errors.extend(pool(&site.server)["error"].as_str().map(str::to_owned));
+            (errors.len() >= 3).then_some(())
+        });
+        site.run("scontrol", &["update", "PartitionName=main", "State=UP"]);
+        assert_eq!(site.server.finished(&job)["status"], "COMPLETED");
     });
 }

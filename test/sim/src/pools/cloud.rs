@@ -2,7 +2,7 @@
 
 use prism_controllers::ProviderCall;
 use prism_state::{Command, CreateOutcome, ListedMachine, PoolCommand};
-use prism_types::{Name, NodeId, TimeMs, TokenId};
+use prism_types::{Millis, Name, NodeId, TimeMs, TokenId};
 
 use super::{Event, PoolBug, PoolSim, SECOND};
 
@@ -78,7 +78,10 @@ impl PoolSim {
 
     fn create(&mut self, pool: &Name, name: &Name, token: Option<TokenId>) -> CreateOutcome {
         if self.fault(self.fault_rate / 2, "refused requests") {
-            return CreateOutcome::Refused("quota exceeded".to_owned());
+            return match self.now.0 % 2 {
+                0 => CreateOutcome::Refused("access denied".to_owned()),
+                _ => CreateOutcome::Later("no capacity".to_owned(), Millis(5 * SECOND)),
+            };
         }
         if self.fault(self.fault_rate / 2, "lost requests") {
             return CreateOutcome::Unknown("timed out".to_owned());

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_state::{MachinePhase, MachineRecord, PoolRecord, State};
+use prism_state::{MachinePhase, MachineRecord, PoolDeferral, PoolRecord, State};
 use prism_types::{Millis, Name, TimeMs};
 
 /// Maximum number of concurrent `create` calls for a pool, and likewise of `remove` calls.
@@ -59,7 +59,8 @@ pub struct DueCalls {
 #[derive(Clone, Debug, Default)]
 pub struct ProviderSchedule {
     running: BTreeSet<ProviderCall>,
-    finished: BTreeMap<ProviderCall, TimeMs>,
+    /// When each call ended, and the delay that the provider requested.
+    finished: BTreeMap<ProviderCall, (TimeMs, Millis)>,
 }
 
 impl ProviderSchedule {
@@ -67,7 +68,7 @@ impl ProviderSchedule {
     pub fn due(&mut self, state: &State, now: TimeMs) -> DueCalls {
         // A time in the future means that the clock jumped back.
         self.finished
-            .retain(|call, at| *at <= now && is_relevant(state, call));
+            .retain(|call, (at, _)| *at <= now && is_relevant(state, call));
         let mut due = DueCalls::default();
         for pool in state.pools() {
             let name = &pool.spec.name;
@@ -102,8 +103,14 @@ impl ProviderSchedule {
 
     /// Records that a call has ended and that its result was proposed.
     pub fn finished(&mut self, call: &ProviderCall, now: TimeMs) {
+        self.finished_with_delay(call, now, Millis(0));
+    }
+
+    /// Like [`Self::finished`], and does not repeat the call before the provider's `delay` is over.
+    pub fn finished_with_delay(&mut self, call: &ProviderCall, now: TimeMs, delay: Millis) {
         self.running.remove(call);
-        self.finished.insert(call.clone(), now);
+        let delay = delay.min(PoolDeferral::DELAY_MAX);
+        self.finished.insert(call.clone(), (now, delay));
     }
 
     /// `repeat_at` gives the time of the next call from the end of the last one.
@@ -123,7 +130,8 @@ impl ProviderSchedule {
         {
             return;
         }
-        match self.finished.get(&call).map(|last| repeat_at(*last)) {
+        let next = |&(last, delay): &(TimeMs, Millis)| repeat_at(last).max(last.after(delay));
+        match self.finished.get(&call).map(next) {
             Some(at) if at > now => {
                 due.wake_at = Some(due.wake_at.map_or(at, |other| other.min(at)))
             }

@@ -171,7 +171,7 @@ fn cause(
             "no work that can use the pool is waiting for capacity",
         );
     }
-    if let Some((until, (_, failure))) = pool.backoff_until(now).zip(pool.last_failure.as_ref()) {
+    if let Some((until, failure)) = pool.backoff().filter(|(until, _)| *until > now) {
         let why = format!(
             "the next attempt is in {}, because {failure}",
             until.since(now)

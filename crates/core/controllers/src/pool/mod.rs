@@ -85,9 +85,16 @@ fn starting_count(state: &State, pool: &PoolRecord) -> u32 {
 fn machines_to_plan(state: &State, pool: &PoolRecord, demand: &PoolDemand<'_>) -> u32 {
     // After a failure, one machine at a time shows whether the provider works again.
     let limit = if pool.failures > 0 { 1 } else { STARTING_MAX };
-    demand
+    let count = demand
         .new_machines
-        .min(limit.saturating_sub(starting_count(state, pool)))
+        .min(limit.saturating_sub(starting_count(state, pool)));
+    if pool.deferral.is_none() {
+        return count;
+    }
+    // A busy provider gets one request at a time.
+    let mut machines = state.machines(&pool.spec.name);
+    let is_waiting = machines.any(|m| m.phase < MachinePhase::Starting);
+    count.min(u32::from(!is_waiting))
 }
 
 /// Whether a change can alter what the pools need.

@@ -61,3 +61,11 @@ fn a_removal_is_repeated_until_it_is_confirmed() {
         cluster.pass(60_000);
     }
 }
+
+#[test]
+fn a_call_is_not_repeated_before_the_providers_delay() {
+    let (cluster, mut schedule) = (with_pool("max: 1"), ProviderSchedule::default());
+    schedule.finished_with_delay(&list(), cluster.now, Millis(900_000));
+    let due = schedule.due(&cluster.state, cluster.now);
+    assert_eq!(due.wake_at, Some(cluster.now.after(Millis(900_000))));
+}

@@ -7,12 +7,12 @@ use prism_types::{Reason, TaskState};
 use super::{apply, name, with_busy_machine, with_pool};
 use crate::cluster::{TestCluster, node};
 
-fn paused_by_quota() -> TestCluster {
+fn paused_by_refusals() -> TestCluster {
     let mut cluster = with_pool("max: 9");
     cluster.submit("pools: p");
     for _ in 0..3 {
         let machine = cluster.launch();
-        cluster.answer(&machine, CreateOutcome::Refused("VcpuLimitExceeded".into()));
+        cluster.answer(&machine, CreateOutcome::Refused("AuthFailure".into()));
         cluster.pass(11_000);
     }
     cluster
@@ -20,10 +20,10 @@ fn paused_by_quota() -> TestCluster {
 
 #[test]
 fn repeated_refusals_pause_the_pool_with_the_providers_message() {
-    let cluster = paused_by_quota();
+    let cluster = paused_by_refusals();
     let why = cluster.explanation();
     assert_eq!((why.reason, cluster.phases()), (PoolReason::Paused, vec![]));
-    assert!(why.message.contains("VcpuLimitExceeded"), "{}", why.message);
+    assert!(why.message.contains("AuthFailure"), "{}", why.message);
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn resuming_or_changing_the_pool_requests_machines_again() {
         Command::Pool(PoolCommand::Resume(name("p"))),
         apply("p", "max: 8"),
     ] {
-        let mut cluster = paused_by_quota();
+        let mut cluster = paused_by_refusals();
         cluster.run(command);
         cluster.pass(500);
         assert_eq!(cluster.phases(), [MachinePhase::Planned]);
@@ -44,14 +44,14 @@ fn machines_requested_together_count_as_one_failure() {
     let mut cluster = with_pool("max: 9");
     cluster.submit("pools: p\narray: 6");
     for machine in [(); 3].map(|()| cluster.launch()) {
-        cluster.answer(&machine, CreateOutcome::Refused("no capacity".into()));
+        cluster.answer(&machine, CreateOutcome::Refused("no such image".into()));
     }
     assert_eq!(cluster.pool().failures, 1);
     assert_eq!(cluster.explanation().reason, PoolReason::BackingOff);
 }
 
 #[test]
-fn a_provider_that_can_neither_create_nor_list_pauses_the_pool() {
+fn a_provider_that_can_neither_create_nor_list_is_reported_without_a_pause() {
     let mut cluster = with_pool("max: 1");
     cluster.submit("pools: p");
     let machine = cluster.launch();
@@ -65,7 +65,8 @@ fn a_provider_that_can_neither_create_nor_list_pauses_the_pool() {
         });
         cluster.pass(11_000);
     }
-    assert_eq!(cluster.explanation().reason, PoolReason::Paused);
+    assert_eq!(cluster.pool().pause, None);
+    assert!(cluster.explanation().message.contains("bad token"));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Pools: a test cluster, and a provider that each test plays by hand.
 
 mod calls;
+mod deferrals;
 mod demand;
 mod failures;
 mod removal;

@@ -1,7 +1,7 @@
 //! Commands on pools, from operators, the pool controller, the provider service and workers.
 
 use prism_spec::PoolSpec;
-use prism_types::{Name, NodeId, Rejection, TimeMs, TokenId};
+use prism_types::{Millis, Name, NodeId, Rejection, TimeMs, TokenId};
 
 use crate::access::audit::AuditSubject;
 use crate::area::AreaCommand;
@@ -108,8 +108,10 @@ pub enum PoolCommand {
 pub enum CreateOutcome {
     /// The machine exists, with this id at the provider.
     Accepted(String),
-    /// No machine was created, for the provider's stated reason.
+    /// No machine was created, for a reason that an operator must fix.
     Refused(String),
+    /// No machine was created, for a temporary reason. Has the provider's delay, or zero.
+    Later(String, Millis),
     /// The call failed with this message, and the machine may exist.
     Unknown(String),
 }

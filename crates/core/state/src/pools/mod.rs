@@ -17,7 +17,9 @@ use crate::{Change, PoolChange, State};
 pub use command::{CreateOutcome, ListedMachine, PoolCommand};
 pub(crate) use fit::pool_node_mismatch;
 pub use fit::{may_outlive_node, pool_mismatch, with_unlimited_disk};
-pub use record::{CREATE_DEADLINE, MachinePhase, MachineRecord, PoolPause, PoolRecord};
+pub use record::{
+    CREATE_DEADLINE, MachinePhase, MachineRecord, PoolDeferral, PoolPause, PoolRecord,
+};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PoolTable {

@@ -28,6 +28,29 @@ pub struct PoolRecord {
     pub last_failure: Option<(TimeMs, String)>,
     /// The provider's error message, while requests to list its machines fail.
     pub listing_error: Option<String>,
+    /// Set while the provider is temporarily unable to supply machines. An older server ignores
+    /// the field, and only retries sooner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deferral: Option<PoolDeferral>,
+}
+
+/// Attempts that yielded no machine although the provider did not refuse them. They slow a pool
+/// down, but never pause it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolDeferral {
+    /// The number of consecutive attempts.
+    pub attempts: u32,
+    /// When the last one was counted.
+    pub at: TimeMs,
+    /// The earliest time of the next one.
+    pub until: TimeMs,
+    /// The cause, including the provider's own message.
+    pub message: String,
+}
+
+impl PoolDeferral {
+    /// The longest delay that a provider can request.
+    pub const DELAY_MAX: Millis = Millis(3_600_000);
 }
 
 /// Why a pool is paused.
@@ -45,15 +68,29 @@ impl PoolRecord {
     /// Consecutive failed attempts that pause a pool.
     pub const FAILURES_MAX: u32 = 3;
 
-    /// The end of the delay that follows a failed attempt, if it is after `now`.
+    /// The end of the delay that follows an unsuccessful attempt, if it is after `now`.
     pub fn backoff_until(&self, now: TimeMs) -> Option<TimeMs> {
+        let (until, _) = self.backoff()?;
+        (until > now).then_some(until)
+    }
+
+    /// The end and cause of the latest delay, unless the pool has recovered since.
+    pub fn backoff(&self) -> Option<(TimeMs, &str)> {
+        let deferred = self
+            .deferral
+            .as_ref()
+            .map(|d| (d.until, d.message.as_str()));
+        self.failure_backoff().max(deferred)
+    }
+
+    fn failure_backoff(&self) -> Option<(TimeMs, &str)> {
         let delay = match self.failures {
             0 => return None,
             1 => Millis(2_000),
             _ => Millis(10_000),
         };
-        let (failed, _) = self.last_failure.as_ref()?;
-        Some(failed.after(delay)).filter(|until| *until > now)
+        let (failed, why) = self.last_failure.as_ref()?;
+        Some((failed.after(delay), why.as_str()))
     }
 
     /// Whether the pool may request machines now.

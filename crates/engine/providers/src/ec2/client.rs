@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use prism_types::TimeMs;
+use prism_types::{Millis, TimeMs};
 use url::{Position, Url, form_urlencoded};
 
 use super::response::{ApiFailure, parse_failure};
@@ -53,11 +53,14 @@ impl Ec2Client {
         let describe = |error: &dyn std::fmt::Display| {
             format!("{action} at {} failed: {error}", self.endpoint)
         };
-        let response = request.send(&body).map_err(|e| match was_not_sent(&e) {
-            true => ProviderError::Refused(describe(&e)),
-            false => ProviderError::Unknown(describe(&e)),
+        let response = request.send(&body).map_err(|e| match &e {
+            ureq::Error::Http(_) => ProviderError::Refused(describe(&e)),
+            _ if was_not_sent(&e) => ProviderError::later(describe(&e)),
+            _ => ProviderError::Unknown(describe(&e)),
         })?;
         let status = response.status();
+        let delay = prism_http::retry_after(&response).unwrap_or_default();
+        let delay = Millis(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         let bytes = prism_http::body(response, RESPONSE_MAX)
             .map_err(|error| ProviderError::Unknown(describe(&error)))?;
         let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -65,9 +68,13 @@ impl Ec2Client {
             return Ok(Ok(text));
         }
         // Without an error code, the response may come from a proxy that did forward the request.
-        let failure = parse_failure(status.as_u16(), &text);
+        let failure = parse_failure(status.as_u16(), delay, &text);
         Ok(Err(failure.ok_or_else(|| {
-            ProviderError::Unknown(describe(&format_args!("HTTP {status} {text}")))
+            let message = describe(&format_args!("HTTP {status} {text}"));
+            match status.as_u16() {
+                429 => ProviderError::Later(message, delay),
+                _ => ProviderError::Unknown(message),
+            }
         })?))
     }
 }
@@ -78,7 +85,7 @@ fn was_not_sent(error: &ureq::Error) -> bool {
         ureq::Error::Timeout(phase) => {
             matches!(phase, ureq::Timeout::Resolve | ureq::Timeout::Connect)
         }
-        ureq::Error::HostNotFound | ureq::Error::ConnectionFailed | ureq::Error::Http(_) => true,
+        ureq::Error::HostNotFound | ureq::Error::ConnectionFailed => true,
         _ => false,
     }
 }

@@ -1,26 +1,53 @@
 //! Parses EC2's XML responses. Anything unexpected is an error, so that no instance is overlooked.
 
+use prism_types::Millis;
 use roxmltree::{Document, Node};
 
 use super::{CLUSTER_TAG, MACHINE_TAG, POOL_TAG};
 use crate::{ListedMachine, MachineStatus, PoolTag, ProviderError, ProviderResult};
 
-/// Server errors after which EC2 has created nothing.
-const REFUSALS: &[&str] = &[
+/// Capacity or a quota is used up. Both return as other instances terminate.
+const SHORTAGES: &[&str] = &[
+    "InstanceLimitExceeded",
     "InsufficientAddressCapacity",
     "InsufficientCapacity",
+    "InsufficientCapacityOnHost",
+    "InsufficientFreeAddressesInSubnet",
     "InsufficientHostCapacity",
     "InsufficientInstanceCapacity",
     "InsufficientReservedInstanceCapacity",
     "InsufficientVolumeCapacity",
+    "MaxSpotInstanceCountExceeded",
+    "ReservationCapacityExceeded",
+    "SpotMaxPriceTooLow",
+    "UnfulfillableCapacity",
+    "VcpuLimitExceeded",
+    "VolumeLimitExceeded",
+];
+
+/// The account has to wait, whatever it requests.
+const THROTTLES: &[&str] = &[
+    "EC2ThrottledException",
+    "PendingVerification",
     "RequestLimitExceeded",
+    "RequestResourceCountExceeded",
+    "RequestThrottled",
+    "Throttling",
+    "ThrottlingException",
 ];
 
 /// An error response.
 pub(super) struct ApiFailure {
     status: u16,
+    retry_after: Millis,
     pub code: String,
     message: String,
+}
+
+impl ApiFailure {
+    pub fn is_shortage(&self) -> bool {
+        SHORTAGES.contains(&self.code.as_str())
+    }
 }
 
 impl From<ApiFailure> for ProviderError {
@@ -29,9 +56,12 @@ impl From<ApiFailure> for ProviderError {
         // These mean that an earlier request with this client token created an instance.
         let is_repeat = code.starts_with("Idempotent");
         let text = format!("{code}: {}", failure.message);
-        match (failure.status < 500 && !is_repeat) || REFUSALS.contains(&code) {
-            true => Self::Refused(text),
-            false => Self::Unknown(text),
+        if failure.is_shortage() || THROTTLES.contains(&code) || failure.status == 429 {
+            Self::Later(text, failure.retry_after)
+        } else if failure.status >= 500 || is_repeat || code.starts_with("RequestTimeout") {
+            Self::Unknown(text)
+        } else {
+            Self::Refused(text)
         }
     }
 }
@@ -65,11 +95,12 @@ fn parse<T>(xml: &str, action: &str, read: impl Fn(Node) -> Option<T>) -> Provid
         .ok_or_else(|| unreadable("a required element is missing".to_owned()))
 }
 
-pub(super) fn parse_failure(status: u16, xml: &str) -> Option<ApiFailure> {
+pub(super) fn parse_failure(status: u16, retry_after: Millis, xml: &str) -> Option<ApiFailure> {
     let document = Document::parse(xml.trim()).ok()?;
     let error = document.descendants().find(|n| n.has_tag_name("Error"))?;
     Some(ApiFailure {
         status,
+        retry_after,
         code: text(error, "Code")?.to_owned(),
         message: text(error, "Message").unwrap_or_default().to_owned(),
     })

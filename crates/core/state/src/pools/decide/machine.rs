@@ -91,10 +91,12 @@ pub(super) fn launch(
 pub(super) fn set_idle(d: &mut ChangeBuilder<'_>, (pool, machine): PoolMachine<'_>, idle: bool) {
     // Joining is not enough: a machine that cannot run the work is a failure too.
     if !idle && !machine.has_worked && pool.pause.is_none() {
+        let deferral = pool.deferral.clone().filter(|last| last.until > d.now);
         store(
             d,
             PoolRecord {
                 failures: 0,
+                deferral,
                 ..pool.clone()
             },
         );

@@ -2,17 +2,18 @@
 //! Slurm. This file dispatches the commands, implements the operator's, and pauses a pool after
 //! repeated failures.
 
+mod deferral;
 mod machine;
 mod node;
 mod reports;
 
 use prism_spec::PoolSpec;
-use prism_types::{Name, Reason, Rejection};
+use prism_types::{Millis, Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Change, ClusterChange, MachineRecord, NodeRecord, PoolChange, PoolCommand, PoolPause,
-    PoolRecord, Reply, State, Subject,
+    Change, ClusterChange, MachinePhase, MachineRecord, NodeRecord, PoolChange, PoolCommand,
+    PoolPause, PoolRecord, Reply, State, Subject,
 };
 
 pub(crate) use node::{registration, step_clock};
@@ -71,7 +72,7 @@ pub(crate) fn decide(d: &mut ChangeBuilder<'_>, command: &PoolCommand) -> Result
             let (pool, machine) = find(pool, machine)?;
             let mut updated = pool.clone();
             if *failed {
-                count_failure(d, &mut updated, machine, message);
+                record_failure(d, &mut updated, machine, message);
             }
             store(d, updated);
             machine::retire(d, machine, message);
@@ -146,6 +147,7 @@ fn apply(d: &mut ChangeBuilder<'_>, spec: &PoolSpec) -> Result<(), Rejection> {
                 deleting: false,
                 failures: 0,
                 last_failure: None,
+                deferral: None,
                 listing_error: None,
             },
         );
@@ -178,6 +180,7 @@ fn apply(d: &mut ChangeBuilder<'_>, spec: &PoolSpec) -> Result<(), Rejection> {
             deleting: false,
             failures: 0,
             last_failure: None,
+            deferral: None,
             ..old.clone()
         },
     );
@@ -222,6 +225,7 @@ fn resume(d: &mut ChangeBuilder<'_>, pool: &PoolRecord) {
             pause: None,
             failures: 0,
             last_failure: None,
+            deferral: None,
             ..pool.clone()
         },
     );
@@ -265,6 +269,20 @@ fn delete(d: &mut ChangeBuilder<'_>, pool: &PoolRecord, force: bool) {
     d.push(PoolChange::PoolRemoved(name.clone()));
 }
 
+/// Records that a machine never became useful. Only a machine that existed counts toward a pause,
+/// because replacing it for ever would cost money.
+fn record_failure(
+    d: &mut ChangeBuilder<'_>,
+    pool: &mut PoolRecord,
+    machine: &MachineRecord,
+    why: &str,
+) {
+    match machine.phase {
+        MachinePhase::Requested => deferral::defer(d, pool, machine, why, Millis(0)),
+        _ => count_failure(d, pool, machine, why),
+    }
+}
+
 /// Counts a machine's failure against its pool. Machines that were planned or requested together
 /// fail for the same cause, so they count once.
 fn count_failure(
@@ -278,10 +296,7 @@ fn count_failure(
     {
         return;
     }
-    add_failure(d, pool, format!("machine {} failed: {why}", machine.name));
-}
-
-fn add_failure(d: &mut ChangeBuilder<'_>, pool: &mut PoolRecord, message: String) {
+    let message = format!("machine {} failed: {why}", machine.name);
     pool.failures = pool.failures.saturating_add(1);
     pool.last_failure = Some((d.now, message.clone()));
     event(d, "pool.machine_failed", message.clone());

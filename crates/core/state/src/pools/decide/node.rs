@@ -126,6 +126,11 @@ pub(crate) fn step_clock(d: &mut ChangeBuilder<'_>, by: i64) {
             PoolRecord {
                 updated: pool.updated.stepped(by),
                 last_failure: last_failure.map(|(at, why)| (at.stepped(by), why)),
+                deferral: pool.deferral.clone().map(|last| crate::PoolDeferral {
+                    at: last.at.stepped(by),
+                    until: last.until.stepped(by),
+                    ..last
+                }),
                 ..pool.clone()
             },
         );

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Name, NodeState, TimeMs};
+use prism_types::{Millis, Name, NodeState, TimeMs};
 
+use super::deferral::{defer, recover};
 use super::machine::{forget, put, retire};
 use super::{
-    ChangeBuilder, PoolMachine, add_failure, count_failure, event, sanitize_message, store,
+    ChangeBuilder, PoolMachine, count_failure, event, record_failure, sanitize_message, store,
 };
 use crate::{CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolRecord};
 
@@ -16,12 +17,19 @@ pub(super) fn created(
     outcome: &CreateOutcome,
 ) {
     let is_unconfirmed = machine.provider_id.is_none() && machine.node.is_none();
+    let mut updated = pool.clone();
     match outcome {
-        CreateOutcome::Accepted(id) => put(d, confirmed(machine, pool, id, d.now)),
+        CreateOutcome::Accepted(id) => {
+            recover(&mut updated, machine, d.now);
+            put(d, confirmed(machine, pool, id, d.now));
+        }
+        CreateOutcome::Later(message, delay) if is_unconfirmed => {
+            defer(d, &mut updated, machine, &sanitize_message(message), *delay);
+            super::node::detach(d, machine);
+            forget(d, machine);
+        }
         CreateOutcome::Refused(message) if is_unconfirmed => {
-            let mut updated = pool.clone();
             count_failure(d, &mut updated, machine, &sanitize_message(message));
-            store(d, updated);
             super::node::detach(d, machine);
             forget(d, machine);
         }
@@ -34,8 +42,9 @@ pub(super) fn created(
                 },
             );
         }
-        CreateOutcome::Refused(_) | CreateOutcome::Unknown(_) => {}
+        CreateOutcome::Refused(_) | CreateOutcome::Later(..) | CreateOutcome::Unknown(_) => {}
     }
+    store(d, updated);
 }
 
 /// The record of a machine that the provider has.
@@ -101,16 +110,12 @@ pub(super) fn listed(
         );
     }
     // Without a listing, a failed request can be neither confirmed nor ruled out.
-    let is_in_doubt = |m: &MachineRecord| m.phase == MachinePhase::Requested && m.error.is_some();
+    let is_in_doubt = |m: &&MachineRecord| m.phase == MachinePhase::Requested && m.error.is_some();
     if let Some(error) = updated.listing_error.clone()
-        && pool.can_grow(d.now)
-        && state.machines(name).any(is_in_doubt)
+        && pool.deferral.is_none()
+        && let Some(machine) = state.machines(name).find(is_in_doubt)
     {
-        add_failure(
-            d,
-            &mut updated,
-            format!("the provider cannot be used: {error}"),
-        );
+        defer(d, &mut updated, machine, &error, Millis(0));
     }
     if let Ok(listing) = result {
         let mut unknown: BTreeMap<&Name, _> = listing.iter().map(|m| (&m.name, m)).collect();
@@ -154,7 +159,7 @@ fn absent(
                         .to_owned()
                 }
             };
-            count_failure(d, pool, machine, &why);
+            record_failure(d, pool, machine, &why);
             retire(d, machine, &why);
         }
         // A heartbeat is better evidence than a listing.

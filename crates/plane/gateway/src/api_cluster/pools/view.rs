@@ -57,12 +57,7 @@ fn latest_error(state: &State, pool: &PoolRecord) -> Option<String> {
     };
     listing
         .or_else(|| state.machines(&pool.spec.name).find_map(of_machine))
-        .or_else(|| {
-            pool.last_failure
-                .as_ref()
-                .filter(|_| pool.failures > 0)
-                .map(|(_, why)| why.clone())
-        })
+        .or_else(|| pool.backoff().map(|(_, why)| why.to_owned()))
 }
 
 pub(super) fn machines(state: &State, pool: &PoolRecord) -> Vec<MachineView> {

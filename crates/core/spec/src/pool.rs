@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Labels, Millis, Name, Resources};
+use prism_types::{Bytes, Labels, Millis, Name, Resources};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -84,6 +84,9 @@ pub struct SlurmSpec {
     pub account: Option<String>,
     /// More arguments for `sbatch`.
     pub args: Vec<String>,
+    /// Default options that `sbatch` does not get, such as `--mem`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omit: Vec<String>,
 }
 
 /// The `ec2` section. Credentials are the names of secrets.
@@ -93,15 +96,33 @@ pub struct Ec2Spec {
     /// The region, such as `eu-central-1`.
     pub region: String,
     /// The instance type, such as `m7i.large`.
-    pub instance_type: String,
-    /// The AMI id.
-    pub image: String,
+    pub instance_type: Option<String>,
+    /// Instance types in order of preference, instead of `instance_type`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instance_types: Vec<String>,
+    /// The AMI id. `None`: the launch template's.
+    pub image: Option<String>,
+    /// The id or name of a launch template.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub launch_template: Option<String>,
+    /// A version number, `$Latest` or `$Default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub launch_template_version: Option<String>,
+    /// The size of the root volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_size: Option<Bytes>,
+    /// The device name of the root volume. `None`: looked up in the image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root_device: Option<String>,
     /// Whether to request spot instances.
     pub spot: bool,
     /// The highest spot price, in US dollars per hour.
     pub max_price: Option<String>,
     /// The subnet id.
     pub subnet: Option<String>,
+    /// Subnet ids in order of preference, instead of `subnet`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subnets: Vec<String>,
     /// Security group ids.
     pub security_groups: Vec<String>,
     /// The name of an SSH key pair.
@@ -145,6 +166,21 @@ impl ProviderSpec {
     /// Whether the provider runs unsandboxed programs on the leader.
     pub fn runs_programs(&self) -> bool {
         !matches!(self, Self::Ec2(_))
+    }
+
+    /// Whether a field is set that servers before data format 4 refuse to read. Such fields are
+    /// not serialized while they are unset.
+    pub fn needs_format_4(&self) -> bool {
+        match self {
+            Self::Slurm(slurm) => !slurm.omit.is_empty(),
+            Self::Ec2(ec2) => {
+                !ec2.instance_types.is_empty()
+                    || !ec2.subnets.is_empty()
+                    || ec2.launch_template.is_some()
+                    || ec2.disk_size.is_some()
+            }
+            Self::Command(_) => false,
+        }
     }
 
     /// The secrets that the provider reads.

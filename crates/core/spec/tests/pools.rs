@@ -18,6 +18,9 @@ fn a_request_carries_every_field_of_a_pool_file() {
     let common = "idle_timeout: 1500ms\nlabels: {a: b}\nnamespaces: [lab]\nsecret_namespace: ops\nworker: {setup: \"a\\nb\", join: 's:1', args: [-x], shutdown: ''}\n";
     for provider in [
         "provider: slurm",
+        "provider: slurm\nslurm: {omit: [--mem]}",
+        "provider: ec2\nec2: {region: r, launch_template: t, launch_template_version: 3}",
+        "provider: ec2\nec2: {region: r, image: ami-1, instance_types: [a, b], subnets: [c, d], disk_size: 100Gi}",
         "provider: slurm\nslurm: {partition: short, account: 17, args: [--qos=low]}",
         "provider: command\ncommand: {run: [./p, a], env: {A: 1}, secrets: {TOKEN: cloud}}",
         &format!(
@@ -36,6 +39,14 @@ fn a_wrong_pool_file_names_the_field() {
     for (fields, expected) in [
         ("provider: gcp", "slurm, ec2 or command"),
         ("provider: ec2", "ec2"),
+        ("provider: ec2\nec2: {region: r, image: i}", "instance_type"),
+        (
+            "provider: ec2\nec2: {region: r, launch_template: t, disk_size: 9Gi}",
+            "root_device",
+        ),
+        ("provider: slurm\nslurm: {omit: [--job-name]}", "--mem"),
+        (&format!("{EC2}  instance_types: [a]"), "cannot be combined"),
+        (&format!("{EC2}  disk_size: 100"), "ec2.disk_size"),
         ("provider: slurm\ncommand: {run: x}", "does not apply"),
         ("provider: command\ncommand: {run: []}", "`run`"),
         ("provider: slurm\nidle_timeout: 0", "idle_timeout"),
@@ -90,5 +101,16 @@ fn contradictory_offload_rules_are_refused() {
     ] {
         let error = job(fields).unwrap_err();
         assert!(error.contains(expected), "{fields}: {error}");
+    }
+}
+
+#[test]
+fn a_pool_without_newer_settings_stores_only_the_fields_of_format_3() {
+    for (provider, count) in [("provider: slurm", 3), (EC2, 14)] {
+        let spec = parse_pool_file("p.yaml", format!("{HEAD}{provider}").as_bytes()).unwrap();
+        let stored = serde_json::to_value(&spec.provider).unwrap();
+        let fields = stored[spec.provider.name()].as_object().unwrap();
+        assert_eq!(fields.len(), count);
+        assert!(!spec.provider.needs_format_4());
     }
 }

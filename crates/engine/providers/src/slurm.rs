@@ -29,6 +29,15 @@ const TEMPORARY_REJECTIONS: &[&str] = &[
 /// An overloaded controller can fail both a submission and its trial, and still answer `squeue`.
 const CONNECTION_FAILURES: &[&str] = &["Socket timed out", "Unable to contact slurm controller"];
 
+/// Default options, each with the prefix of arguments that request the same resource in another
+/// way. `sbatch` does not let these override the default.
+const ALTERNATIVES: &[(&str, &str)] = &[
+    ("--mem", "--mem-per-"),
+    ("--cpus-per-task", "--cpus-per-g"),
+    ("--gres", "--gpus"),
+    ("--gres", "-G"),
+];
+
 const FINAL_STATES: &[&str] = &[
     "BOOT_FAIL",
     "CANCELLED",
@@ -89,20 +98,40 @@ fn parse_queue(output: &str, tag: &PoolTag) -> ProviderResult<Vec<ListedMachine>
     Ok(machines)
 }
 
+/// The default options that the pool neither omits nor replaces.
+fn resource_options(spec: &PoolSpec, settings: &SlurmSpec) -> Vec<String> {
+    let mut options = vec![
+        ("--cpus-per-task", cpus(spec).ceil().to_string()),
+        (
+            "--mem",
+            format!("{}M", spec.machine.memory.0.div_ceil(1 << 20)),
+        ),
+        ("--time", spec.slurm_minutes().to_string()),
+    ];
+    if gpus(spec) > 0 {
+        options.push(("--gres", format!("gpu:{}", gpus(spec))));
+    }
+    let mut omitted = Vec::from_iter(settings.omit.iter().map(String::as_str));
+    for &(option, prefix) in ALTERNATIVES {
+        if settings.args.iter().any(|arg| arg.starts_with(prefix)) {
+            omitted.push(option);
+        }
+    }
+    options
+        .into_iter()
+        .filter(|(option, _)| !omitted.contains(option))
+        .map(|(option, value)| format!("{option}={value}"))
+        .collect()
+}
+
 impl SlurmProvider<'_> {
     fn sbatch(&self, name: &str) -> Command {
         let (spec, settings) = (self.spec, self.settings);
         let mut command = program::command("sbatch");
         command
             .args(["--nodes=1", "--ntasks=1", "--signal=B:TERM@60"])
-            .arg(format!("--cpus-per-task={}", cpus(spec).ceil()))
-            .arg(format!(
-                "--mem={}M",
-                spec.machine.memory.0.div_ceil(1 << 20)
-            ))
-            .arg(format!("--time={}", spec.slurm_minutes()))
+            .args(resource_options(spec, settings))
             .arg(format!("--output=prism-{name}.log"))
-            .args((gpus(spec) > 0).then(|| format!("--gres=gpu:{}", gpus(spec))))
             .args(std::env::var("HOME").map(|home| format!("--chdir={home}")))
             .args(
                 settings
@@ -224,6 +253,33 @@ mod tests {
             of("QOSMaxWallDurationPerJobLimit"),
             ProviderError::Refused(_)
         ));
+    }
+
+    #[test]
+    fn a_pool_can_replace_or_omit_default_options() {
+        let head = "pool: p\nprovider: slurm\nmax: 1\nmachine: {cpu: 2, memory: 1Gi, gpu: 1}";
+        for (fields, expected) in [
+            (
+                "args: [--mem-bind=local]",
+                "--cpus-per-task=2 --mem=1024M --time=720 --gres=gpu:1",
+            ),
+            (
+                "args: [--mem-per-cpu, 1G]",
+                "--cpus-per-task=2 --time=720 --gres=gpu:1",
+            ),
+            (
+                "args: [--gpus=1, --cpus-per-gpu=2, --mem-per-gpu=1G]",
+                "--time=720",
+            ),
+            ("omit: [--mem, --gres]", "--cpus-per-task=2 --time=720"),
+        ] {
+            let file = format!("{head}\nslurm: {{{fields}}}");
+            let spec = prism_spec::parse_pool_file("p.yaml", file.as_bytes()).unwrap();
+            let prism_spec::ProviderSpec::Slurm(settings) = &spec.provider else {
+                panic!("not a Slurm pool");
+            };
+            assert_eq!(resource_options(&spec, settings).join(" "), expected);
+        }
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
-use prism_providers::{Provider, ProviderError};
-use serde_json::json;
+use prism_providers::{Provider, ProviderError, ProviderResult};
+use serde_json::{Value, json};
 
 use crate::{deadline, machine, with_provider};
 
@@ -31,6 +31,15 @@ fn exchange<T>(
     responses: Vec<(u16, String)>,
     call: impl FnOnce(&dyn Provider) -> T,
 ) -> (T, Vec<String>) {
+    exchange_with(&json!({}), responses, call)
+}
+
+/// `fields` override the pool's EC2 settings.
+fn exchange_with<T>(
+    fields: &Value,
+    responses: Vec<(u16, String)>,
+    call: impl FnOnce(&dyn Provider) -> T,
+) -> (T, Vec<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     let (sender, requests) = std::sync::mpsc::channel();
@@ -40,10 +49,13 @@ fn exchange<T>(
             let _test_failed = sender.send(serve(&listener, response).expect("a request"));
         }
     });
-    let ec2 = json!({
+    let mut ec2 = json!({
         "region": "us-east-1", "instance_type": "c5.large", "image": "ami-12345678",
         "endpoint": url, "access_key_secret": "key", "secret_key_secret": "key",
     });
+    for (key, value) in fields.as_object().expect("an object") {
+        ec2[key] = value.clone();
+    }
     let result = with_provider(json!({"provider": "ec2", "ec2": ec2}), call);
     let next = |_| requests.recv_timeout(std::time::Duration::from_secs(60));
     (result, (0..count).flat_map(next).collect())
@@ -133,4 +145,94 @@ fn a_removal_terminates_duplicates_and_accepts_one_that_is_gone() {
     let (removed, requests) = exchange(responses, |p| p.remove("burst-1", deadline()));
     assert_eq!(removed, Ok(()));
     assert!(requests[2].ends_with("InstanceId.1=b"));
+}
+
+fn create(provider: &dyn Provider) -> ProviderResult<String> {
+    provider.create(&machine(), deadline())
+}
+
+fn launched() -> (u16, String) {
+    let set = "<instancesSet><item><instanceId>i-1</instanceId></item></instancesSet>";
+    (
+        200,
+        format!("<RunInstancesResponse>{set}</RunInstancesResponse>"),
+    )
+}
+
+/// The value of a parameter in each request, or an empty string.
+fn values<'a>(requests: &'a [String], key: &str) -> Vec<&'a str> {
+    let prefix = format!("{key}=");
+    let mut found = Vec::new();
+    for request in requests {
+        let value = request
+            .split('&')
+            .find_map(|pair| pair.strip_prefix(prefix.as_str()));
+        found.push(value.unwrap_or_default());
+    }
+    found
+}
+
+#[test]
+fn each_type_is_tried_in_each_subnet_with_its_own_token() {
+    let fields =
+        json!({"instance_type": null, "instance_types": ["a", "b"], "subnets": ["x", "y"]});
+    let responses = vec![
+        failure(500, "InsufficientInstanceCapacity"),
+        failure(400, "Unsupported"),
+        launched(),
+    ];
+    let (created, requests) = exchange_with(&fields, responses, create);
+    assert_eq!(created.unwrap(), "i-1");
+    assert_eq!(values(&requests, "InstanceType"), ["a", "a", "b"]);
+    assert_eq!(values(&requests, "SubnetId"), ["x", "y", "x"]);
+    let tokens = std::collections::BTreeSet::from_iter(values(&requests, "ClientToken"));
+    assert_eq!(tokens.len(), 3);
+}
+
+#[test]
+fn no_other_subnet_is_tried_if_an_instance_may_exist() {
+    let responses = vec![failure(500, "InternalError")];
+    let (created, _) = exchange_with(&json!({"subnets": ["x", "y"]}), responses, create);
+    assert_eq!(created.unwrap_err().to_string(), "InternalError: cause");
+}
+
+#[test]
+fn an_unsupported_zone_is_no_refusal_while_another_only_lacks_capacity() {
+    let responses = vec![
+        failure(500, "InsufficientInstanceCapacity"),
+        failure(400, "Unsupported"),
+    ];
+    let (created, _) = exchange_with(&json!({"subnets": ["x", "y"]}), responses, create);
+    assert!(matches!(created, Err(ProviderError::Later(..))));
+}
+
+#[test]
+fn the_disk_size_applies_to_the_images_root_device() {
+    let set = "<imagesSet><item><rootDeviceName>xvda</rootDeviceName></item></imagesSet>";
+    let image = format!("<DescribeImagesResponse>{set}</DescribeImagesResponse>");
+    let responses = vec![(200, image), launched()];
+    let (_, requests) = exchange_with(&json!({"disk_size": "10241Mi"}), responses, create);
+    assert_eq!(
+        values(&requests, "BlockDeviceMapping.1.DeviceName")[1],
+        "xvda"
+    );
+    assert_eq!(
+        values(&requests, "BlockDeviceMapping.1.Ebs.VolumeSize")[1],
+        "11"
+    );
+}
+
+#[test]
+fn a_launch_template_can_supply_the_image_and_type() {
+    for (template, kind) in [("lt-0123456789abcdef0", "Id"), ("lt-workers", "Name")] {
+        let fields = json!({
+            "instance_type": null, "image": null,
+            "launch_template": template, "launch_template_version": 3,
+        });
+        let (_, requests) = exchange_with(&fields, vec![launched()], create);
+        let key = format!("LaunchTemplate.LaunchTemplate{kind}");
+        assert_eq!(values(&requests, &key), [template]);
+        assert_eq!(values(&requests, "LaunchTemplate.Version"), ["3"]);
+        assert!(!requests[0].contains("&ImageId=") && !requests[0].contains("&InstanceType="));
+    }
 }

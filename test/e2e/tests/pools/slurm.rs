@@ -117,3 +117,16 @@ fn a_drained_partition_only_delays_the_pool() {
         assert_eq!(site.server.finished(&job)["status"], "COMPLETED");
     });
 }
+
+#[test]
+fn memory_can_be_requested_per_cpu() {
+    offline("slurm::memory_can_be_requested_per_cpu", || {
+        let site = SlurmSite::start("main");
+        let option = format!("--mem-per-cpu={}M", 1024_usize.div_ceil(machine_cpus()));
+        apply(
+            &site.server,
+            &pool_spec(&site.server, "slurm", json!({"args": [option]})),
+        );
+        finishes_and_shrinks(&site.server, &submit_large_job(&site.server));
+    });
+}

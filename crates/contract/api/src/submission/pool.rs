@@ -37,7 +37,12 @@ pub(super) fn schema() -> Value {
         "max_price": string_or_number(), "subnet": text(), "security_groups": strings(),
         "key_name": text(), "instance_profile": text(), "endpoint": text(),
         "spot_notice_url": text(), "access_key_secret": text(), "secret_key_secret": text(),
-        "session_token_secret": text(),
+        "session_token_secret": text(), "instance_types": strings(), "subnets": strings(),
+        "launch_template": text(), "launch_template_version": string_or_number(),
+        "disk_size": string_or_number(), "root_device": text(),
+    });
+    let slurm = json!({
+        "partition": text(), "account": text(), "args": strings(), "omit": strings(),
     });
     let command = json!({
         "run": strings(), "env": super::variables(),
@@ -56,8 +61,8 @@ pub(super) fn schema() -> Value {
         "namespaces": {"type": "array", "items": name()},
         "secret_namespace": name(),
         "worker": object(&[], worker),
-        "slurm": object(&[], json!({"partition": text(), "account": text(), "args": strings()})),
-        "ec2": object(&["region", "instance_type", "image"], ec2),
+        "slurm": object(&[], slurm),
+        "ec2": object(&["region"], ec2),
         "command": object(&["run"], command),
     });
     object(&["pool", "provider", "machine", "max"], fields)

@@ -1,20 +1,19 @@
 //! The `ec2` provider: on-demand and spot instances, found again by their tags.
 
 mod client;
+mod launch;
 mod response;
 mod settings;
 mod signature;
 
 use std::time::Instant;
 
-use base64::Engine;
 use prism_spec::{Ec2Spec, PoolSpec};
 
-use crate::start_script::start_script;
 use crate::{
     ListedMachine, MachineRequest, PoolSecrets, PoolTag, Provider, ProviderError, ProviderResult,
 };
-use client::{Ec2Client, Parameters};
+use client::Ec2Client;
 
 const CLUSTER_TAG: &str = "prism:cluster";
 const POOL_TAG: &str = "prism:pool";
@@ -62,48 +61,6 @@ impl<'a> Ec2Provider<'a> {
         tags
     }
 
-    fn launch_parameters(&self, machine: &MachineRequest) -> Parameters {
-        let settings = self.settings;
-        let script = start_script(self.spec, machine);
-        let user_data = base64::engine::general_purpose::STANDARD.encode(script);
-        // Client tokens are shared by the whole account, and limited to 64 characters.
-        let token = signature::sha256_hex(&format!("{}/{}", self.tag.cluster, machine.name));
-        let mut parameters = vec![
-            pair("ImageId", &settings.image),
-            pair("InstanceType", &settings.instance_type),
-            pair("MinCount", "1"),
-            pair("MaxCount", "1"),
-            pair("ClientToken", &token),
-            pair("InstanceInitiatedShutdownBehavior", "terminate"),
-            pair("UserData", &user_data),
-            pair("TagSpecification.1.ResourceType", "instance"),
-        ];
-        let mut tags = self.tags(Some(&machine.name));
-        tags.push(("Name", &machine.name));
-        for (n, (key, value)) in (1..).zip(tags) {
-            parameters.push(pair(format!("TagSpecification.1.Tag.{n}.Key"), key));
-            parameters.push(pair(format!("TagSpecification.1.Tag.{n}.Value"), value));
-        }
-        for (n, group) in (1..).zip(&settings.security_groups) {
-            parameters.push(pair(format!("SecurityGroupId.{n}"), group));
-        }
-        let mut optional = vec![
-            ("SubnetId", &settings.subnet),
-            ("KeyName", &settings.key_name),
-            ("IamInstanceProfile.Name", &settings.instance_profile),
-        ];
-        if settings.spot {
-            // EC2's default is a one-time request whose instance terminates on interruption.
-            parameters.push(pair("InstanceMarketOptions.MarketType", "spot"));
-            let key = "InstanceMarketOptions.SpotOptions.MaxPrice";
-            optional.push((key, &settings.max_price));
-        }
-        for (key, value) in optional {
-            parameters.extend(value.as_deref().map(|value| pair(key, value)));
-        }
-        parameters
-    }
-
     fn describe(&self, name: Option<&str>, end: Instant) -> ProviderResult<Vec<ListedMachine>> {
         let mut filters = vec![pair("MaxResults", PAGE_SIZE)];
         for (n, (key, value)) in (1..).zip(self.tags(name)) {
@@ -139,8 +96,7 @@ impl<'a> Ec2Provider<'a> {
 
 impl Provider for Ec2Provider<'_> {
     fn create(&self, machine: &MachineRequest, deadline: Instant) -> ProviderResult<String> {
-        let parameters = self.launch_parameters(machine);
-        response::parse_created(&self.client.call("RunInstances", &parameters, deadline)??)
+        self.launch(machine, deadline)
     }
 
     fn list(&self, deadline: Instant) -> ProviderResult<Vec<ListedMachine>> {

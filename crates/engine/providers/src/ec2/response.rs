@@ -113,6 +113,14 @@ pub(super) fn parse_created(xml: &str) -> ProviderResult<String> {
     })
 }
 
+pub(super) fn parse_root_device(xml: &str) -> ProviderResult<Option<String>> {
+    parse(xml, "DescribeImages", |root| {
+        let image = items(root, "imagesSet")?.first().copied();
+        let device = image.and_then(|image| text(image, "rootDeviceName"));
+        Some(device.map(str::to_owned))
+    })
+}
+
 pub(super) fn check_terminated(xml: &str) -> ProviderResult<()> {
     parse(xml, "TerminateInstances", |_| Some(()))
 }

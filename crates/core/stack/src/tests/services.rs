@@ -232,7 +232,7 @@ fn the_environment_is_limited_by_size_and_not_by_count() {
 fn a_refused_definition_names_a_service_that_uses_it() {
     for (keys, rest) in [
         ("networks: [n.1]", "networks: {n.1: {driver: macvlan}}"),
-        ("volumes: ['v:/v']", "volumes: {v: {driver: other}}"),
+        ("volumes: ['data:/v']", "volumes: {data: {driver: other}}"),
         ("secrets: [s]", "secrets: {s: {file: missing}}"),
     ] {
         let services = ["a: {image: x}", &format!("b: {{image: x, {keys}}}")];

@@ -39,10 +39,10 @@ fn options_that_protect_traffic_or_data_are_refused() {
     ] {
         assert_eq!(refused(&["a: {image: x}"], &rest).len(), 1, "{rest}");
     }
-    let rest = "volumes: {v: {driver_opts: {type: nfs}}}";
+    let rest = "volumes: {data: {driver_opts: {type: nfs}}}";
     assert_eq!(
-        refused(&["a: {image: x, volumes: ['v:/v']}"], rest),
-        ["3 volumes.v.driver_opts"]
+        refused(&["a: {image: x, volumes: ['data:/v']}"], rest),
+        ["3 volumes.data.driver_opts"]
     );
 }
 

@@ -157,7 +157,7 @@ impl Federation {
                     Err(error) => {
                         tracing::warn!(cluster = %copy.cluster, job = %copy.key.job, ?step, %error, "a call to another cluster failed; will retry");
                         this.note_error(&copy.cluster, &error);
-                        RETRY_PAUSE
+                        RETRY_PAUSE.max(crate::error::requested_delay(&error))
                     }
                 };
                 Finished::Step(copy.key, step, pause)

@@ -17,6 +17,8 @@ pub struct TlsSettings {
     pub identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
     /// Refuses TLS 1.2.
     pub tls13_only: bool,
+    /// Accepts a trusted certificate for any host. Only safe with a private certificate authority.
+    pub skip_host_name: bool,
 }
 
 impl TlsSettings {
@@ -38,7 +40,8 @@ impl TlsSettings {
         self,
         roots: Arc<Vec<Certificate<'static>>>,
     ) -> Result<ClientConfig, rustls::Error> {
-        let verifier = RootVerifier::new(roots);
+        let mut verifier = RootVerifier::new(roots);
+        verifier.skip_host_name = self.skip_host_name;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider));
         let builder = if self.tls13_only {
             builder.with_protocol_versions(&[&rustls::version::TLS13])?

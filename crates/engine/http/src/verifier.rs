@@ -16,6 +16,7 @@ pub(crate) struct RootVerifier {
     roots: Arc<Vec<Certificate<'static>>>,
     anchors: RootCertStore,
     pub(crate) provider: Arc<CryptoProvider>,
+    pub(crate) skip_host_name: bool,
 }
 
 impl RootVerifier {
@@ -27,6 +28,7 @@ impl RootVerifier {
             roots,
             anchors,
             provider: Arc::new(crypto::aws_lc_rs::default_provider()),
+            skip_host_name: false,
         }
     }
 }
@@ -65,7 +67,9 @@ impl ServerCertVerifier for RootVerifier {
         } else if !self.roots.iter().any(|root| root.der() == &leaf[..]) {
             return Err(CertificateError::UnknownIssuer.into());
         }
-        verify_server_name(&parsed, name)?;
+        if !self.skip_host_name {
+            verify_server_name(&parsed, name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 

@@ -18,8 +18,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct HistorySettings {
     config: Config,
-    ca_file: Option<PathBuf>,
+    trust: ServerTrust,
     password_file: Option<PathBuf>,
+}
+
+/// How the server's certificate is verified.
+#[derive(Clone, Debug)]
+struct ServerTrust {
+    ca_file: Option<PathBuf>,
+    skip_host_name: bool,
 }
 
 impl HistorySettings {
@@ -28,11 +35,11 @@ impl HistorySettings {
     /// # Errors
     /// A message that names the invalid setting.
     pub fn new(url: &str, password_file: Option<PathBuf>) -> Result<Self, String> {
-        let (config, ca_file) =
+        let (config, trust) =
             parse_url(url.trim()).map_err(|why| format!("--history-url: {why}"))?;
         let settings = Self {
             config,
-            ca_file,
+            trust,
             password_file,
         };
         settings.load()?;
@@ -46,17 +53,25 @@ impl HistorySettings {
             let text = read_text(path).map_err(|why| format!("--history-password-file: {why}"))?;
             config.password(text.trim_end_matches(['\r', '\n']));
         }
-        let roots = self.ca_file.as_deref().map(read_certificates).transpose();
+        let roots = self
+            .trust
+            .ca_file
+            .as_deref()
+            .map(read_certificates)
+            .transpose();
         let roots = roots.map_err(|why| format!("--history-url: sslrootcert: {why}"))?;
-        let tls = prism_http::TlsSettings::default()
+        let tls = prism_http::TlsSettings {
+            skip_host_name: self.trust.skip_host_name,
+            ..prism_http::TlsSettings::default()
+        };
+        let tls = tls
             .trusting(roots.as_deref())
             .map_err(|why| why.to_string())?;
         Ok((config, MakeRustlsConnect::new(tls)))
     }
 }
 
-/// Returns the connection parameters and `sslrootcert`.
-fn parse_url(url: &str) -> Result<(Config, Option<PathBuf>), String> {
+fn parse_url(url: &str) -> Result<(Config, ServerTrust), String> {
     let Some(("postgres" | "postgresql", rest)) = url.split_once("://") else {
         return Err("expected postgres://USER@HOST[:PORT]/DATABASE".to_owned());
     };
@@ -88,11 +103,20 @@ fn parse_url(url: &str) -> Result<(Config, Option<PathBuf>), String> {
     if config.get_hosts().is_empty() {
         return Err("the host is missing; for a Unix socket, add ?host=/run/postgresql".to_owned());
     }
+    let ca_file = roots
+        .as_deref()
+        .filter(|path| *path != "system")
+        .map(PathBuf::from);
+    let trust = ServerTrust {
+        // Anyone can get a certificate from the system's roots, so those always need the host name.
+        skip_host_name: mode.as_deref() == Some("verify-ca") && ca_file.is_some(),
+        ca_file,
+    };
     let mode = match mode.as_deref() {
         Some("disable") => SslMode::Disable,
         None if roots.is_none() && is_local(&config) => SslMode::Disable,
         None | Some("require" | "verify-ca" | "verify-full") => SslMode::Require,
-        Some(_) => return Err("set sslmode to verify-full or disable".to_owned()),
+        Some(_) => return Err("set sslmode to verify-full, verify-ca or disable".to_owned()),
     };
     config
         .ssl_mode(mode)
@@ -103,10 +127,7 @@ fn parse_url(url: &str) -> Result<(Config, Option<PathBuf>), String> {
     if config.get_application_name().is_none() {
         config.application_name("prismd");
     }
-    Ok((
-        config,
-        roots.filter(|path| path != "system").map(PathBuf::from),
-    ))
+    Ok((config, trust))
 }
 
 fn is_local(config: &Config) -> bool {
@@ -162,6 +183,21 @@ mod tests {
         ] {
             let (config, _) = parse_url(&format!("postgres://{rest}")).unwrap();
             assert_eq!(config.get_ssl_mode(), mode, "{rest}");
+        }
+    }
+
+    #[test]
+    fn only_verify_ca_with_a_ca_file_skips_the_host_name() {
+        for (query, skips) in [
+            ("sslmode=verify-ca&sslrootcert=ca.pem", true),
+            ("sslmode=verify-ca&sslrootcert=system", false),
+            ("sslmode=verify-ca", false),
+            ("sslmode=verify-full&sslrootcert=ca.pem", false),
+            ("sslmode=require&sslrootcert=ca.pem", false),
+            ("sslrootcert=ca.pem", false),
+        ] {
+            let (_, trust) = parse_url(&format!("postgres://db.example/prism?{query}")).unwrap();
+            assert_eq!(trust.skip_host_name, skips, "{query}");
         }
     }
 

@@ -208,3 +208,33 @@ fn an_untrusted_certificate_is_refused() {
         assert!(!server.log().contains(PASSWORD));
     });
 }
+
+fn prism_connects(postgres: &Postgres, url: &str) -> bool {
+    postgres.query("DROP SCHEMA IF EXISTS prism CASCADE");
+    let flag = format!("--history-url={url}");
+    let server = Server::start_with(&[&flag, "--log-level=debug"]);
+    until("the schema or a TLS error", || {
+        let connected = postgres.query("SELECT to_regnamespace('prism')") == "prism";
+        (connected || server.log().contains("invalid peer certificate")).then_some(connected)
+    })
+}
+
+#[test]
+fn certificates_are_verified_as_psql_does() {
+    with_postgres("certificates_are_verified_as_psql_does", |postgres| {
+        let (own, other) = (postgres.certificate(), postgres.unrelated_certificate());
+        for (mode, host, root, connects) in [
+            ("verify-ca", "127.0.0.1", &other, false),
+            ("verify-full", "127.0.0.1", &other, false),
+            ("verify-full", "db.test", &own, false),
+            ("verify-ca", "db.test", &own, true),
+            ("verify-full", "127.0.0.1", &own, true),
+        ] {
+            let url = format!(
+                "postgres://prism:{PASSWORD}@{host}/postgres?hostaddr=127.0.0.1&sslmode={mode}&sslrootcert={root}"
+            );
+            assert_eq!(postgres.psql_connects(&url), connects, "psql {url}");
+            assert_eq!(prism_connects(postgres, &url), connects, "prismd {url}");
+        }
+    });
+}

@@ -99,9 +99,28 @@ impl Postgres {
     /// The flag that makes `prismd` export to this database.
     pub fn flag(&self) -> String {
         format!(
-            "--history-url=postgres://prism:{PASSWORD}@127.0.0.1/postgres?sslrootcert={}/cert.pem",
-            self.place.work().display()
+            "--history-url=postgres://prism:{PASSWORD}@127.0.0.1/postgres?sslrootcert={}",
+            self.certificate()
         )
+    }
+
+    /// The path of the server's self-signed certificate, which names only 127.0.0.1.
+    pub fn certificate(&self) -> String {
+        format!("{}/cert.pem", self.place.work().display())
+    }
+
+    /// Writes a certificate that did not sign the server's, and returns its path.
+    pub fn unrelated_certificate(&self) -> String {
+        let other =
+            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+        self.place.write("other.pem", other.cert.pem())
+    }
+
+    pub fn psql_connects(&self, url: &str) -> bool {
+        self.launch("psql", &["-XAtc", "SELECT 1", url])
+            .wait(TIMEOUT)
+            .code
+            == Some(0)
     }
 
     fn psql(&self, sql: &str) -> Output {

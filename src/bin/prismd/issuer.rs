@@ -41,7 +41,7 @@ pub(crate) struct IssuerArgs {
     )]
     #[arg(help_heading = help::ISSUER)]
     vault_token_file: Option<PathBuf>,
-    /// CA certificates (PEM) used to verify Vault; required for https
+    /// CA certificates (PEM) used to verify Vault, instead of the system's
     #[arg(long, global = true, env = "PRISM_VAULT_CA", value_name = "FILE")]
     #[arg(help_heading = help::ISSUER)]
     vault_ca: Option<PathBuf>,
@@ -135,12 +135,6 @@ pub(crate) fn read(
     let token_file = token_file.ok_or_else(|| {
         format!("{flag} needs --vault-token-file, with this server's Vault token")
     })?;
-    if address.starts_with("https://") && ca.is_none() {
-        return Err(
-            "an https --vault-address needs --vault-ca, the CA certificates used to verify Vault"
-                .to_owned(),
-        );
-    }
     if !address.starts_with("https://") && ca.is_some() {
         return Err("--vault-ca is for an address that begins with https://".to_owned());
     }
@@ -187,7 +181,7 @@ mod tests {
         let none = read(IssuerArgs::default(), IssuerFile::default(), Mode::Dev);
         assert_eq!(none.unwrap(), VaultSettings::default());
         type Change = fn(&mut IssuerArgs);
-        let cases: [(Mode, &str, Change); 8] = [
+        let cases: [(Mode, &str, Change); 7] = [
             (Mode::Worker, "is for servers", |_| {}),
             (Mode::Dev, "--bootstrap", |_| {}),
             (Mode::Join, "requires --issuer=vault", |a| {
@@ -205,7 +199,6 @@ mod tests {
             (Mode::Join, "needs --vault-token-file", |a| {
                 a.vault_token_file = None;
             }),
-            (Mode::Join, "needs --vault-ca", |a| a.vault_ca = None),
             (Mode::Join, "begins with https", |a| {
                 a.vault_address = Some("http://127.0.0.1:8200".to_owned());
             }),

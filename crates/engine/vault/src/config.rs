@@ -23,7 +23,7 @@ pub struct Config {
     pub role: String,
     /// The file that contains the token. Read on every use.
     pub token_file: PathBuf,
-    /// A PEM file with the CA certificates that verify Vault's TLS certificate. Used for `https`.
+    /// A PEM file with the CA certificates that verify Vault's TLS certificate. Defaults to the system's roots.
     pub ca: Option<PathBuf>,
     /// The Vault namespace that contains the mount, if any.
     pub namespace: Option<String>,
@@ -39,7 +39,7 @@ impl std::fmt::Debug for Token {
 }
 
 /// Whether `text` is a Vault path that needs no escaping in a URL.
-pub(crate) fn is_path(text: &str) -> bool {
+fn is_path(text: &str) -> bool {
     let part = |part: &str| {
         let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         !part.is_empty() && part != "." && part != ".." && part.chars().all(is_safe)

@@ -26,6 +26,7 @@ pub(crate) struct VaultTransport {
     config: Config,
     host: String,
     port: u16,
+    secure: bool,
 }
 
 fn config_error(what: &'static str, why: impl Into<String>) -> VaultError {
@@ -58,11 +59,8 @@ impl VaultTransport {
             .trim_start_matches('[')
             .trim_end_matches(']')
             .to_owned();
-        if secure != config.ca.is_some() {
-            let why = match secure {
-                true => "https requires a CA certificate file to verify Vault",
-                false => "a CA certificate file can only be used with https",
-            };
+        if !secure && config.ca.is_some() {
+            let why = "a CA certificate file can only be used with https";
             return Err(config_error("the Vault CA certificates", why));
         }
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
@@ -73,6 +71,7 @@ impl VaultTransport {
             config: config.clone(),
             host,
             port,
+            secure,
         };
         if !secure && !transport.is_loopback() {
             let why = format!("{address:?} is not a loopback address, so https is required");
@@ -90,20 +89,25 @@ impl VaultTransport {
 
     /// Builds the TLS configuration. The CA file is reread for each connection because it may be rotated.
     fn tls(&self) -> Result<Option<Arc<ClientConfig>>, VaultError> {
-        let Some(pem) = self.config.ca_pem()? else {
+        if !self.secure {
             return Ok(None);
-        };
+        }
         let file_error = |why: String| VaultError::File {
             path: self.config.ca.clone().unwrap_or_default(),
             why,
         };
-        let roots = parse_certificates(&pem).map_err(|e| file_error(e.to_string()))?;
+        let pem = self.config.ca_pem()?;
+        let roots = pem
+            .as_deref()
+            .map(parse_certificates)
+            .transpose()
+            .map_err(|e| file_error(e.to_string()))?;
         let settings = TlsSettings {
             tls13_only: true,
             ..TlsSettings::default()
         };
         let config = settings
-            .trusting(Some(&roots))
+            .trusting(roots.as_deref())
             .map_err(|e| file_error(e.to_string()))?;
         Ok(Some(Arc::new(config)))
     }

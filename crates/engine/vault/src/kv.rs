@@ -1,13 +1,25 @@
 //! Reads one field of a secret from a KV mount of version 1 or 2. Errors never contain values.
 
 use hyper::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use crate::config::is_path;
 use crate::error::sanitize;
 use crate::{Vault, VaultError};
 
 const FIELD_MAX: usize = 256;
+const PATH_MAX: usize = 256;
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.');
+
+fn is_secret_path(path: &str) -> bool {
+    path.len() <= PATH_MAX
+        && !path.contains(char::is_control)
+        && path.split('/').all(|part| !matches!(part, "" | "." | ".."))
+}
 
 fn wrong_source(why: String) -> VaultError {
     VaultError::Config {
@@ -24,10 +36,12 @@ impl Vault {
     pub async fn read_secret(&self, reference: &str) -> Result<Vec<u8>, VaultError> {
         let Some((path, field)) = reference
             .split_once('#')
-            .filter(|(path, field)| is_path(path) && (1..=FIELD_MAX).contains(&field.len()))
+            .filter(|(path, field)| is_secret_path(path) && (1..=FIELD_MAX).contains(&field.len()))
         else {
-            let why = "expected MOUNT/PATH#FIELD, with a path of letters, digits, '-', '_' and '.'";
-            return Err(wrong_source(why.to_owned()));
+            let why = format!(
+                "expected MOUNT/PATH#FIELD, with a path of at most {PATH_MAX} bytes and no empty, '.' or '..' parts"
+            );
+            return Err(wrong_source(why));
         };
         // `vault kv get` uses the same lookup. Any token with access below the mount may call it.
         let mount = self
@@ -59,7 +73,7 @@ impl Vault {
     }
 
     async fn read_data(&self, route: &str, secret: &str) -> Result<Value, VaultError> {
-        let path = format!("/v1/{route}");
+        let path = format!("/v1/{}", utf8_percent_encode(route, ESCAPED));
         let body = self.call(Method::GET, &path, None).await.map_err(|failure| {
             failure.into_error(self.url(&path), |status| match status {
                 403 => format!("check that the mount exists, and that the server's Vault token is valid and may read {secret}"),

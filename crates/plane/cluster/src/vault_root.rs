@@ -127,7 +127,7 @@ impl ClusterListener {
             Err(Rejection::new(
                 Reason::WrongState,
                 format!(
-                    "Vault has no new root CA for this cluster in issuer `next` or `default` of {mount}; nothing was changed; create one with `vault write {mount}/root/rotate/internal common_name=prism issuer_name=next ttl=87600h`, then rerun prismctl ca rotate"
+                    "Vault has no new root CA for this cluster in issuer `next` or `default` of {mount}; nothing was changed; create one with `vault write {mount}/root/rotate/internal common_name=prism issuer_name=next ttl=87600h not_before_duration=10m`, then rerun prismctl ca rotate"
                 ),
             ))
         })

@@ -10,6 +10,7 @@ mod settings;
 mod tests;
 mod upload;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -31,6 +32,9 @@ const LIST_PAGES_MAX: usize = 100_000;
 pub struct Bucket {
     bucket: rusty_s3::Bucket,
     prefix: String,
+    /// Earlier releases stored objects under the percent-encoded prefix. If that differs, its
+    /// objects are still read, listed and deleted.
+    legacy: Option<Box<Self>>,
     credentials: Arc<CredentialCache>,
     agent: ureq::Agent,
 }
@@ -68,6 +72,14 @@ impl Bucket {
         }
     }
 
+    /// Repeats a call under the legacy prefix. Returns `None` if nothing is accessible there.
+    fn in_legacy<T>(&self, call: impl FnOnce(&Self) -> io::Result<T>) -> io::Result<Option<T>> {
+        match self.legacy.as_deref().map(call).transpose() {
+            Err(e) if matches!(http::error_status(&e), Some(403 | 404)) => Ok(None),
+            other => other,
+        }
+    }
+
     /// Sends a signed request. If the bucket rejects it, tries once more with renewed credentials.
     fn request(
         &self,
@@ -90,6 +102,28 @@ impl Bucket {
     /// # Errors
     /// If a request or the visitor fails.
     pub fn list(
+        &self,
+        directory: &str,
+        mut visit: impl FnMut(BucketObject) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut seen = BTreeSet::new();
+        self.list_current(directory, |object| {
+            if self.legacy.is_some() {
+                seen.insert(object.name.clone());
+            }
+            visit(object)
+        })?;
+        self.in_legacy(|legacy| {
+            legacy.list_current(directory, |object| match seen.contains(&object.name) {
+                true => Ok(()),
+                false => visit(object),
+            })
+        })
+        .map(drop)
+    }
+
+    /// Lists a directory without the legacy prefix.
+    fn list_current(
         &self,
         directory: &str,
         mut visit: impl FnMut(BucketObject) -> io::Result<()>,
@@ -134,6 +168,7 @@ impl Bucket {
     /// # Errors
     /// If the request fails.
     pub fn delete(&self, key: &str) -> io::Result<()> {
+        self.in_legacy(|legacy| legacy.delete(key))?;
         let key = self.full_key(key)?;
         let deleted = retrying(|| {
             self.request(|signer| {

@@ -45,19 +45,34 @@ fn create_parents(root: &Path, name: &str) -> io::Result<()> {
 }
 
 impl Bucket {
+    fn open_object(&self, key: &str, range: Option<&str>) -> io::Result<http::Response> {
+        let full_key = self.full_key(key)?;
+        let response = self.request(|signer| {
+            let url = self.bucket.get_object(signer, &full_key).sign(SIGNED_FOR);
+            let mut request = self.agent.get(url.as_str());
+            if let Some(range) = range {
+                request = request.header("range", range);
+            }
+            request.call()
+        });
+        match response {
+            // S3 reports a missing object as 403 unless the caller may list the bucket.
+            Err(e) if matches!(http::error_status(&e), Some(403 | 404)) => self
+                .in_legacy(|legacy| legacy.open_object(key, range))?
+                .ok_or(e),
+            other => other,
+        }
+    }
+
     /// Reads at most `length` bytes of an object, starting at `offset`.
     ///
     /// # Errors
     /// `NotFound`, or the failure of the request.
     pub fn get(&self, key: &str, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-        let key = self.full_key(key)?;
         let last = offset.saturating_add(length.max(1) - 1);
         let range = format!("bytes={offset}-{last}");
         retrying(|| {
-            let response = self.request(|signer| {
-                let url = self.bucket.get_object(signer, &key).sign(SIGNED_FOR);
-                self.agent.get(url.as_str()).header("range", &range).call()
-            })?;
+            let response = self.open_object(key, Some(range.as_str()))?;
             if offset > 0 && response.status() != 206 {
                 return Err(invalid("the bucket does not support range requests"));
             }
@@ -70,17 +85,13 @@ impl Bucket {
     /// # Errors
     /// `NotFound`, `StorageFull` above `limit` bytes, or the failure of the request or disk.
     pub fn download(&self, key: &str, to: &Path, limit: u64) -> io::Result<DownloadSummary> {
-        let key = self.full_key(key)?;
         let partial = AtomicWrite::new(to)
             .exact_mode(0o644)
             .durability(Durability::Contents)
             .begin()?;
         let mut file = partial.file();
         let (size, modified) = retrying(|| {
-            let response = self.request(|signer| {
-                let url = self.bucket.get_object(signer, &key).sign(SIGNED_FOR);
-                self.agent.get(url.as_str()).call()
-            })?;
+            let response = self.open_object(key, None)?;
             check_size(response.body().content_length().unwrap_or(0), limit)?;
             file.set_len(0)?;
             file.rewind()?;
@@ -106,7 +117,8 @@ impl Bucket {
         limit: u64,
     ) -> io::Result<DownloadSummary> {
         let (mut names, mut listed) = (Vec::new(), 0_u64);
-        self.list(directory, |object| {
+        // Merging both prefixes would add outdated files to a job's input.
+        self.list_current(directory, |object| {
             self.full_key(&object.name)?;
             if names.len() >= TREE_FILES_MAX {
                 return Err(invalid(format!(
@@ -118,10 +130,9 @@ impl Bucket {
             check_size(listed, limit)
         })?;
         if names.is_empty() {
-            return Err(io::Error::new(
-                ErrorKind::NotFound,
-                "no object has this prefix",
-            ));
+            return self
+                .in_legacy(|legacy| legacy.download_all(directory, to, limit))?
+                .ok_or_else(|| io::Error::new(ErrorKind::NotFound, "no object has this prefix"));
         }
         let partial = tempfile::tempdir_in(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
         let (root, mut total) = (partial.path(), DownloadSummary::default());

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use percent_encoding::percent_decode_str;
 use rusty_s3::UrlStyle;
 use url::Url;
 
@@ -54,6 +55,26 @@ fn credential_source(
     Ok((CredentialSource::Profile(profile), values))
 }
 
+/// Splits a URL's path into the bucket name and the prefix, which is still percent-encoded.
+fn split_path(url: &Url) -> Option<(String, String)> {
+    let path = format!("{}/", url.path().trim_matches('/'));
+    let (name, prefix) = path.split_once('/')?;
+    (!name.is_empty()).then(|| (name.to_owned(), prefix.to_owned()))
+}
+
+/// Returns the key prefix in a URL. A literal URL has no escapes, like `s3://` in the AWS CLI.
+fn key_prefix(url: &str, is_literal: bool) -> Option<String> {
+    let url = match is_literal {
+        true => url
+            .replace('%', "%25")
+            .replace('?', "%3F")
+            .replace('#', "%23"),
+        false => url.to_owned(),
+    };
+    let (_, encoded) = split_path(&Url::parse(&url).ok()?)?;
+    String::from_utf8(percent_decode_str(&encoded).collect()).ok()
+}
+
 impl Bucket {
     /// Configures `s3://NAME[/PREFIX]` or `https://HOST/NAME[/PREFIX]`, without sending a request.
     ///
@@ -93,11 +114,12 @@ impl Bucket {
         });
         let wrong = || "expected s3://NAME/PREFIX or https://HOST/NAME/PREFIX".to_owned();
         let mut url = Url::parse(&whole).map_err(|_| wrong())?;
-        let path = format!("{}/", url.path().trim_matches('/'));
-        let (name, prefix) = path
-            .split_once('/')
-            .filter(|(name, _)| !name.is_empty())
-            .ok_or_else(wrong)?;
+        let (name, encoded_prefix) = split_path(&url).ok_or_else(wrong)?;
+        let prefix = key_prefix(&whole, text.starts_with("s3://")).ok_or_else(wrong)?;
+        // A prefix that was cut off at `?` or `#` may belong to someone else.
+        let has_legacy = encoded_prefix != prefix && !text.contains(['?', '#']);
+        url.set_query(None);
+        url.set_fragment(None);
         url.set_path("");
         let addressing = options
             .addressing
@@ -115,13 +137,20 @@ impl Bucket {
                 ));
             }
         };
-        let bucket =
-            rusty_s3::Bucket::new(url, style, name.to_owned(), region).map_err(|_| wrong())?;
-        Ok(Self {
+        let bucket = rusty_s3::Bucket::new(url, style, name, region).map_err(|_| wrong())?;
+        let mut bucket = Self {
             agent: prism_http::agent(bucket.base_url(), Vec::new()),
             bucket,
-            prefix: prefix.to_owned(),
+            prefix,
+            legacy: None,
             credentials: Arc::new(CredentialCache::new(source)),
-        })
+        };
+        if has_legacy {
+            bucket.legacy = Some(Box::new(Self {
+                prefix: encoded_prefix,
+                ..bucket.clone()
+            }));
+        }
+        Ok(bucket)
     }
 }

@@ -127,3 +127,31 @@ fn a_key_cannot_leave_its_directory() {
         .object_url(&bucket.full_key("a/%2e%2e/b").unwrap());
     assert_eq!(url.path(), "/data/team/a/%252e%252e/b");
 }
+
+#[test]
+fn a_prefix_is_encoded_once() {
+    let variable = |name: &str| name.contains("ACCESS_KEY").then(|| "key".to_owned());
+    for (url, path, legacy) in [
+        ("s3://data", "/data/", None),
+        ("s3://data/team/", "/data/team/", None),
+        (
+            "s3://data/a \u{e9}",
+            "/data/a%20%C3%A9/",
+            Some("a%20%C3%A9/"),
+        ),
+        ("s3://data/a%20b", "/data/a%2520b/", None),
+        ("s3://data/a?b#c", "/data/a%3Fb%23c/", None),
+        (
+            "https://s3.example/data/a%20b",
+            "/data/a%20b/",
+            Some("a%20b/"),
+        ),
+    ] {
+        let bucket = Bucket::with_variables(url, &BucketOptions::default(), &variable).unwrap();
+        assert!(bucket.location().ends_with(path), "{}", bucket.location());
+        assert_eq!(
+            bucket.legacy.as_ref().map(|old| old.prefix.as_str()),
+            legacy
+        );
+    }
+}

@@ -1,5 +1,6 @@
 //! Client for S3-compatible buckets.
 
+mod checksum;
 mod credentials;
 mod download;
 mod endpoint;
@@ -37,6 +38,7 @@ pub struct Bucket {
     legacy: Option<Box<Self>>,
     credentials: Arc<CredentialCache>,
     agent: ureq::Agent,
+    sends_checksums: bool,
 }
 
 /// An entry of a listing.

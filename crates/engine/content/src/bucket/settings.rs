@@ -138,7 +138,11 @@ impl Bucket {
             }
         };
         let bucket = rusty_s3::Bucket::new(url, style, name, region).map_err(|_| wrong())?;
+        let checksums = variable("AWS_REQUEST_CHECKSUM_CALCULATION")
+            .or_else(|| profile.get("request_checksum_calculation").cloned());
         let mut bucket = Self {
+            sends_checksums: checksums
+                .is_none_or(|when| !when.eq_ignore_ascii_case("when_required")),
             agent: prism_http::agent(bucket.base_url(), Vec::new()),
             bucket,
             prefix,

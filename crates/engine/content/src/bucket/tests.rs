@@ -155,3 +155,12 @@ fn a_prefix_is_encoded_once() {
         );
     }
 }
+
+#[test]
+fn a_checksum_covers_only_its_range() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "ab123456789cd").unwrap();
+    let checksum = |length| super::checksum::range_checksum(file.as_file(), 2, length).unwrap();
+    assert_eq!(checksum(9), "y/Q5Jg==");
+    assert_eq!(checksum(0), "AAAAAA==");
+}

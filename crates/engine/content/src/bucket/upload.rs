@@ -9,10 +9,23 @@ use rusty_s3::actions::CreateMultipartUpload;
 use rusty_s3::{Credentials, S3Action};
 use url::Url;
 
+use super::checksum::{
+    ALGORITHM_HEADER, CHECKSUM_HEADER, UploadedPart, completion_body, range_checksum,
+};
 use super::{Bucket, SIGNED_FOR, text};
 
 /// A larger file is uploaded in parts of this size, or in 10,000 parts.
 const PART: u64 = 64 << 20;
+
+/// S3 rejects an `x-amz-` header that the signature does not cover.
+fn sign_with_header<'a>(mut action: impl S3Action<'a>, header: Option<(&str, &str)>) -> Url {
+    if let Some((name, value)) = header {
+        action
+            .headers_mut()
+            .insert(name.to_owned(), value.to_owned());
+    }
+    action.sign(SIGNED_FOR)
+}
 
 impl Bucket {
     /// Uploads a file, unless the key exists.
@@ -33,21 +46,38 @@ impl Bucket {
     /// # Errors
     /// If a request fails or the file is unreadable.
     pub fn overwrite(&self, key: &str, path: &Path) -> io::Result<()> {
+        match self.upload_file(key, path) {
+            // This is how a store reports a header that it does not implement.
+            Err(e) if self.sends_checksums && http::error_status(&e) == Some(501) => {
+                let plain = Self {
+                    sends_checksums: false,
+                    ..self.clone()
+                };
+                plain.upload_file(key, path)
+            }
+            other => other,
+        }
+    }
+
+    fn upload_file(&self, key: &str, path: &Path) -> io::Result<()> {
         let (key, file) = (self.full_key(key)?, File::open(path)?);
         let size = file.metadata()?.len();
         if size <= PART {
-            let sent = self.send(&file, 0, size, |signer| {
-                self.bucket.put_object(signer, &key).sign(SIGNED_FOR)
+            let sent = self.send(&file, 0, size, |signer, header| {
+                sign_with_header(self.bucket.put_object(signer, &key), header)
             });
             return sent.map(drop);
         }
         let created = retrying(|| {
             text(self.request(|signer| {
-                let url = self
-                    .bucket
-                    .create_multipart_upload(signer, &key)
-                    .sign(SIGNED_FOR);
-                self.agent.post(url.as_str()).send(&[][..])
+                let header = self.sends_checksums.then_some(ALGORITHM_HEADER);
+                let url =
+                    sign_with_header(self.bucket.create_multipart_upload(signer, &key), header);
+                let mut request = self.agent.post(url.as_str());
+                if let Some((name, value)) = header {
+                    request = request.header(name, value);
+                }
+                request.send(&[][..])
             })?)
         })?;
         let created = CreateMultipartUpload::parse_response(&created).map_err(io::Error::other)?;
@@ -63,21 +93,24 @@ impl Bucket {
 
     fn put_parts(&self, key: &str, upload: &str, file: &File, size: u64) -> io::Result<()> {
         let each = PART.max(size.div_ceil(10_000));
-        let mut tags: Vec<String> = Vec::new();
+        let mut parts = Vec::new();
         for (number, offset) in (1..).zip((0..size).step_by(each as usize)) {
-            tags.push(self.send(file, offset, each.min(size - offset), |signer| {
-                self.bucket
-                    .upload_part(signer, key, number, upload)
-                    .sign(SIGNED_FOR)
-            })?);
+            parts.push(
+                self.send(file, offset, each.min(size - offset), |signer, header| {
+                    sign_with_header(self.bucket.upload_part(signer, key, number, upload), header)
+                })?,
+            );
         }
+        let body = completion_body(&parts);
         retrying(|| {
             let response = self.request(|signer| {
-                let tags = tags.iter().map(String::as_str);
-                let complete = self
-                    .bucket
-                    .complete_multipart_upload(signer, key, upload, tags);
-                let (url, body) = (complete.sign(SIGNED_FOR), complete.body());
+                let complete = self.bucket.complete_multipart_upload(
+                    signer,
+                    key,
+                    upload,
+                    std::iter::empty::<&str>(),
+                );
+                let url = complete.sign(SIGNED_FOR);
                 self.agent.post(url.as_str()).send(&body)
             })?;
             // This request can fail with a status of 200.
@@ -90,27 +123,38 @@ impl Bucket {
         })
     }
 
-    /// Sends a range of a file and returns its `ETag`.
+    /// Sends a range of a file. `url` signs the request, including its checksum header.
     fn send(
         &self,
         file: &File,
         offset: u64,
         length: u64,
-        url: impl Fn(Option<&Credentials>) -> Url,
-    ) -> io::Result<String> {
+        url: impl Fn(Option<&Credentials>, Option<(&str, &str)>) -> Url,
+    ) -> io::Result<UploadedPart> {
+        let checksum = self
+            .sends_checksums
+            .then(|| range_checksum(file, offset, length))
+            .transpose()?;
+        let header = checksum.as_deref().map(|value| (CHECKSUM_HEADER, value));
         let response = retrying(|| {
             self.request(|signer| {
                 let mut reader = file;
                 reader.seek(SeekFrom::Start(offset))?;
-                let request = self
+                let mut request = self
                     .agent
-                    .put(url(signer).as_str())
+                    .put(url(signer, header).as_str())
                     .header("content-length", length);
+                if let Some((name, value)) = header {
+                    request = request.header(name, value);
+                }
                 request.send(ureq::SendBody::from_reader(&mut reader.take(length)))
             })
         })?;
-        Ok(http::header(&response, "etag")
-            .unwrap_or_default()
-            .to_owned())
+        Ok(UploadedPart {
+            etag: http::header(&response, "etag")
+                .unwrap_or_default()
+                .to_owned(),
+            checksum: http::header(&response, CHECKSUM_HEADER).and(checksum),
+        })
     }
 }

@@ -108,14 +108,6 @@ pub fn requested_delay(response: &Response) -> Option<Duration> {
     )
 }
 
-/// Returns the delay that a response requests with `Retry-After`.
-pub fn retry_after(response: &Response) -> Option<Duration> {
-    retry::parse_delay(
-        header(response, "retry-after")?,
-        std::time::SystemTime::now(),
-    )
-}
-
 /// Reads a response body. Fails if it exceeds `max_bytes`.
 pub fn body(response: Response, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();

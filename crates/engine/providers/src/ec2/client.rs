@@ -59,7 +59,7 @@ impl Ec2Client {
             _ => ProviderError::Unknown(describe(&e)),
         })?;
         let status = response.status();
-        let delay = prism_http::retry_after(&response).unwrap_or_default();
+        let delay = prism_http::requested_delay(&response).unwrap_or_default();
         let delay = Millis(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         let bytes = prism_http::body(response, RESPONSE_MAX)
             .map_err(|error| ProviderError::Unknown(describe(&error)))?;

@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 /// Bytes per output stream or file in one result.
 pub(crate) const EXCERPT_MAX: usize = 32 << 10;
+/// Bytes from the end of an output stream that does not fit in one result.
+pub(crate) const TAIL_MAX: usize = 8 << 10;
 
 pub(crate) struct Excerpt {
     pub offset: u64,
@@ -19,6 +21,17 @@ impl Excerpt {
     pub(crate) fn output(&self, may_grow: bool) -> Value {
         let bytes = self.whole_characters(may_grow);
         self.render("text", &String::from_utf8_lossy(bytes), bytes.len())
+    }
+
+    /// Renders the end of program output, which may start in the middle of a character.
+    pub(crate) fn tail(mut self, may_grow: bool) -> Value {
+        let start = self.bytes.iter().take(3);
+        let partial = start
+            .take_while(|byte| matches!(**byte, 0x80..=0xbf))
+            .count();
+        self.bytes.drain(..partial);
+        self.offset += partial as u64;
+        self.output(may_grow)
     }
 
     /// Renders file contents without loss: as text if possible, otherwise in Base64.
@@ -60,6 +73,13 @@ mod tests {
             bytes: bytes.to_vec(),
             more,
         }
+    }
+
+    #[test]
+    fn a_tail_starts_at_a_whole_character() {
+        let tail = excerpt(b"\x82\xacend", false).tail(false);
+        assert_eq!(tail["text"], "end");
+        assert_eq!(tail["offset"], 12);
     }
 
     #[test]

@@ -139,6 +139,7 @@ declare_routes! {
             WITHIN,
             STREAM,
             OFFSET,
+            TAIL_BYTES,
             FOLLOW,
             OUTPUT_FORMAT,
             LAST_EVENT,

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{Effect, Reply, SANDBOX, ToolSpec};
 use crate::ToolError;
 use crate::call::{KEY, NAMESPACE, ToolCall, WAIT};
-use crate::excerpt::EXCERPT_MAX;
+use crate::excerpt::{EXCERPT_MAX, TAIL_MAX};
 use crate::parameter::ValueType::{Choice, Count, Name, Object, Text};
 use crate::parameter::{Parameter, optional, required};
 
@@ -25,6 +25,7 @@ pub(super) const TOOLS: &[ToolSpec] = &[
     ToolSpec {
         name: "run_command",
         description: "Run a shell command in a sandbox and return its output and exit status. \
+            Long output has its start in `text` and its end in `tail`. \
             If `running` or a stream's `more` is true, continue with get_command.",
         effect: Effect::Destructive,
         parameters: &[
@@ -143,11 +144,20 @@ async fn read_report(call: &ToolCall, id: &str) -> Reply {
         let request = routes::ExecOutput
             .at(sandbox)
             .at(id)
-            .query("stream", stream);
+            .query("stream", stream)
+            .untyped();
         let excerpt = call
-            .read(request.untyped(), call.count(offset), EXCERPT_MAX)
+            .read(request.clone(), call.count(offset), EXCERPT_MAX)
             .await?;
         result[stream] = excerpt.output(running);
+        if excerpt.more {
+            let next = result[stream]["next_offset"].as_u64();
+            let request = request.query("tail_bytes", TAIL_MAX);
+            // An older server refuses the parameter. Paging still reaches the end.
+            if let Ok(end) = Box::pin(call.read(request, next, TAIL_MAX)).await {
+                result[stream]["tail"] = end.tail(running);
+            }
+        }
     }
     Ok(match exec.exit.is_none_or(|exit| exit.reason.is_none()) {
         true => CallToolResult::structured(result),

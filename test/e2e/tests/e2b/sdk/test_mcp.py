@@ -95,6 +95,12 @@ async def test_a_long_command_returns_an_id(client, box):
     assert (await call(client, "get_command", fails=True, **command))["exit"]["signal"] == 9
 
 
+async def test_long_output_shows_its_end(client, box):
+    result = await call(client, "run_code", sandbox=box, code="print('€' * 30_000, 'done')")
+    assert result["stdout"]["tail"]["text"].lstrip("€") == " done\n"
+    assert "tail" not in result["stderr"]
+
+
 async def test_long_output_is_read_in_parts(client, box):
     result = await call(client, "run_code", sandbox=box, code="print('€' * 30_000)")
     command = {"sandbox": box, "command_id": result["command_id"]}

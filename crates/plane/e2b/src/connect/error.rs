@@ -67,13 +67,13 @@ impl From<Error> for ConnectError {
     fn from(error: Error) -> Self {
         let code = match error.status.as_u16() {
             _ if error.reason() == Some(Reason::WrongState) => Code::FailedPrecondition,
-            400 | 422 => Code::InvalidArgument,
+            400 | 413 | 422 => Code::InvalidArgument,
             401 => Code::Unauthenticated,
             403 => Code::PermissionDenied,
             404 => Code::NotFound,
             408 | 504 => Code::DeadlineExceeded,
             409 => Code::AlreadyExists,
-            413 | 429 | 507 => Code::ResourceExhausted,
+            429 | 507 => Code::ResourceExhausted,
             501 => Code::Unimplemented,
             502 | 503 => Code::Unavailable,
             _ => Code::Internal,
@@ -85,5 +85,16 @@ impl From<Error> for ConnectError {
 impl IntoResponse for ConnectError {
     fn into_response(self) -> Response {
         json_response(self.code.status(), &self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_oversized_request_is_not_a_rate_limit() {
+        let error = Error::new(StatusCode::PAYLOAD_TOO_LARGE, "too large");
+        assert_eq!(ConnectError::from(error).code, Code::InvalidArgument);
     }
 }

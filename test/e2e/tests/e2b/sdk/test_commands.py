@@ -181,3 +181,9 @@ def test_an_image_without_bash_or_accounts_keeps_its_env_and_workdir(tmp_path):
     with Sandbox.connect(json.loads(subprocess.check_output(create))["id"]) as sandbox:
         found = output(sandbox, ": >~/file && echo $USER $PWD $A $PATH")
         assert found == "user /app b /run/prism/bin:/venv/bin:/bin"
+
+
+@pytest.mark.parametrize("size", [200_000, 2_000_000])
+def test_an_oversized_command_is_an_invalid_argument(sandbox, size):
+    with pytest.raises(e2b.InvalidArgumentException):
+        sandbox.commands.run("echo " + "x" * size)

@@ -83,7 +83,11 @@ pub(super) async fn create(account: Account, headers: HeaderMap, body: Body) -> 
         return Err(Error::invalid("`timeout` must be greater than zero"));
     }
     refuse_set(&new.other, &["mcp", "iam", "volumeMounts"])?;
-    super::lifecycle::require_memory(new.auto_pause_memory)?;
+    if new.auto_pause_memory == Some(false) {
+        return Err(Error::unsupported(
+            "an automatic pause that discards memory; use the mode `full`",
+        ));
+    }
     let template = templates::resolve(&account, &new.template_id).await?;
     let spec = new.into_spec(&account, template.clone())?;
     let sandbox = launch(&account, &spec, header(&headers, "idempotency-key")).await?;

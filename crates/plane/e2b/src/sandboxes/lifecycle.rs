@@ -27,15 +27,6 @@ struct LifecycleRequest {
     paused_retention_seconds: Option<Seconds>,
 }
 
-pub(super) fn require_memory(memory: Option<bool>) -> Result<()> {
-    match memory {
-        Some(false) => Err(Error::unsupported(
-            "a pause that discards memory; take a snapshot and create a sandbox from it",
-        )),
-        _ => Ok(()),
-    }
-}
-
 pub(super) async fn connect(mut sandbox: ActiveSandbox, body: Body) -> Result<Response> {
     let request: LifecycleRequest = read_json(body).await?;
     let (cpus, memory) = view::size(&sandbox.view);
@@ -48,8 +39,8 @@ pub(super) async fn connect(mut sandbox: ActiveSandbox, body: Body) -> Result<Re
             "resizing a sandbox; take a snapshot and create a sandbox from it",
         ));
     }
-    if sandbox.view.paused {
-        require_memory(request.memory)?;
+    if sandbox.view.paused && request.memory == Some(false) {
+        sandbox.view = sandbox.call(routes::SandboxStop).await?;
     }
     let lifetime = request.timeout.unwrap_or_default();
     // Extending first means that the old lifetime cannot run out during the other requests.
@@ -82,14 +73,19 @@ pub(super) async fn resume(sandbox: ActiveSandbox, body: Body) -> Result<Respons
 }
 
 pub(super) async fn pause(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
-    require_memory(read_json::<LifecycleRequest>(body).await?.memory)?;
+    let request: LifecycleRequest = read_json(body).await?;
     if sandbox.view.paused_at.is_some() {
         return Err(Error::conflict(format!(
             "sandbox {} is already paused",
             sandbox.view.id
         )));
     }
-    match sandbox.call(routes::SandboxPause).await {
+    let mut result = sandbox.call(routes::SandboxPause).await;
+    if result.is_ok() && request.memory == Some(false) {
+        // A sandbox that stops during a pause keeps its files and still counts as paused.
+        result = sandbox.call(routes::SandboxStop).await;
+    }
+    match result {
         // The SDKs take every 409 to mean "already paused".
         Err(error) if error.status == StatusCode::CONFLICT => Err(Error::invalid(error.message)),
         other => other.map(|_| StatusCode::NO_CONTENT),

@@ -257,6 +257,16 @@ def test_reading_variables_needs_the_right_to_run_commands(sandbox, token_args):
         assert native(private, token).status_code == 403
 
 
+@pytest.mark.parametrize("mode, on_resume", [("filesystem", "restore"), ("full", "reboot")])
+def test_discarding_memory_keeps_only_files(sandbox, mode, on_resume):
+    sandbox.files.write("notes", "kept")
+    sandbox.commands.run("sleep 600", background=True).disconnect()
+    sandbox.pause(mode=mode)
+    assert sandbox.get_info().state == SandboxState.PAUSED
+    sandbox.connect(on_resume=on_resume)
+    assert (sandbox.files.read("notes"), sandbox.commands.list()) == ("kept", [])
+
+
 def test_metrics_report_the_memory(sandbox):
     sandbox.commands.run("sleep 600", background=True)
     [reading] = sandbox.get_metrics()

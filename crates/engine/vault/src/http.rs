@@ -64,7 +64,8 @@ impl VaultTransport {
             return Err(config_error("the Vault CA certificates", why));
         }
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-        if uri.authority().is_some_and(|a| a.as_str().ends_with(':')) || port == 0 {
+        let has_port = uri.authority().is_some_and(|a| a.as_str() != a.host());
+        if (has_port && uri.port_u16().is_none()) || port == 0 {
             return Err(malformed());
         }
         let transport = Self {

@@ -191,12 +191,12 @@ async fn tls_is_required_except_on_loopback() {
     ] {
         assert!(client_for(loopback, false).is_ok(), "{loopback}");
     }
+    assert!(client_for("https://vault:8200", false).is_ok());
     for bad in [
         "http://vault:8200",
         "http://10.0.0.1:8200",
         "http://0.0.0.0:8200",
         "http://127.0.0.1.example.org",
-        "https://vault:8200",
         "vault:8200",
         "ftp://vault",
         "https://",

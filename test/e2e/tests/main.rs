@@ -60,6 +60,7 @@ mod slow_clients;
 mod slow_members;
 mod stack_binds;
 mod stacks;
+mod stores;
 mod surface;
 mod sweep_killed;
 mod sweeps;

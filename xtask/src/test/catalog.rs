@@ -76,7 +76,10 @@ impl TestRun {
             ("prism-e2e", "stacks") => Suite::Stacks,
             ("prism-e2e", "programs") => Suite::Programs,
             ("prism-e2e", "http_api") => Suite::Clients,
-            ("prism-e2e", "attachments" | "capture" | "lan" | "single_instance" | "tls")
+            (
+                "prism-e2e",
+                "attachments" | "capture" | "lan" | "single_instance" | "stores" | "tls",
+            )
             | ("prism-gossip", "mdns") => Suite::Networks,
             (
                 "prism-e2e",

@@ -109,6 +109,11 @@ mod suites {
     use super::{bash, pytest};
 
     #[test]
+    fn python_cells_behave_as_in_a_notebook() {
+        bash(&pytest("sdk", "suites/test_cells.py -k 'not TestRAndJava'"));
+    }
+
+    #[test]
     fn mcp_conformance_passes() {
         bash(&pytest("sdk", "suites/test_mcp_conformance.py"));
     }

@@ -28,6 +28,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "kernel.py",
     "languages.py",
     "node_kernel.cjs",
+    "output.py",
     "plain_runner.py",
     "protocol.py",
     "python_kernel.py",

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import codecs
 import contextlib
 import json
+import math
 import os
 import select
 import signal
@@ -13,6 +13,7 @@ import threading
 import time
 from typing import Callable
 
+from .output import OutputBuffer
 from .protocol import Event, error_event
 
 # One read of this size empties a pipe.
@@ -52,9 +53,9 @@ class Kernel:
             )
             own_ends.enter_context(self._process)
             self._resources = own_ends.pop_all()
-        decoder = codecs.getincrementaldecoder("utf-8")
         pipes = {"stdout": self._process.stdout, "stderr": self._process.stderr}
-        self._streams = {p.fileno(): (name, decoder("replace")) for name, p in pipes.items() if p}
+        self._streams = {p.fileno(): OutputBuffer(name) for name, p in pipes.items() if p}
+        self._buffers = list(self._streams.values())
         threading.Thread(target=self._forward_until_exit, daemon=True).start()
 
     def submit(self, cell: bytes) -> None:
@@ -81,17 +82,18 @@ class Kernel:
         try:
             # Children may inherit the event pipe, so an exit does not always close it.
             while self._process.poll() is None:
-                ready = select.select([self._events, *self._streams], [], [], 1)[0]
+                wait = min(buffer.deadline() for buffer in self._buffers) - time.monotonic()
+                ready = select.select([self._events, *self._streams], [], [], min(max(wait, 0), 1))[0]
                 events = os.read(self._events, READ_BYTES) if self._events in ready else None
                 # Output that was written before an event must reach the client first.
-                self._forward_output()
+                self._forward_output(math.inf if events else time.monotonic())
                 if events == b"":
                     break
                 if events:
                     self._forward_events(events)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._process.wait(1)
-            self._forward_output()
+            self._forward_output(math.inf)
         finally:
             self.send_signal(signal.SIGKILL)
             self.exit_cause = describe_exit(self._process.wait())
@@ -99,17 +101,20 @@ class Kernel:
             with contextlib.suppress(BrokenPipeError):
                 self._resources.close()
 
-    def _forward_output(self) -> None:
+    def _forward_output(self, due_before: float) -> None:
         for fd in select.select(list(self._streams), [], [], 0)[0]:
-            name, decoder = self._streams[fd]
+            buffer = self._streams[fd]
             data = os.read(fd, READ_BYTES)
             if not data:
                 del self._streams[fd]
-            text = decoder.decode(data, not data)
-            if name == "stderr":
+            text = buffer.decoder.decode(data, not data)
+            if buffer.name == "stderr":
                 self.last_stderr = (self.last_stderr + text)[-2000:]
-            if text:
-                self.listener({"type": name, "text": text, "timestamp": time.time_ns()})
+            if self.listener is not discard:
+                buffer.append(text)
+        for buffer in sorted(self._buffers, key=lambda buffer: buffer.since):
+            if buffer.deadline() < due_before:
+                self.listener(buffer.take())
 
     def _forward_events(self, data: bytes) -> None:
         for piece in data.splitlines(keepends=True):

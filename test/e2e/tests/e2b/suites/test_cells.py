@@ -37,3 +37,15 @@ def test_one_print_is_one_entry(sandbox):
 
 def test_a_partial_line_arrives_while_the_cell_runs(sandbox):
     interrupt(sandbox, "import time; print('.', end=''); time.sleep(999)")
+
+
+@pytest.mark.parametrize("value", ["pandas.DataFrame(big)", "{'a': big}"])
+def test_a_large_value_is_shown_without_its_data(sandbox, value):
+    (shown,) = run(sandbox, f"import numpy, pandas; big = numpy.random.rand(800_000, 10); {value}").results
+    assert "..." in shown.text and not shown.data and not shown.json
+
+
+def test_a_table_at_the_limit_has_its_data():
+    with Sandbox.create() as sandbox:
+        (shown,) = run(sandbox, "import numpy, pandas; pandas.DataFrame(numpy.random.rand(50_000, 10))").results
+    assert len(shown.data["9"]) == 50_000

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import importlib
+import io
 import json
 import os
 import sys
@@ -12,6 +13,10 @@ import traceback
 from typing import Any
 
 from .protocol import Event, error_event
+
+# Converting to JSON takes many times the memory of an array.
+MAX_ARRAY_VALUES = 500_000
+MAX_JSON_BYTES = 16 << 20
 
 FIELDS = {
     "text/plain": "text",
@@ -49,6 +54,22 @@ def strict_json(value: object) -> object:
     return json.loads(json.dumps(value, default=encode_unknown), parse_constant=lambda _: None)
 
 
+def encode_small(value: Any) -> object:
+    if is_instance(value, "numpy", "ndarray") and value.size > MAX_ARRAY_VALUES:
+        raise OverflowError("the array is too large for JSON")
+    return encode_unknown(value)
+
+
+def bounded_json(value: object) -> object:
+    """Like `strict_json`, but fails on a large value before it has used much memory."""
+    encoded = io.BytesIO()
+    for piece in json.JSONEncoder(default=encode_small).iterencode(value):
+        if encoded.tell() + len(piece) > MAX_JSON_BYTES:
+            raise OverflowError("the value is too large for JSON")
+        encoded.write(piece.encode())
+    return json.loads(encoded.getvalue(), parse_constant=lambda _: None)
+
+
 def structured_formats(value: Any) -> dict[str, object]:
     """Returns the representations that E2B adds to those of a notebook."""
     # These are optional: a value that cannot be converted still has its text or image.
@@ -56,10 +77,12 @@ def structured_formats(value: Any) -> dict[str, object]:
         if type(value) is str:
             return {"text/plain": value}
         if isinstance(value, (dict, list)):
-            return {"application/json": strict_json(value)}
+            return {"application/json": bounded_json(value)}
         if is_instance(value, "pandas", "DataFrame") and value.columns.is_unique:
+            if value.size > MAX_ARRAY_VALUES:
+                return {}
             columns = value.to_dict(orient="list")
-            return {"e2b/data": strict_json({str(name): columns[name] for name in columns})}
+            return {"e2b/data": bounded_json({str(name): columns[name] for name in columns})}
         if is_instance(value, "matplotlib.figure", "Figure"):
             chart = importlib.import_module("e2b_charts").chart_figure_to_dict(value)
             return {"e2b/chart": strict_json(chart)} if chart else {}

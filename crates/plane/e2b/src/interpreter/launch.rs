@@ -29,6 +29,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "languages.py",
     "node_kernel.cjs",
     "output.py",
+    "pillow.py",
     "plain_runner.py",
     "protocol.py",
     "python_kernel.py",

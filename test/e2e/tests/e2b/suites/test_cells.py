@@ -49,3 +49,9 @@ def test_a_table_at_the_limit_has_its_data():
     with Sandbox.create() as sandbox:
         (shown,) = run(sandbox, "import numpy, pandas; pandas.DataFrame(numpy.random.rand(50_000, 10))").results
     assert len(shown.data["9"]) == 50_000
+
+
+@pytest.mark.parametrize("mode", ["RGBA", "CMYK", "F"])
+def test_pillow_shows_an_image(sandbox, mode):
+    (image,) = run(sandbox, f"from PIL import Image; Image.new('{mode}', (2, 2)).show()").results
+    assert is_png(image)

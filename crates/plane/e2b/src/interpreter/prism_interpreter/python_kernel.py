@@ -13,6 +13,7 @@ import sys
 import threading
 from typing import Callable, Iterator
 
+from .pillow import PillowViewer
 from .protocol import Cell, Event, json_line
 from .results import exception_event
 
@@ -103,6 +104,7 @@ def main() -> None:
             stream.reconfigure(encoding="utf-8", errors="backslashreplace", line_buffering=True)
     extend_path()
     pipe = EventPipe(events)
+    sys.meta_path.insert(0, PillowViewer(pipe.emit))
     run = create_runner(pipe.emit)
     sys.path[0] = ""
     pipe.emit({"type": "idle"})

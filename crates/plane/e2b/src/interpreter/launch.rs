@@ -24,6 +24,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "__init__.py",
     "bash_kernel.sh",
     "context.py",
+    "event_loop.py",
     "ipython_runner.py",
     "kernel.py",
     "languages.py",

@@ -55,3 +55,28 @@ def test_a_table_at_the_limit_has_its_data():
 def test_pillow_shows_an_image(sandbox, mode):
     (image,) = run(sandbox, f"from PIL import Image; Image.new('{mode}', (2, 2)).show()").results
     assert is_png(image)
+
+
+def test_a_task_continues_between_cells(sandbox):
+    run(sandbox, "import asyncio\nasync def work(): open('worked', 'w').close(); return 5")
+    run(sandbox, "task = asyncio.create_task(work())")
+    sandbox.commands.run("until [ -e worked ]; do sleep 0.05; done")
+    assert run(sandbox, "await task").text == "5"
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "x = asyncio.run(job); asyncio.get_running_loop()",
+        "loop = asyncio.get_event_loop(); x = loop.run_until_complete(job); loop.close()",
+        "asyncio.set_event_loop(loop := asyncio.new_event_loop()); [x] = loop.run_until_complete(asyncio.gather(job))",
+    ],
+)
+def test_a_script_can_run_a_loop_itself(sandbox, code):
+    run(sandbox, f"import asyncio; x = 0; job = asyncio.sleep(0, 3); {code}")
+    assert run(sandbox, "await asyncio.sleep(0, x)").text == "3"
+
+
+def test_an_interrupt_cancels_an_awaiting_cell(sandbox):
+    interrupt(sandbox, "import asyncio; print(); await asyncio.sleep(999)")
+    assert run(sandbox, "len(asyncio.all_tasks())").text == "0"

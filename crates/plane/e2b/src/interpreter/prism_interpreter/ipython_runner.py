@@ -7,8 +7,9 @@ import subprocess
 import sys
 from importlib import import_module
 from importlib.util import find_spec
-from typing import Any, Callable, Coroutine
+from typing import Any, Callable
 
+from .event_loop import CellLoop
 from .protocol import Event
 from .results import exception_event, result_event, structured_formats
 
@@ -16,10 +17,9 @@ from .results import exception_event, result_event, structured_formats
 class IPythonRunner:
     """An IPython shell whose output hooks emit events. IPython is optional, and so untyped here."""
 
-    def __init__(self, emit: Callable[[Event], None]) -> None:
+    def __init__(self, emit: Callable[[Event], None], loop: CellLoop) -> None:
         self._emit = emit
         self._traceback: str | None = None
-        self._loop: Any = None
         if find_spec("matplotlib_inline"):
             os.environ.setdefault("MPLBACKEND", "module://matplotlib_inline.backend_inline")
         config = import_module("traitlets.config").Config()
@@ -37,7 +37,7 @@ class IPythonRunner:
         shell.enable_gui = ignore
         shell.ask_exit = sys.exit
         shell.system = self._system
-        shell.loop_runner = self._await
+        shell.loop_runner = loop.complete
         shell._showtraceback = self._record_traceback
 
     def run(self, code: str) -> None:
@@ -69,17 +69,6 @@ class IPythonRunner:
         shell = "/bin/bash" if os.path.exists("/bin/bash") else "/bin/sh"
         expanded = self._shell.var_expand(command, depth=1)
         self._shell.user_ns["_exit_code"] = subprocess.call([shell, "-c", expanded])
-
-    def _await(self, cell: Coroutine[Any, Any, object]) -> object:
-        """Cancels an interrupted cell, which would otherwise continue during a later one."""
-        self._loop = self._loop or import_module("asyncio").new_event_loop()
-        task = self._loop.create_task(cell)
-        try:
-            return self._loop.run_until_complete(task)
-        except KeyboardInterrupt:
-            if not task.cancel():
-                raise
-            return self._loop.run_until_complete(task)
 
 
 def ignore(*_args: Any, **_options: Any) -> None:

@@ -5,8 +5,9 @@ import inspect
 import linecache
 import sys
 import types
-from typing import Any, Callable
+from typing import Callable
 
+from .event_loop import CellLoop
 from .protocol import Event
 from .results import result_event, structured_formats
 
@@ -14,10 +15,10 @@ from .results import result_event, structured_formats
 class PlainRunner:
     """Keeps variables between cells and reports the value of a final expression."""
 
-    def __init__(self, emit: Callable[[Event], None]) -> None:
+    def __init__(self, emit: Callable[[Event], None], loop: CellLoop) -> None:
         self._emit = emit
         self._count = 0
-        self._loop: Any = None
+        self._loop = loop
         # pickle finds the classes and functions of cells through this module.
         self._module = sys.modules["__main__"] = types.ModuleType("__main__")
 
@@ -41,12 +42,4 @@ class PlainRunner:
         value = eval(code, vars(self._module))
         if not code.co_flags & inspect.CO_COROUTINE:
             return value
-        # Imported late because it would double the kernel's start time.
-        import asyncio
-
-        self._loop = self._loop or asyncio.new_event_loop()
-        task = self._loop.create_task(value)
-        try:
-            return self._loop.run_until_complete(task)
-        finally:
-            task.cancel()
+        return self._loop.complete(value)

@@ -13,6 +13,7 @@ import sys
 import threading
 from typing import Callable, Iterator
 
+from .event_loop import CellLoop
 from .pillow import PillowViewer
 from .protocol import Cell, Event, json_line
 from .results import exception_event
@@ -66,14 +67,14 @@ def extend_path() -> None:
     sys.path[first:first] = [path for path in [*user, PACKAGES] if path not in sys.path]
 
 
-def create_runner(emit: Callable[[Event], None]) -> Callable[[str], None]:
+def create_runner(emit: Callable[[Event], None], loop: CellLoop) -> Callable[[str], None]:
     if importlib.util.find_spec("IPython"):
         from .ipython_runner import IPythonRunner
 
-        return IPythonRunner(emit).run
+        return IPythonRunner(emit, loop).run
     from .plain_runner import PlainRunner
 
-    return PlainRunner(emit).run
+    return PlainRunner(emit, loop).run
 
 
 def reseed() -> None:
@@ -105,7 +106,8 @@ def main() -> None:
     extend_path()
     pipe = EventPipe(events)
     sys.meta_path.insert(0, PillowViewer(pipe.emit))
-    run = create_runner(pipe.emit)
+    loop = CellLoop()
+    run = create_runner(pipe.emit, loop)
     sys.path[0] = ""
     pipe.emit({"type": "idle"})
     for line in open(cells, "rb"):
@@ -115,7 +117,7 @@ def main() -> None:
             importlib.invalidate_caches()
             if cell.reseed:
                 reseed()
-            with environment(cell.env):
+            with environment(cell.env), loop.visible():
                 try:
                     pipe.interruptible = True
                     run(cell.code)
@@ -126,3 +128,4 @@ def main() -> None:
         pipe.emit({"type": "idle"})
         if pipe.in_forked_child():
             os._exit(0)
+        loop.run_until_readable(cells)

@@ -114,6 +114,16 @@ mod suites {
     }
 
     #[test]
+    fn r_and_java_cells_run() {
+        for program in ["/usr/bin/Rscript", "/usr/bin/jshell"] {
+            if !std::path::Path::new(program).exists() {
+                prism_test_kit::skip!("{program} is not installed");
+            }
+        }
+        bash(&pytest("sdk", "suites/test_cells.py -k TestRAndJava"));
+    }
+
+    #[test]
     fn mcp_conformance_passes() {
         bash(&pytest("sdk", "suites/test_mcp_conformance.py"));
     }

@@ -21,6 +21,7 @@ macro_rules! sources {
 }
 
 const SOURCES: &[(&str, &str)] = sources![
+    "JavaKernel.java",
     "__init__.py",
     "bash_kernel.sh",
     "context.py",
@@ -34,6 +35,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "plain_runner.py",
     "protocol.py",
     "python_kernel.py",
+    "r_kernel.R",
     "registry.py",
     "results.py",
     "server.py",

@@ -80,3 +80,59 @@ def test_a_script_can_run_a_loop_itself(sandbox, code):
 def test_an_interrupt_cancels_an_awaiting_cell(sandbox):
     interrupt(sandbox, "import asyncio; print(); await asyncio.sleep(999)")
     assert run(sandbox, "len(asyncio.all_tasks())").text == "0"
+
+
+class TestRAndJava:
+    @pytest.mark.parametrize(
+        "language, define, use, text",
+        [
+            ("r", "f <- function(x) x * 2\nn <- 21; closeAllConnections()", "cat('é\\n'); f(n)", "[1] 42"),
+            ("java", "int f(int x) { return x * 2; }\nvar n = 21;", 'System.out.println("é"); f(n) // end', "42"),
+        ],
+    )
+    def test_cells_share_definitions(self, sandbox, language, define, use, text):
+        assert run(sandbox, define, language=language).results == []
+        execution = run(sandbox, use, language=language)
+        assert (execution.logs.stdout, execution.text) == (["é\n"], text)
+
+    @pytest.mark.parametrize(
+        "language, code, name, value",
+        [
+            ("r", r"""stop('"é\\')""", "simpleError", '"é\\'),
+            ("r", "f(", "simpleError", "unexpected end"),
+            ("java", "1 / 0", "java.lang.ArithmeticException", "by zero"),
+            ("java", "missing + 1", "CompilationError", "missing"),
+            ("java", "if (true) {", "CompilationError", "end of file"),
+            ("java", "int g() { return later(); } g()", "CompilationError", "later"),
+        ],
+    )
+    def test_errors_have_a_name_and_value(self, sandbox, language, code, name, value):
+        error = sandbox.run_code(code, language=language).error
+        assert error.name == name and value in error.value
+
+    @pytest.mark.parametrize(
+        "language, code, during, after",
+        [
+            ("r", "nchar(Sys.getenv('WORD'))", "[1] 4", "[1] 0"),
+            ("java", 'System.getenv("WORD")', '"$\\\n', "null"),
+            ("java", 'System.getProperty("WORD")', '"$\\\n', "null"),
+        ],
+    )
+    def test_variables_apply_to_one_cell(self, sandbox, language, code, during, after):
+        assert run(sandbox, code, language=language, envs={"WORD": '"$\\\n'}).text == during
+        assert run(sandbox, code, language=language).text == after
+
+    @pytest.mark.parametrize(
+        "language, code",
+        [
+            ("r", "kept <- 7; print(0); repeat {}; kept <- 8"),
+            ("java", "int kept = 7; { System.out.println(); while (kept > 0); } kept = 8;"),
+        ],
+    )
+    def test_an_interrupt_keeps_variables(self, sandbox, language, code):
+        interrupt(sandbox, code, language=language)
+        assert run(sandbox, "kept", language=language).text.endswith("7")
+
+    def test_each_plot_is_an_image(self, sandbox):
+        results = run(sandbox, "plot(1:3); lines(1:3); hist(1:9)", language="r").results
+        assert [is_png(result) for result in results] == [True, True]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import pkgutil
 import shutil
@@ -9,8 +10,18 @@ import sys
 
 from .protocol import Cell, RequestError, json_line
 
-PROGRAMS = {"python": sys.executable, "javascript": "node", "typescript": "node", "bash": "bash"}
+PROGRAMS = {
+    "python": sys.executable,
+    "javascript": "node",
+    "typescript": "node",
+    "bash": "bash",
+    "r": "Rscript",
+    "java": "jshell",
+}
 ALIASES = {"js": "javascript", "ts": "typescript"}
+
+# The JVM sizes its heap by the node's memory. With these settings, the heap grows only when it is full.
+JAVA_HEAP = ["-XX:+UseSerialGC", "-Xms32m"]
 
 # The working directory leaves the path until the kernel is loaded, as its files could shadow modules.
 START_PYTHON = """import sys
@@ -41,6 +52,13 @@ def command(language: str) -> list[str]:
         return [program, "-c", START_PYTHON, os.path.dirname(os.path.dirname(__file__))]
     if language == "bash":
         return [program, "-c", source("bash_kernel.sh"), "bash"]
+    if language == "r":
+        return [program, source_file("r_kernel.R")]
+    if language == "java":
+        # The `java` on the path may be a runtime without the compiler.
+        jdk = os.path.dirname(os.path.realpath(shutil.which(program) or program))
+        options = [*JAVA_HEAP, "--add-opens=java.base/java.util=ALL-UNNAMED", "--source", "11"]
+        return [os.path.join(jdk, "java"), *options, source_file("JavaKernel.java")]
     # The block keeps the kernel's declarations out of the cells' global scope.
     return [program, "-e", "'use strict';{" + source("node_kernel.cjs") + "}", language]
 
@@ -49,17 +67,31 @@ def source(name: str) -> str:
     return (pkgutil.get_data("prism_interpreter", name) or b"").decode()
 
 
+@functools.lru_cache(maxsize=None)
+def source_file(name: str) -> str:
+    """Returns the path of a copy in memory, for programs that only run files."""
+    path = f"/proc/{os.getpid()}/fd/{os.memfd_create(name)}"
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(source(name))
+    return path
+
+
 def validate(language: str, cell: Cell) -> None:
+    if language in ("bash", "r") and "\0" in cell.code:
+        raise RequestError(400, f"{language} code cannot contain a NUL character")
     if language != "bash":
         return
-    if "\0" in cell.code:
-        raise RequestError(400, "bash code cannot contain a NUL character")
     for name in cell.env:
         if not (name.isascii() and name.isidentifier()):
             raise RequestError(400, f"{name!r} is not a valid variable name in bash")
 
 
 def encode(language: str, cell: Cell) -> bytes:
+    if language in ("r", "java"):
+        texts = [cell.code, *(text for pair in cell.env.items() for text in pair)]
+        parts = [text.encode(errors="replace") for text in texts]
+        body = b"".join(len(part).to_bytes(4, "big") + part for part in parts)
+        return len(parts).to_bytes(4, "big") + body
     if language != "bash":
         return json_line(cell._asdict())
     seed = str(int.from_bytes(os.urandom(4), "big")) if cell.reseed else ""

@@ -10,6 +10,18 @@ issue() { certificate $1 -CA ca.pem -CAkey ca.key -addext subjectAltName=$2 -add
 secure() { fetch --cacert $1 https://web.test:8443$2 "${@:3}"; }
 certificate ca
 echo '127.0.0.1 localhost web.test' > hosts; mount --bind hosts /etc/hosts
+# serve_with_acme PEBBLE LIFETIME_SECONDS
+serve_with_acme() {
+    issue pebble IP:127.0.0.1
+    echo '{"pebble": {"listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
+        "certificate": "pebble.pem", "privateKey": "pebble.key", "httpPort": 8880, "tlsPort": 8443,
+        "certificateValidityPeriod": '$2'}}' > pebble.json
+    PEBBLE_VA_NOSLEEP=1 "$1" -config pebble.json &> pebble.log & pebble=$!
+    soon fetch --cacert ca.pem https://127.0.0.1:15000/roots/0 -o issuer.pem
+    acme=(--acme-directory https://127.0.0.1:14000/dir --acme-ca ca.pem)
+    start_server "${acme[@]}"; web v1 'routes: [{host: web.test, port: 8000, tls: auto}]'
+    soon has routes.0.certificate.state ready; soon says v1 secure issuer.pem /
+}
 "#;
 
 #[test]
@@ -26,14 +38,22 @@ same "$(fetch -L --cacert ca.pem web.test:8880/client)" '127.0.0.1 https'"#;
 
 #[test]
 fn a_certificate_comes_from_acme_and_survives_a_reboot() {
-    let lines = r#"issue pebble IP:127.0.0.1
-echo '{"pebble": {"listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
-    "certificate": "pebble.pem", "privateKey": "pebble.key", "httpPort": 8880, "tlsPort": 8443}}' > pebble.json
-PEBBLE_VA_NOSLEEP=1 pebble -config pebble.json &> pebble.log & pebble=$!
-soon fetch --cacert ca.pem https://127.0.0.1:15000/roots/0 -o issuer.pem
-acme=(--acme-directory https://127.0.0.1:14000/dir --acme-ca ca.pem)
-start_server "${acme[@]}"; web v1 'routes: [{host: web.test, port: 8000, tls: auto}]'
-soon has routes.0.certificate.state ready; soon says v1 secure issuer.pem /
+    let lines = r#"serve_with_acme pebble 7776000
 kill $pebble; power_off s1; serve s1 "${acme[@]}"; soon says v1 secure issuer.pem /"#;
     run_as(AS_ROOT, &[HELPERS, lines].concat());
+}
+
+#[test]
+fn a_certificate_is_renewed_by_an_authority_with_ari() {
+    const PEBBLE: &str = "/opt/prism-test/pebble/usr/bin/pebble";
+    if !std::path::Path::new(PEBBLE).exists() {
+        prism_test_kit::skip!("no {PEBBLE}; sudo scripts/setup-test-host installs it");
+    }
+    let lines = r#"serial() { openssl s_client -connect web.test:8443 < /dev/null | openssl x509 -noout -serial; }
+old=$(serial); soon lacks "$old" serial; says v1 secure issuer.pem /
+grep 'GET .*renewalInfo' pebble.log; lacks 'could not get renewal information' cat s1.log"#;
+    run_as(
+        AS_ROOT,
+        &format!("{HELPERS}serve_with_acme {PEBBLE} 30\n{lines}"),
+    );
 }

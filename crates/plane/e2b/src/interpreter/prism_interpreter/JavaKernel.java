@@ -25,11 +25,12 @@ public class JavaKernel {
         });
     }
 
-    public static void main(String[] pipes) throws Exception {
+    public static void main(String[] arguments) throws Exception {
+        new File(arguments[0]).delete();
         System.setOut(new PrintStream(new FileOutputStream(FileDescriptor.out), true, "UTF-8"));
         System.setErr(new PrintStream(new FileOutputStream(FileDescriptor.err), true, "UTF-8"));
-        try (var cells = new DataInputStream(new FileInputStream("/proc/self/fd/" + pipes[0]))) {
-            new JavaKernel(new PrintStream("/proc/self/fd/" + pipes[1])).serve(cells);
+        try (var cells = new DataInputStream(new FileInputStream("/proc/self/fd/" + arguments[1]))) {
+            new JavaKernel(new PrintStream("/proc/self/fd/" + arguments[2])).serve(cells);
         } catch (Throwable error) {
             error.printStackTrace();
             // Threads that cells started would keep the process alive.

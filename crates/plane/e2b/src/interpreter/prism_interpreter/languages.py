@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import functools
 import os
 import pkgutil
 import shutil
 import sys
+import tempfile
 
 from .protocol import Cell, RequestError, json_line
 
@@ -53,12 +53,12 @@ def command(language: str) -> list[str]:
     if language == "bash":
         return [program, "-c", source("bash_kernel.sh"), "bash"]
     if language == "r":
-        return [program, source_file("r_kernel.R")]
+        return [program, *script_arguments("r_kernel.R")]
     if language == "java":
         # The `java` on the path may be a runtime without the compiler.
         jdk = os.path.dirname(os.path.realpath(shutil.which(program) or program))
         options = [*JAVA_HEAP, "--add-opens=java.base/java.util=ALL-UNNAMED", "--source", "11"]
-        return [os.path.join(jdk, "java"), *options, source_file("JavaKernel.java")]
+        return [os.path.join(jdk, "java"), *options, *script_arguments("JavaKernel.java")]
     # The block keeps the kernel's declarations out of the cells' global scope.
     return [program, "-e", "'use strict';{" + source("node_kernel.cjs") + "}", language]
 
@@ -67,13 +67,11 @@ def source(name: str) -> str:
     return (pkgutil.get_data("prism_interpreter", name) or b"").decode()
 
 
-@functools.lru_cache(maxsize=None)
-def source_file(name: str) -> str:
-    """Returns the path of a copy in memory, for programs that only run files."""
-    path = f"/proc/{os.getpid()}/fd/{os.memfd_create(name)}"
-    with open(path, "w", encoding="utf-8") as file:
-        file.write(source(name))
-    return path
+def script_arguments(name: str) -> list[str]:
+    """Returns a temporary copy's path twice: as the file to run, and for the kernel to delete."""
+    with tempfile.NamedTemporaryFile(prefix="prism-kernel-", delete=False) as file:
+        file.write(source(name).encode())
+    return [file.name, file.name]
 
 
 def validate(language: str, cell: Cell) -> None:

@@ -1,7 +1,9 @@
 # The R kernel, in base R only. A cell is a count, then strings with a length: code, and names and values of variables.
 local(envir = new.env(parent = baseenv()), {
+  arguments <- commandArgs(trailingOnly = TRUE)
+  unlink(arguments[1])
   # The pipes are opened for each use, because a cell may call closeAllConnections().
-  pipes <- file.path("/proc/self/fd", commandArgs(trailingOnly = TRUE))
+  pipes <- file.path("/proc/self/fd", arguments[-1])
   plots <- tempfile("plots")
   device_count <- 0
 

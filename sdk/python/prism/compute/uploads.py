@@ -18,7 +18,8 @@ Content = Union[bytes, Path]
 Files = Union[Iterable[Union[str, Path]], Mapping[str, Union[str, bytes, Path]]]
 
 _CHUNK = 8 << 20
-_BATCH = 1000
+_BATCH = 8000
+_PARTS_MAX = 256  # The server's limit for one request.
 _SKIPPED = {".git", ".venv", "__pycache__", "lost+found", "node_modules"}
 
 
@@ -94,7 +95,7 @@ async def upload_tree(client: Client, files: Mapping[str, Content]) -> str:
                 parts.append({"sha256": item["sha256"], "size": size, "offset": offset, "length": len(chunk)})
                 data.extend(chunk)
                 offset += len(chunk)
-                if len(data) >= _CHUNK:
+                if len(data) >= _CHUNK or len(parts) == _PARTS_MAX:
                     await flush()
         await flush()
     return root

@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import functools
 import importlib
-import pickle
-import threading
+import sys
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from concurrent import futures
-from contextlib import suppress
-from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any, TypeVar
 
 from .._dual import block, in_thread
-from ..errors import ApiError, UsageError, WorkFailed
-from . import runner
-from .client import Client, from_view, json_lines
-from .jobs import Job, Task
-from .uploads import Files, collect, upload_tree
+from ..errors import UsageError
+from . import local_modules, runner
+from .batch import Batch, RemoteTraceback as RemoteTraceback
+from .batch_queue import BatchQueue
+from .client import Client
+from .environment import Environment, installed_paths
+from .jobs import Job
+from .uploads import Content, Files, collect, upload_tree
 
 T = TypeVar("T")
 
@@ -27,42 +28,44 @@ _MOUNT = "/opt/prism-call"
 _TASKS_MAX = 100_000
 
 
-class RemoteTraceback(Exception):
-    """The cause of an exception from a task, with the task's traceback as its message."""
-
-
 class Executor(futures.Executor):
-    """A `concurrent.futures.Executor` on the cluster. Other keyword arguments are fields of the job spec."""
+    """A `ProcessPoolExecutor` on the cluster. Other keyword arguments are fields of the job spec.
+
+    Every task is a new process, so `mp_context` and `max_tasks_per_child` have no effect.
+    """
 
     def __init__(
         self,
         max_workers: int | None = None,
+        mp_context: object = None,
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[Any] = (),
         *,
+        max_tasks_per_child: int | None = None,
         files: Files = (),
-        python: str = "python3",
+        python: str | None = None,
+        show_output: bool = True,
         client: Client | None = None,
         **spec: Any,
     ) -> None:
+        if max_workers is not None and max_workers <= 0:
+            raise ValueError("max_workers must be greater than 0")
+        if initializer is not None and not callable(initializer):
+            raise TypeError("initializer must be a callable")
+        self._initializer = initializer and functools.partial(initializer, *initargs)
         self._client = client or Client()
-        self._python = python
+        uses_host = spec.get("image") in (None, "host") and "PATH" not in (spec.get("env") or {})
+        uploads = python is None and uses_host and spec.get("isolation") != "none" and sys.platform == "linux"
+        self._environment = Environment(self._client) if uploads else None
+        self._python = sys.executable if uploads else python or "python3"
+        self._show_output = show_output
         self._spec = {"concurrency": max_workers, "files": collect(files), **spec}
-        self._active: dict[Job, threading.Thread] = {}
+        self._queue = BatchQueue(max_workers)
         self._closed = False
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> futures.Future[T]:
-        """Run one call as a job. Cancelling the future cancels the job."""
-        future: futures.Future[T] = futures.Future()
-        job, (task,) = self._start(functools.partial(fn, **kwargs), [[args]])
-
-        def finish(_: object) -> None:
-            if future.set_running_or_notify_cancel():
-                try:
-                    future.set_result(next(_values(job, task.result())))
-                except BaseException as error:
-                    future.set_exception(error)
-
-        future.add_done_callback(lambda _: _cancel(job) if future.cancelled() else None)
-        task.add_done_callback(finish)
+        """Run one call as a job. The future can be cancelled until the call runs."""
+        _, (future,) = self._start(functools.partial(fn, *args, **kwargs), [[()]], single=True)
         return future
 
     def map(
@@ -81,61 +84,69 @@ class Executor(futures.Executor):
         """Like `list(map(...))`, without blocking the event loop. Cancelling it cancels the job."""
         if not (chunks := _chunks(iterables, chunksize)):
             return []
-        job, tasks = await in_thread(lambda: self._start(fn, chunks))
+        batch, tasks = await in_thread(lambda: self._start(fn, chunks))
         try:
-            return await in_thread(lambda: list(_results(job, tasks, None)))
+            return await in_thread(lambda: list(_results(batch, tasks, None)))
         except BaseException:
-            await in_thread(lambda: _cancel(job))
+            await in_thread(batch.stop)
             raise
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Refuse new calls. `cancel_futures` also stops the calls that are running."""
+        """Refuse new calls. `cancel_futures` cancels the calls that have not started."""
         self._closed = True
-        active = self._active.copy()
-        for job in active if cancel_futures else ():
-            _cancel(job)
-        for follower in active.values() if wait else ():
-            follower.join()
+        for batch in self._queue.batches() if cancel_futures else ():
+            batch.cancel_unstarted()
+        if wait:
+            self._queue.join()
+
+    def terminate_workers(self) -> None:
+        """Refuse new calls, cancel those that have not started, and stop those that are running."""
+        self._closed = True
+        self._queue.stop()
 
     def __exit__(self, kind: object, *error: object) -> None:
-        self.shutdown(cancel_futures=kind is not None)
+        if kind is KeyboardInterrupt:
+            self.terminate_workers()
+        self.shutdown()
 
-    def _start(self, function: object, chunks: list[list[Any]]) -> tuple[Job, list[futures.Future[Task]]]:
+    def _start(
+        self, function: object, chunks: list[list[Any]], single: bool = False
+    ) -> tuple[Batch, deque[futures.Future[Any]]]:
         if self._closed:
-            raise RuntimeError("the executor has been shut down")
-        cloudpickle = importlib.import_module("cloudpickle")
-        # Both sides need the same cloudpickle, and the image may have none.
-        files = collect([Path(cloudpickle.__path__[0]), Path(runner.__file__)])
-        files["function"] = cloudpickle.dumps(function)
-        files.update({f"chunks/{index}": cloudpickle.dumps(chunk) for index, chunk in enumerate(chunks)})
-        job = Job.submit(
-            [self._python, f"{_MOUNT}/runner.py", runner.python_version()],
-            client=self._client,
-            array=len(chunks),
-            outputs=[runner.RESULT_FILE],
-            trees=[{"sha256": block(upload_tree(self._client, files)), "at": _MOUNT}],
-            **self._spec,
-        )
-        tasks: list[futures.Future[Task]] = [futures.Future() for _ in chunks]
-        follower = self._active[job] = threading.Thread(target=self._follow, args=(job, tasks), daemon=True)
-        follower.start()
-        return job, tasks
-
-    def _follow(self, job: Job, tasks: list[futures.Future[Task]]) -> None:
-        def read(response: HTTPResponse) -> None:
-            for view in json_lines(response):
-                if not tasks[view["index"]].done():
-                    tasks[view["index"]].set_result(from_view(Task, view))
-
-        failure: Exception = WorkFailed("no_result", f"job {job.id} finished without this task's result")
+            raise RuntimeError("cannot schedule new futures after shutdown")
+        imports: set[str] = set()
+        dumps = local_modules.recording_dumps(imports)
+        records: list[bytes] = []
+        unpicklable: list[futures.Future[Any]] = []
         try:
-            block(self._client.stream("GET", f"jobs/{job.id}/results", None, read, follow=True))
+            # Functions share their globals only within one pickle.
+            program = dumps((self._initializer, function))
+            for chunk in chunks:
+                records.append(dumps(chunk))
         except Exception as error:
-            failure = error
-        for task in tasks:
-            if not task.done():
-                task.set_exception(failure)
-        del self._active[job]
+            unpicklable.append(futures.Future())
+            unpicklable[0].set_exception(error)
+        count = len(records)
+        batch = Batch(self._client, count, single=single and count > 0, show_output=self._show_output)
+        tasks = deque([*batch.futures.values(), *unpicklable])
+        if records:
+            files: dict[str, Content] = {"function": program, "chunks": runner.pack(records)}
+            self._queue.add(batch, lambda: self._submit_job(files, count, imports))
+        return batch, tasks
+
+    def _submit_job(self, files: dict[str, Content], count: int, imports: set[str]) -> Job:
+        # Both sides need the same cloudpickle, and the image may have none.
+        tools = collect([Path(importlib.import_module("cloudpickle").__path__[0]), Path(runner.__file__)])
+        command = [self._python, f"{_MOUNT}/runner.py", runner.python_version()]
+        trees = [{"sha256": block(upload_tree(self._client, files | tools)), "at": _MOUNT}]
+        if modules := local_modules.find(imports):
+            trees.append({"sha256": block(upload_tree(self._client, modules)), "at": runner.MODULES_MOUNT})
+        if self._environment:
+            trees += self._environment.trees()
+            command += installed_paths()
+        return Job.submit(
+            command, client=self._client, array=count, outputs=[runner.RESULT_FILE], trees=trees, **self._spec
+        )
 
 
 def _chunks(iterables: Iterable[Iterable[Any]], size: int) -> list[list[Any]]:
@@ -151,27 +162,14 @@ def _chunks(iterables: Iterable[Iterable[Any]], size: int) -> list[list[Any]]:
     return chunks
 
 
-def _results(
-    job: Job, tasks: list[futures.Future[Task]], deadline: float | None
-) -> Generator[Any, None, None]:
+def _results(batch: Batch, tasks: deque[futures.Future[Any]], deadline: float | None) -> Iterator[Any]:
     try:
-        for task in tasks:
-            yield from _values(job, task.result(None if deadline is None else deadline - time.monotonic()))
+        while tasks:
+            values, error = tasks[0].result(None if deadline is None else deadline - time.monotonic())
+            tasks.popleft()
+            yield from values
+            if error is not None:
+                raise error
     finally:
         if not all(task.done() for task in tasks):
-            _cancel(job)
-
-
-def _values(job: Job, task: Task) -> Iterator[Any]:
-    if task.status != "COMPLETED":
-        raise task.failure()
-    values, error, trace = pickle.loads(job.read(runner.RESULT_FILE, task.index))
-    for value in values:
-        yield pickle.loads(value)
-    if error is not None:
-        raise error from RemoteTraceback(f"in task {task.index} of job {job.id}\n{trace}")
-
-
-def _cancel(job: Job) -> None:
-    with suppress(ApiError):  # The job may have finished.
-        job.cancel()
+            batch.stop()

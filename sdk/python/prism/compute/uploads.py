@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import io
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Union
 
@@ -20,7 +20,7 @@ Files = Union[Iterable[Union[str, Path]], Mapping[str, Union[str, bytes, Path]]]
 _CHUNK = 8 << 20
 _BATCH = 8000
 _PARTS_MAX = 256  # The server's limit for one request.
-_SKIPPED = {".git", ".venv", "__pycache__", "lost+found", "node_modules"}
+SKIPPED = {".git", ".venv", "__pycache__", "lost+found", "node_modules"}
 
 
 def collect(files: Files) -> dict[str, Content]:
@@ -49,7 +49,7 @@ def _expand(name: Path, source: Content, parents: tuple[Path, ...]) -> Iterator[
     else:
         inside = (*parents, source.resolve())
         for child in source.iterdir():
-            if child.name not in _SKIPPED:
+            if child.name not in SKIPPED:
                 yield from _expand(name / child.name, child, inside)
 
 
@@ -61,7 +61,8 @@ def _chunks(content: Content, offset: int = 0) -> Iterator[bytes]:
             yield chunk
 
 
-def _entry(path: str, content: Content) -> dict[str, Any]:
+def file_entry(path: str, content: Content) -> dict[str, Any]:
+    """Return a file's entry in a manifest."""
     digest, size = hashlib.sha256(), 0
     for chunk in _chunks(content):
         digest.update(chunk)
@@ -72,10 +73,17 @@ def _entry(path: str, content: Content) -> dict[str, Any]:
 
 async def upload_tree(client: Client, files: Mapping[str, Content]) -> str:
     """Upload files and their manifest, and return the manifest's digest."""
-    entries = await in_thread(lambda: [_entry(path, files[path]) for path in sorted(files)])
-    manifest = dumps({"entries": entries})
+    entries = await in_thread(lambda: [file_entry(path, content) for path, content in files.items()])
+    return await upload_manifest(client, entries, files.__getitem__)
+
+
+async def upload_manifest(
+    client: Client, entries: list[dict[str, Any]], source: Callable[[str], Content]
+) -> str:
+    """Like `upload_tree`, for entries that may include symlinks. `source` returns a path's content."""
+    manifest = dumps({"entries": sorted(entries, key=lambda entry: entry["path"])})
     root = hashlib.sha256(manifest).hexdigest()
-    contents = {entry["sha256"]: (entry["size"], files[entry["path"]]) for entry in entries}
+    contents = {e["sha256"]: (e["size"], source(e["path"])) for e in entries if "sha256" in e}
     contents[root] = (len(manifest), manifest)
     digests = list(contents)
     parts: list[dict[str, Any]] = []

@@ -55,13 +55,23 @@ fn mcp_clients_complete_tasks() {
     bash(&pytest("sdk", "sdk/test_mcp.py"));
 }
 
-#[test]
-fn the_python_package_runs_sandboxes_jobs_sweeps_and_functions() {
+/// Runs a test file of the `prism` package.
+fn test_package(file: &str) {
     // The executor needs the same Python version as the sandboxes, which use the host's.
     let package = TestEnv::repo("sdk/python");
     bash(&format!(
-        r#"PYTHONPATH='{package}' "$here/with-server" /opt/prism-test/agents/bin/python -m pytest "$here/package""#
+        r#"PYTHONPATH='{package}' "$here/with-server" /opt/prism-test/agents/bin/python -m pytest "$here/package/{file}""#
     ));
+}
+
+#[test]
+fn the_python_package_runs_sandboxes_jobs_sweeps_and_functions() {
+    test_package("test_package.py");
+}
+
+#[test]
+fn the_executor_behaves_like_a_process_pool() {
+    test_package("test_process_pool.py");
 }
 
 #[test]

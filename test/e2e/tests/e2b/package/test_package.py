@@ -8,6 +8,11 @@ import prism
 import pytest
 
 
+def executor(**options):
+    """Uses the node's Python, which avoids uploading the tests' environment."""
+    return prism.Executor(python="python3", **options)
+
+
 @pytest.fixture
 def box():
     with prism.Sandbox.create() as created:
@@ -100,28 +105,30 @@ def test_an_unknown_field_is_refused():
 
 def test_map_runs_closures_in_order():
     offset = 100
-    with prism.Executor() as cluster:
+    with executor() as cluster:
         results = cluster.map(lambda a, b: a * b + offset, range(3), [5, 6, 7], chunksize=2)
         assert list(results) == [100, 106, 114]
 
 
 def test_an_exception_follows_the_earlier_results():
-    results = prism.Executor().map(lambda n: 1 // n, [1, 0], chunksize=2)
+    results = executor().map(lambda n: 1 // n, [1, 0], chunksize=2)
     assert next(results) == 1
     with pytest.raises(ZeroDivisionError):
         next(results)
 
 
 def test_a_crash_fails_the_future():
-    assert isinstance(prism.Executor().submit(os._exit, 9).exception(), prism.WorkFailed)
+    assert isinstance(executor().submit(os._exit, 9).exception(), prism.WorkFailed)
 
 
 def test_cancelling_a_future_cancels_its_job():
-    with prism.Executor(name="sleeper") as cluster:
-        cluster.submit(time.sleep, 600).cancel()
+    blocker = prism.Job.submit("sleep 600")
+    with executor(name="sleeper", after=blocker.id) as cluster:
+        assert cluster.submit(time.sleep, 600).cancel()
     assert prism.Job("sleeper").wait() == "CANCELLED"
+    blocker.cancel()
 
 
 def test_async_map_imports_uploaded_modules():
-    cluster = prism.Executor(files={"own.py": "N = 2"})
+    cluster = executor(files={"own.py": "N = 2"})
     assert asyncio.run(cluster.amap(lambda n: n * __import__("own").N, [4])) == [8]

@@ -94,6 +94,20 @@ fn a_node_without_the_tun_device_reports_the_cause() {
     ));
 }
 
+mod limits {
+    use super::{bash, pytest, test_package};
+
+    #[test]
+    fn the_python_package_reaches_its_limits() {
+        test_package("test_limits.py");
+    }
+
+    #[test]
+    fn e2b_and_mcp_clients_reach_their_limits() {
+        bash(&pytest("sdk", "sdk/test_limits.py"));
+    }
+}
+
 mod deployments {
     use super::{CLIENTS, bash};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::errors::Error;
-use bollard::models::{ContainerInspectResponse, SystemInfo};
+use bollard::models::{ContainerInspectResponse, SystemInfo, SystemVersion};
 use bollard::query_parameters::{KillContainerOptions, RemoveContainerOptions};
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures::{Stream, StreamExt};
@@ -22,11 +22,36 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const MIN_API_VERSION: (usize, usize) = (1, 41);
 
+/// Engines that share the API still differ in how they name and keep images.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ImageStore {
+    Classic,
+    Containerd,
+    Podman,
+}
+
+impl ImageStore {
+    fn detect(info: &SystemInfo, server: &SystemVersion) -> Self {
+        let mut components = server.components.iter().flatten();
+        let mut status = info.driver_status.iter().flatten().flatten();
+        if components.any(|component| component.name == "Podman Engine") {
+            Self::Podman
+        } else if status.any(|value| value.starts_with("io.containerd.snapshotter.")) {
+            Self::Containerd
+        } else {
+            Self::Classic
+        }
+    }
+}
+
 /// A client with a negotiated API version.
 pub(crate) struct EngineClient {
     pub api: Docker,
     pub info: SystemInfo,
     pub location: DaemonLocation,
+    pub store: ImageStore,
+    /// As images spell it, such as `amd64`.
+    pub architecture: String,
 }
 
 impl DockerHost {
@@ -63,7 +88,10 @@ impl EngineClient {
         }
         let info = request_within(PING_TIMEOUT, api.info()).await?;
         let location = DaemonLocation::detect(&api).await?;
+        let server = request_within(PING_TIMEOUT, api.version()).await?;
         Ok(Self {
+            store: ImageStore::detect(&info, &server),
+            architecture: server.arch.unwrap_or_default(),
             api,
             info,
             location,

@@ -112,6 +112,7 @@ impl DockerDriver {
             execs: Mutex::default(),
             image_ids: Mutex::default(),
             seeding: Default::default(),
+            probing: Default::default(),
             pausing: Default::default(),
             shared: Default::default(),
             sink: Mutex::default(),
@@ -148,6 +149,8 @@ struct DockerHost {
     image_ids: Mutex<Option<images::ImageListing>>,
     /// Held while a volume is seeded, because replicas may share it.
     seeding: tokio::sync::Mutex<()>,
+    /// Held while the container that probes an image's platform exists.
+    probing: tokio::sync::Mutex<()>,
     /// Exclusive while containers are paused for a subpath mount. Shared to start or resume one.
     pausing: tokio::sync::RwLock<()>,
     shared: tokio::sync::Mutex<network::SharedResources>,

@@ -39,7 +39,7 @@ impl DockerHost {
             let (socket, at) = (Path::new(socket), Path::new(at));
             plan.mounts.push(engine.location.bind(socket, at, true)?);
         }
-        let image = self.fetch_image(spec).await?;
+        let image = Box::pin(self.fetch_image(spec)).await?;
         let mut body = translate::container(spec, docker, staged, image, plan.mounts);
         let own_labels = labels(self.config.node, id, spec, staged.replica.as_ref());
         body.labels.get_or_insert_default().extend(own_labels);
@@ -54,7 +54,7 @@ impl DockerHost {
         let network = Box::pin(self.attach_network(&engine, &run, &mut body)).await?;
         let settings = translate::digest(&body);
         // A volume may have been replaced since the container's last run.
-        self.seed_volumes(&engine, id, &body, staged).await?;
+        self.seed_volumes(&engine, id, &body, spec, staged).await?;
         self.claim_binds(&engine, id, &body, spec).await?;
         if !exists || staged.disk != DiskSource::Existing || record.settings != settings {
             if !record.container.is_empty() {
@@ -65,9 +65,8 @@ impl DockerHost {
                 ignore_missing(std::fs::remove_file(cursor))
             })
             .await?;
-            let container = self
-                .create(&engine, &container_name(id, spec), body)
-                .await?;
+            let (name, platform) = (container_name(id, spec), engine.container_platform(spec));
+            let container = self.create(&engine, &name, body, platform).await?;
             *record = ContainerRecord {
                 container,
                 log_ends: record.log_ends,
@@ -97,6 +96,7 @@ impl DockerHost {
         engine: &EngineClient,
         name: &str,
         body: ContainerCreateBody,
+        platform: Option<&str>,
     ) -> DriverResult<String> {
         let labels = engine
             .inspect(name)
@@ -107,7 +107,7 @@ impl DockerHost {
         }
         let options = CreateContainerOptions {
             name: Some(name.to_owned()),
-            ..Default::default()
+            platform: platform.unwrap_or_default().to_owned(),
         };
         let created = request(engine.api.create_container(Some(options), body)).await;
         let created = created.map_err(|e| match e {

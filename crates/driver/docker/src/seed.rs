@@ -26,6 +26,7 @@ impl DockerHost {
         engine: &EngineClient,
         id: InstanceId,
         main: &ContainerCreateBody,
+        spec: &InstanceSpec,
         staged: &StagedInstance,
     ) -> DriverResult<()> {
         for volume in &staged.volumes {
@@ -40,7 +41,9 @@ impl DockerHost {
             if !blocking("check a volume", move || begin(&paths.0, &paths.1)).await? {
                 continue;
             }
-            let container = self.create_helper(engine, id, main, &volume.path).await?;
+            let container = self
+                .create_helper(engine, id, main, spec, &volume.path)
+                .await?;
             let copied = self
                 .copy_seed(engine, &container, &volume.at, main.user.as_deref())
                 .await;
@@ -78,7 +81,7 @@ impl DockerHost {
                 continue;
             };
             let container = self
-                .create_helper(engine, id, main, Path::new(path))
+                .create_helper(engine, id, main, spec, Path::new(path))
                 .await?;
             let claimed = match self.resolve_user(engine, &container, Some(user)).await {
                 Ok(owner) if owner.uid != 0 => {
@@ -98,6 +101,7 @@ impl DockerHost {
         engine: &EngineClient,
         id: InstanceId,
         main: &ContainerCreateBody,
+        spec: &InstanceSpec,
         path: &Path,
     ) -> DriverResult<String> {
         let mount = engine.location.bind(path, Path::new(MOUNT_POINT), false)?;
@@ -111,7 +115,8 @@ impl DockerHost {
             }),
             ..Default::default()
         };
-        self.create(engine, &format!("prism.seed-{id}"), body).await
+        let (name, platform) = (format!("prism.seed-{id}"), engine.container_platform(spec));
+        self.create(engine, &name, body, platform).await
     }
 
     async fn copy_seed(

@@ -57,7 +57,7 @@ impl DockerHost {
             }),
             ..Default::default()
         };
-        let container = self.create(engine, name, body).await?;
+        let container = self.create(engine, name, body, None).await?;
         let entry = entry.to_owned();
         let archive = self.build_archive(move |builder| {
             let mut file = header(EntryType::Regular, FileOwner { uid: 0, gid: 0 }, 0o644);

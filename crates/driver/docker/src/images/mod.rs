@@ -2,6 +2,7 @@
 
 mod platform;
 mod retention;
+mod tags;
 
 use std::pin::pin;
 use std::time::Instant;
@@ -11,10 +12,12 @@ use bollard::models::ImageInspect;
 use bollard::query_parameters::{CreateImageOptions, InspectImageOptions, RemoveImageOptions};
 use prism_content::Reference;
 use prism_driver::{DriverError, DriverResult};
-use prism_spec::{ImageRef, InstanceSpec, KindSpec};
+use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{ImageConfig, ImageHealthCheck, ResolvedImage};
 
-use crate::engine::{EngineClient, PING_TIMEOUT, TRANSFER_TIMEOUT, next_item, optional, request};
+use crate::engine::{
+    EngineClient, ImageStore, PING_TIMEOUT, TRANSFER_TIMEOUT, next_item, optional, request,
+};
 use crate::{DockerHost, blocking};
 
 pub(crate) use retention::ImageListing;
@@ -39,43 +42,29 @@ impl DockerHost {
                     "the Docker engine does not have {name}; load it, or remove `pull_policy: never`"
                 )));
             }
-            present if !may_pull => present,
-            Some(found) if image.digest.is_some() || !is_from_registry(&found, &image) => {
-                Some(found)
+            present if !may_pull || image.digest.is_some() => present,
+            present => {
+                let latest = self.follow_tag(&engine, &image, present.as_ref()).await;
+                image.digest = latest.map_err(|e| pull_error(name, e))?;
+                present.filter(|_| image.digest.is_none())
             }
-            _ if image.digest.is_some() => None,
-            present => match self.registry_digest(&engine, &image).await {
-                Ok(hex) => {
-                    image.digest = Some(hex);
-                    None
-                }
-                Err(DriverError::NotFound(_) | DriverError::Unsupported(_))
-                    if present.as_ref().is_some_and(may_be_built_here) =>
-                {
-                    present
-                }
-                Err(e) => return Err(pull_error(name, e)),
-            },
         };
         let (hex, is_local, found) = match local {
             Some(found) => {
                 // In the containerd image store, a registry digest is also the image's ID.
                 let is_pulled = may_pull
                     && image.digest.is_some()
-                    && may_be_built_here(&found)
-                    && is_from_registry(&found, &image);
-                (
-                    hex_of(found.id.as_deref().unwrap_or_default()),
-                    !is_pulled,
-                    found,
-                )
+                    && engine.store == ImageStore::Containerd
+                    && !listed_digests(&found, &image).is_empty();
+                (id_of(&found), !is_pulled, found)
             }
             None => (
                 image.digest.clone().unwrap_or_default(),
                 false,
-                self.pull(&engine, &image, None).await?,
+                self.pull_any_platform(&engine, &image).await?,
             ),
         };
+        self.hold(&engine, &found).await?;
         *self.image_ids.lock() = None;
         Ok(ResolvedImage {
             reference: format!("{}@sha256:{hex}", name.split('@').next().unwrap_or(name)),
@@ -91,36 +80,19 @@ impl DockerHost {
             ));
         };
         let engine = self.engine().await?;
-        let wanted = match &spec.kind {
-            KindSpec::Docker(docker) => docker.host.platform.as_deref(),
-            _ => None,
+        let wanted = self.required_platform(&engine, spec, name).await?;
+        let found = if spec.resolved.local_image {
+            let found = engine.image(&format!("sha256:{}", hex_of(name))).await?;
+            let found = found.ok_or_else(|| {
+                DriverError::NotFound(format!("this node's Docker engine does not have the local image {name}; build or load it, and apply again"))
+            })?;
+            self.select_platform(&engine, found, wanted.as_deref())
+                .await?
+        } else {
+            self.pull(&engine, &parse(name)?, wanted.as_deref()).await?
         };
-        if !spec.resolved.local_image {
-            return platform::check(self.pull(&engine, &parse(name)?, wanted).await?, wanted);
-        }
-        let found = engine.image(&format!("sha256:{}", hex_of(name))).await?;
-        let found = found.ok_or_else(|| {
-            DriverError::NotFound(format!("this node's Docker engine does not have the local image {name}; build or load it, and apply again"))
-        })?;
-        platform::check(found, wanted)
-    }
-
-    async fn registry_digest(
-        &self,
-        engine: &EngineClient,
-        image: &Reference,
-    ) -> DriverResult<String> {
-        let (name, login) = (image.name(), self.authorize(image).await?);
-        let found = request(engine.api.inspect_registry_image(&name, login)).await?;
-        let hex = found
-            .descriptor
-            .digest
-            .as_deref()
-            .map(hex_of)
-            .filter(|hex| prism_spec::is_digest(hex));
-        hex.ok_or_else(|| {
-            DriverError::Invalid("the registry returned no SHA-256 digest".to_owned())
-        })
+        self.hold(&engine, &found).await?;
+        Ok(found)
     }
 
     /// Returns a pinned image, which is pulled only if it is missing.
@@ -131,13 +103,26 @@ impl DockerHost {
         wanted: Option<&str>,
     ) -> DriverResult<ImageInspect> {
         let name = pinned_name(image);
-        if let Some(found) = engine.image(&name).await?
-            && platform::check(found.clone(), wanted).is_ok()
+        let present = match engine.image(&name).await? {
+            None if engine.store == ImageStore::Containerd => {
+                engine.image(&self.hold_tag(&hex_of(&name))).await?
+            }
+            present => present,
+        };
+        if let Some(found) = present
+            && let Ok(found) = self.select_platform(engine, found, wanted).await
         {
             return Ok(found);
         }
         let login = self.authorize(image).await?;
-        self.mark_pulled(&name).await?;
+        self.mark_owned(&name).await?;
+        if wanted.is_some() && engine.store == ImageStore::Containerd {
+            let marker = self.platform_marker(&name);
+            blocking("record a pulled image", move || {
+                prism_fs::replace(&marker, &[])
+            })
+            .await?;
+        }
         let options = CreateImageOptions {
             from_image: Some(name.clone()),
             platform: wanted.unwrap_or_default().to_owned(),
@@ -151,9 +136,11 @@ impl DockerHost {
                 .map_err(|e| pull_error(&name, e))?
                 .is_some()
         {}
-        self.mark_pulled(&name).await?;
+        self.mark_owned(&name).await?;
         let found = engine.image(&name).await?;
-        found.ok_or_else(|| DriverError::NotFound(format!("the pull of {name} did not finish")))
+        let found = found
+            .ok_or_else(|| DriverError::NotFound(format!("the pull of {name} did not finish")))?;
+        self.select_platform(engine, found, wanted).await
     }
 
     /// Checks that the image's registry is allowed, and returns this account's login for it.
@@ -252,16 +239,17 @@ fn pinned_name(image: &Reference) -> String {
     )
 }
 
-/// Whether the engine has a digest for the image in the repository that `name` refers to.
-fn is_from_registry(found: &ImageInspect, name: &Reference) -> bool {
-    let mut digests = found.repo_digests.iter().flatten();
-    digests.any(|digest| parse(digest).is_ok_and(|other| repository(&other) == repository(name)))
+fn id_of(image: &ImageInspect) -> String {
+    hex_of(image.id.as_deref().unwrap_or_default())
 }
 
-/// The containerd image store lists every image's ID as a digest, even if no registry has it.
-fn may_be_built_here(found: &ImageInspect) -> bool {
-    let mut digests = found.repo_digests.iter().flatten();
-    digests.any(|digest| digest.rsplit('@').next() == found.id.as_deref())
+/// The digests that the engine lists for the image in the repository that `name` refers to.
+fn listed_digests(found: &ImageInspect, name: &Reference) -> Vec<String> {
+    let all = found.repo_digests.iter().flatten();
+    all.filter_map(|digest| parse(digest).ok())
+        .filter(|other| repository(other) == repository(name))
+        .filter_map(|other| other.digest)
+        .collect()
 }
 
 fn image_config(image: ImageInspect) -> ImageConfig {

@@ -1,16 +1,17 @@
 //! Lists images and removes unneeded ones. A pull cannot add labels, so a marker file records each
-//! image that this driver pulled.
+//! image that this driver pulled, and each tag that it created.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use bollard::query_parameters::{ListImagesOptions, RemoveImageOptions};
+use bollard::models::ImageInspect;
+use bollard::query_parameters::{ListImagesOptions, RemoveImageOptions, TagImageOptions};
 use prism_driver::{DriverError, DriverResult};
 
-use super::hex_of;
-use crate::engine::{EngineClient, optional, request};
+use super::{hex_of, id_of};
+use crate::engine::{EngineClient, ImageStore, optional, request};
 use crate::{DockerHost, blocking, ignore_missing, sha256};
 
 const LISTING_LIFETIME: Duration = Duration::from_secs(10);
@@ -52,7 +53,39 @@ impl DockerHost {
         Ok(ids)
     }
 
-    pub(super) async fn mark_pulled(&self, name: &str) -> DriverResult<()> {
+    fn hold_repository(&self) -> String {
+        format!("prism.keep-{}", self.config.node)
+    }
+
+    pub(super) fn hold_tag(&self, id: &str) -> String {
+        format!("{}:{id}", self.hold_repository())
+    }
+
+    /// Adds a tag to an image that someone else tagged. The containerd store deletes an image when a
+    /// build or pull takes its last tag, even if a container uses it.
+    pub(super) async fn hold(
+        &self,
+        engine: &EngineClient,
+        image: &ImageInspect,
+    ) -> DriverResult<()> {
+        let (id, tags) = (id_of(image), image.repo_tags.as_deref().unwrap_or_default());
+        let name = self.hold_tag(&id);
+        if engine.store != ImageStore::Containerd
+            || tags.iter().all(|tag| tag.contains('@'))
+            || tags.contains(&name)
+        {
+            return Ok(());
+        }
+        self.mark_owned(&name).await?;
+        let source = format!("sha256:{id}");
+        let options = TagImageOptions {
+            repo: Some(self.hold_repository()),
+            tag: Some(id),
+        };
+        request(engine.api.tag_image(&source, Some(options))).await
+    }
+
+    pub(super) async fn mark_owned(&self, name: &str) -> DriverResult<()> {
         let marker = self
             .config
             .state_dir
@@ -91,8 +124,9 @@ impl DockerHost {
                 .await?
                 .and_then(|image| image.repo_tags)
                 .unwrap_or_default();
-            // This driver creates no tags, so a tagged image now belongs to someone else.
-            if tags.iter().all(|tag| tag.contains('@')) {
+            // A pulled image with any other tag now belongs to someone else.
+            let held = self.hold_tag(&hex_of(&name));
+            if name == held || tags.iter().all(|tag| tag.contains('@') || *tag == held) {
                 let options = RemoveImageOptions {
                     force: false,
                     noprune: true,
@@ -104,7 +138,9 @@ impl DockerHost {
                     other => optional(other)?,
                 };
             }
+            let platform_marker = self.platform_marker(&name);
             blocking("forget a pulled image", move || {
+                ignore_missing(fs::remove_file(platform_marker))?;
                 ignore_missing(fs::remove_file(marker))
             })
             .await?;

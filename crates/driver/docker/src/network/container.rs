@@ -55,7 +55,7 @@ impl DockerHost {
                 body.labels
                     .get_or_insert_default()
                     .insert(SETTINGS_LABEL.to_owned(), digest);
-                (self.create(engine, &name, body).await?, None)
+                (self.create(engine, &name, body, None).await?, None)
             }
         };
         let state = match state.filter(|state| is_linked(&container, state)) {

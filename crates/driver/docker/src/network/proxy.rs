@@ -52,7 +52,7 @@ impl DockerDriver {
             }),
             ..Default::default()
         };
-        let container = host.create(&engine, &name, body).await?;
+        let container = host.create(&engine, &name, body, None).await?;
         request(engine.api.start_container(&container, None))
             .await
             .map(drop)

@@ -161,6 +161,28 @@ impl Registries {
         })
     }
 
+    /// Asks the registry for the digest of an image, in hex. `None` if it has no such image. Blocks.
+    ///
+    /// # Errors
+    /// The registry is unreachable or refuses the request.
+    pub fn look_up(&self, image: &Reference) -> io::Result<Option<String>> {
+        let pinned = image.digest.as_ref().map(|hex| format!("sha256:{hex}"));
+        let reference = pinned.as_deref().unwrap_or(&image.tag);
+        let is_missing = std::cell::Cell::new(false);
+        let found = first_success(&self.repositories(image), Retry::Busy, |from| {
+            from.manifest(reference).inspect_err(|e| {
+                if e.kind() == io::ErrorKind::NotFound && image.is_from(from.host()) {
+                    is_missing.set(true);
+                }
+            })
+        });
+        match found {
+            Ok((hex, _)) => Ok(Some(hex)),
+            Err(_) if is_missing.get() => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
     /// Returns the repositories to try for an image, in order.
     pub(crate) fn repositories(&self, image: &Reference) -> Vec<Repository> {
         let registry = image.registry.as_str();

@@ -3,6 +3,7 @@
 mod images;
 mod outages;
 mod packaging;
+mod podman;
 
 use prism_driver_kit::docker::DockerEngine;
 use prism_e2e::{Server, TestEnv};

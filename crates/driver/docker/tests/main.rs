@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod conformance;
+mod containerd_store;
 mod containers;
 mod drift;
 mod fixture;

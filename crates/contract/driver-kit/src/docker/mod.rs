@@ -21,6 +21,8 @@ ip link set lo up
 ln -s /proc/$$/ns "$0/ns"
 exec sleep infinity"#;
 
+const DOCKER_26: &str = "/opt/prism-test/docker26";
+
 /// A running engine. Dropping it removes its containers, processes and files.
 #[derive(Debug)]
 pub struct DockerEngine {
@@ -28,6 +30,7 @@ pub struct DockerEngine {
     registry: Option<BackgroundProcess>,
     _namespaces: BackgroundProcess,
     dir: tempfile::TempDir,
+    has_containerd_store: bool,
 }
 
 impl DockerEngine {
@@ -44,6 +47,35 @@ impl DockerEngine {
 
     /// Starts an engine without images.
     pub fn start() -> Self {
+        Self::launch(false)
+    }
+
+    /// Starts Docker 26 with the containerd image store and Buildx. Reports a skip if it is missing.
+    pub fn with_containerd_store() -> Option<Self> {
+        if !Path::new(DOCKER_26).exists() {
+            let reason = "Docker 26 is missing; run `scripts/setup-test-host --long`";
+            prism_test_kit::report_skip(prism_test_kit::Requirement::Required, reason);
+            return None;
+        }
+        let engine = Self::launch(true);
+        let client = engine.directory().join("client");
+        fs::create_dir_all(&client).expect("create a directory");
+        std::os::unix::fs::symlink(
+            format!("{DOCKER_26}/cli-plugins"),
+            client.join("cli-plugins"),
+        )
+        .expect("link the plugins");
+        Some(engine)
+    }
+
+    fn search_path(&self) -> String {
+        match self.has_containerd_store {
+            true => format!("{DOCKER_26}/bin:{}", process::search_path()),
+            false => process::search_path(),
+        }
+    }
+
+    fn launch(has_containerd_store: bool) -> Self {
         // Socket paths are limited to 107 bytes, so TMPDIR may be too long.
         let dir = tempfile::Builder::new()
             .prefix("prism-docker-")
@@ -63,6 +95,7 @@ impl DockerEngine {
             registry: None,
             _namespaces: namespaces,
             dir,
+            has_containerd_store,
         };
         engine.restart();
         engine
@@ -75,6 +108,8 @@ impl DockerEngine {
         dockerd
             .arg(format!("--net={}", self.network_namespace().display()))
             .arg(format!("--mount={}/ns/mnt", self.directory().display()))
+            .arg("env")
+            .arg(format!("PATH={}", self.search_path()))
             .args([
                 "dockerd",
                 "--iptables=false",
@@ -85,6 +120,12 @@ impl DockerEngine {
             .arg(self.host())
             .arg("--data-root")
             .arg(self.directory().join("data"));
+        if self.has_containerd_store {
+            let config = self.directory().join("daemon.json");
+            fs::write(&config, r#"{"features": {"containerd-snapshotter": true}}"#)
+                .expect("write the engine's settings");
+            dockerd.arg("--config-file").arg(config);
+        }
         let is_ready = || {
             self.cli()
                 .arg("version")
@@ -157,7 +198,7 @@ impl DockerEngine {
         let mut command = self.command("docker");
         command
             .env_clear()
-            .env("PATH", process::search_path())
+            .env("PATH", self.search_path())
             .env("DOCKER_HOST", self.host())
             .env("DOCKER_CONFIG", self.directory().join("client"));
         command

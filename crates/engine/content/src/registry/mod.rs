@@ -12,6 +12,7 @@ use url::Url;
 use crate::error::invalid;
 
 const HUB: &str = "docker.io";
+const HUB_API: &str = "registry-1.docker.io";
 
 /// `[REGISTRY/]REPOSITORY[:TAG][@sha256:DIGEST]`
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +172,9 @@ impl Registries {
         let is_missing = std::cell::Cell::new(false);
         let found = first_success(&self.repositories(image), Retry::Busy, |from| {
             from.manifest(reference).inspect_err(|e| {
-                if e.kind() == io::ErrorKind::NotFound && image.is_from(from.host()) {
+                // A mirror may lack an image that its registry has.
+                let is_origin = from.host() == HUB_API || image.is_from(from.host());
+                if is_origin && e.kind() == io::ErrorKind::NotFound {
                     is_missing.set(true);
                 }
             })
@@ -195,11 +198,7 @@ impl Registries {
             })
             .collect();
         if self.allows(image) {
-            let host = if registry == HUB {
-                "registry-1.docker.io"
-            } else {
-                registry
-            };
+            let host = if registry == HUB { HUB_API } else { registry };
             let http_url = Url::parse(&format!("http://{host}"))
                 .ok()
                 .filter(prism_http::is_loopback);

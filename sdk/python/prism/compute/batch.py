@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import pickle
+import socket
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -84,14 +85,18 @@ class Batch:
         finished: SimpleQueue[Task | None] = SimpleQueue()
         unreported = set(range(self.count))
 
-        def read(response: HTTPResponse) -> None:
-            for view in json_lines(response):
-                if view["index"] in unreported:
-                    self._observe(job, view)
-                    if view["status"] != "RUNNING":
-                        unreported.remove(view["index"])
-                        finished.put(from_view(Task, view))
-                        on_task_end()
+        def read(response: HTTPResponse) -> bool:
+            # A filtered stream has no keepalives, so silence must not count as a failed request.
+            with suppress(socket.timeout):
+                for view in json_lines(response):
+                    if view["index"] in unreported:
+                        self._observe(job, view)
+                        if view["status"] != "RUNNING":
+                            unreported.remove(view["index"])
+                            finished.put(from_view(Task, view))
+                            on_task_end()
+                return True
+            return False
 
         def download() -> None:
             while task := finished.get():
@@ -103,9 +108,10 @@ class Batch:
         for thread in threads:
             thread.start()
         try:
-            block(
-                self._client.stream("GET", f"jobs/{job.id}/results", None, read, follow=True, state=_STATES)
-            )
+            while unreported:
+                query = {"follow": True, "state": _STATES, "from": min(unreported)}
+                if block(self._client.stream("GET", f"jobs/{job.id}/results", None, read, **query)):
+                    break
         finally:
             for _ in threads:
                 finished.put(None)
@@ -129,9 +135,7 @@ class Batch:
         try:
             for output in self._outputs.pop(task.index, {}).values():
                 output.finish()
-            if task.status != "COMPLETED":
-                raise TaskCrashed(*task.failure().args)
-            pickled, error, trace = pickle.loads(job.read(runner.RESULT_FILE, task.index))
+            pickled, error, trace = pickle.loads(_read_result(job, task))
             if error is not None:
                 error.__cause__ = RemoteTraceback(f"in task {task.index} of job {job.id}\n{trace}")
             for value in pickled:
@@ -162,3 +166,14 @@ class Batch:
         if self._job:
             with suppress(ApiError):  # The job may have finished.
                 block(self._client.call("POST", f"jobs/{self._job.id}/cancel", indexes=indexes))
+
+
+def _read_result(job: Job, task: Task) -> bytes:
+    if task.status != "COMPLETED":
+        raise TaskCrashed(*task.failure().args)
+    try:
+        return job.read(runner.RESULT_FILE, task.index)
+    except ApiError as error:
+        if error.status == 404:
+            raise TaskCrashed("no_result", f"task {task.index} exited without a result") from error
+        raise

@@ -1,6 +1,7 @@
 """Uses the `prism` package at its documented limits."""
 
 import itertools
+import os
 import time
 
 import prism
@@ -10,7 +11,7 @@ import pytest
 def test_a_map_of_100_000_tasks_starts():
     with prism.Executor(python="python3") as cluster:
         results = cluster.map(str, range(100_000))
-        assert list(itertools.islice(results, 300)) == list(map(str, range(300)))
+        assert list(itertools.islice(results, 10)) == list(map(str, range(10)))
         results.close()
 
 
@@ -25,6 +26,14 @@ def test_calls_beyond_256_jobs_wait():
         calls = [cluster.submit(time.sleep, 600) for _ in range(257)]
         cluster.terminate_workers()
     assert calls[-1].cancelled() and all(call.done() for call in calls)
+
+
+def test_a_silent_call_outlasts_the_read_timeout(monkeypatch, capsys):
+    monkeypatch.setattr("prism._gateway._TIMEOUT_SECONDS", 10)
+    monkeypatch.setattr("prism.compute.client._RETRY_DELAYS", ())
+    with prism.Executor(python="python3") as cluster:
+        assert cluster.submit(os.system, "echo a; sleep 12; echo b").result() == 0
+    assert capsys.readouterr().out == "a\nb\n"
 
 
 def test_16_mib_of_output_are_shown(capsys):

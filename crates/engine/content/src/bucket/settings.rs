@@ -65,10 +65,7 @@ fn split_path(url: &Url) -> Option<(String, String)> {
 /// Returns the key prefix in a URL. A literal URL has no escapes, like `s3://` in the AWS CLI.
 fn key_prefix(url: &str, is_literal: bool) -> Option<String> {
     let url = match is_literal {
-        true => url
-            .replace('%', "%25")
-            .replace('?', "%3F")
-            .replace('#', "%23"),
+        true => url.replace('%', "%25"),
         false => url.to_owned(),
     };
     let (_, encoded) = split_path(&Url::parse(&url).ok()?)?;
@@ -115,9 +112,9 @@ impl Bucket {
         let wrong = || "expected s3://NAME/PREFIX or https://HOST/NAME/PREFIX".to_owned();
         let mut url = Url::parse(&whole).map_err(|_| wrong())?;
         let (name, encoded_prefix) = split_path(&url).ok_or_else(wrong)?;
-        let prefix = key_prefix(&whole, text.starts_with("s3://")).ok_or_else(wrong)?;
-        // A prefix that was cut off at `?` or `#` may belong to someone else.
-        let has_legacy = encoded_prefix != prefix && !text.contains(['?', '#']);
+        // Escapes that are not UTF-8 stay as they are written.
+        let prefix =
+            key_prefix(&whole, text.starts_with("s3://")).unwrap_or_else(|| encoded_prefix.clone());
         url.set_query(None);
         url.set_fragment(None);
         url.set_path("");
@@ -149,7 +146,7 @@ impl Bucket {
             legacy: None,
             credentials: Arc::new(CredentialCache::new(source)),
         };
-        if has_legacy {
+        if encoded_prefix != bucket.prefix {
             bucket.legacy = Some(Box::new(Self {
                 prefix: encoded_prefix,
                 ..bucket.clone()

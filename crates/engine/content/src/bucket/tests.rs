@@ -140,7 +140,8 @@ fn a_prefix_is_encoded_once() {
             Some("a%20%C3%A9/"),
         ),
         ("s3://data/a%20b", "/data/a%2520b/", None),
-        ("s3://data/a?b#c", "/data/a%3Fb%23c/", None),
+        ("s3://data/a b?c#d", "/data/a%20b/", Some("a%20b/")),
+        ("https://s3.example/data/a%ff", "/data/a%25ff/", None),
         (
             "https://s3.example/data/a%20b",
             "/data/a%20b/",

@@ -38,7 +38,7 @@ impl DockerHost {
         if id.get(..BUILD_TAG_LENGTH) == name.rsplit(':').next() {
             return Ok(None);
         }
-        // Without this record, a registry outage would roll a workload back to an old pull.
+        // Without this record, an outage or expired login would roll a workload back to an old pull.
         let marker = self
             .config
             .state_dir
@@ -49,8 +49,8 @@ impl DockerHost {
         let was_published = blocking("read an image's origin", read).await? == id;
         let latest = match self.registry_digest(engine, image).await {
             Ok(hex) => hex,
-            Err(DriverError::NotFound(_) | DriverError::Unsupported(_)) => return Ok(None),
             Err(e) if was_published => return Err(e),
+            Err(DriverError::NotFound(_) | DriverError::Unsupported(_)) => return Ok(None),
             Err(e) => {
                 tracing::warn!(image = %name, error = %e, "cannot query the registry; using the engine's image");
                 return Ok(None);

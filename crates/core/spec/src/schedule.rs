@@ -42,6 +42,16 @@ impl ScheduleSpec {
         )
     }
 
+    /// Whether a step lacks a range, as in `0/5`. Servers before data format 4 cannot parse that,
+    /// and would stop running the schedule.
+    pub fn needs_format_4(&self) -> bool {
+        self.cron
+            .split_whitespace()
+            .flat_map(|field| field.split(','))
+            .filter_map(|item| item.split_once('/'))
+            .any(|(range, _)| !range.contains(['*', '?', '-']))
+    }
+
     pub(crate) fn check_cron(&self) -> Result<(), String> {
         // Expressions have no year field, so any recent date serves.
         const START_OF_2026: TimeMs = TimeMs(1_767_225_600_000);

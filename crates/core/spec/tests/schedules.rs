@@ -110,3 +110,16 @@ fn a_step_beyond_its_range_is_refused_with_its_real_effect() {
     }
     parse("cron: '*/60 */24 * * *'").unwrap();
 }
+
+#[test]
+fn only_a_step_without_a_range_needs_format_4() {
+    for (cron, expected) in [
+        ("0/5 * * * *", true),
+        ("/5 * * * *", true),
+        ("0 1-3,6/2 * * *", true),
+        ("*/5 1,6-23/2 * * *", false),
+        ("@daily", false),
+    ] {
+        assert_eq!(in_berlin(cron).needs_format_4(), expected, "{cron}");
+    }
+}

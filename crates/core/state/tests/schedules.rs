@@ -10,9 +10,13 @@ use crate::common::*;
 const ID: ScheduleId = ScheduleId(Id(7));
 
 fn apply(overlap: &str) -> Command {
+    apply_cron("* * * * *", overlap)
+}
+
+fn apply_cron(cron: &str, overlap: &str) -> Command {
     let body = format!(
         r#"{{"job": "a", "command": ["x"], "files": [{{"path": "f", "content": "x"}}],
-        "schedule": {{"cron": "* * * * *", "overlap": "{overlap}"}}}}"#
+        "schedule": {{"cron": "{cron}", "overlap": "{overlap}"}}}}"#
     );
     let parsed = prism_spec::parse_schedule_wire(body.as_bytes()).unwrap();
     let job = Submission {
@@ -154,4 +158,15 @@ fn the_legacy_format_refuses_schedules() {
         World::new(0, 0).err(apply("skip")).reason,
         Reason::WrongState
     );
+}
+
+#[test]
+fn a_step_without_a_range_is_refused_until_format_4() {
+    let mut w = World::new(1, 2);
+    w.state
+        .apply(&[Change::Cluster(ClusterChange::FormatUpgraded)]);
+    let rejection = w.err(apply_cron("0/5 * * * *", "skip"));
+    assert_eq!(rejection.reason, Reason::WrongState);
+    w.ok(ClusterCommand::UpgradeFormat);
+    w.ok(apply_cron("0/5 * * * *", "skip"));
 }

@@ -128,15 +128,21 @@ impl State {
     }
 
     pub(crate) fn require_named_format(&self, features: &str) -> Result<(), Rejection> {
-        match self.data_format() {
-            DataFormat::Named | DataFormat::Volumes => Ok(()),
-            DataFormat::Legacy => Err(Rejection::retryable(
-                Reason::WrongState,
-                format!(
-                    "{features} need a newer data format than this cluster uses; upgrade all servers and try again"
-                ),
-            )),
+        self.require_format(DataFormat::Named, features)
+    }
+
+    pub(crate) fn require_format_4(&self, features: &str) -> Result<(), Rejection> {
+        self.require_format(DataFormat::Volumes, features)
+    }
+
+    fn require_format(&self, oldest: DataFormat, features: &str) -> Result<(), Rejection> {
+        if self.data_format() >= oldest {
+            return Ok(());
         }
+        let message = format!(
+            "{features} need a newer data format than this cluster uses; upgrade all servers and try again"
+        );
+        Err(Rejection::retryable(Reason::WrongState, message))
     }
 
     /// A revision whose workload is missing. Only deleted instances may outlive their workload.

@@ -130,9 +130,8 @@ fn sanitize_message(text: &str) -> String {
 fn apply(d: &mut ChangeBuilder<'_>, spec: &PoolSpec) -> Result<(), Rejection> {
     let (state, name) = (d.state, &spec.name);
     state.require_named_format("pools")?;
-    if spec.provider.needs_format_4() && state.data_format() < crate::DataFormat::Volumes {
-        let message = "the provider's settings need a newer data format than this cluster uses; upgrade all servers and try again";
-        return Err(Rejection::retryable(Reason::WrongState, message));
+    if spec.provider.needs_format_4() {
+        state.require_format_4("the provider's settings")?;
     }
     let Some(old) = state.pool(name) else {
         if state.pools().len() >= POOLS_MAX {

@@ -19,6 +19,9 @@ const SCHEDULES_MAX: usize = 1_000;
 pub(crate) fn apply(d: &mut ChangeBuilder<'_>, new: &NewSchedule) -> Result<Reply, Rejection> {
     let (state, spec) = (d.state, &new.job.spec);
     state.check_schedule_support()?;
+    if new.timing.needs_format_4() {
+        state.require_format_4("cron steps without a range, such as `0/5`,")?;
+    }
     check_caller(d, spec)?;
     submit::check_spec(state, &new.job)?;
     let old = state.schedule_named(&spec.namespace, &spec.name);

@@ -27,7 +27,13 @@ const TEMPORARY_REJECTIONS: &[&str] = &[
 ];
 
 /// An overloaded controller can fail both a submission and its trial, and still answer `squeue`.
-const CONNECTION_FAILURES: &[&str] = &["Socket timed out", "Unable to contact slurm controller"];
+const CONNECTION_FAILURES: &[&str] = &[
+    "Socket timed out",
+    "Unable to contact slurm controller",
+    "Zero Bytes were transmitted",
+    "Communication connection failure",
+    "Connection reset",
+];
 
 /// Default options, each with the prefix of arguments that request the same resource in another
 /// way. `sbatch` does not let these override the default.
@@ -247,6 +253,10 @@ mod tests {
         ));
         assert!(matches!(
             of("Socket timed out on send/recv operation"),
+            ProviderError::Unknown(_)
+        ));
+        assert!(matches!(
+            of("Zero Bytes were transmitted or received"),
             ProviderError::Unknown(_)
         ));
         assert!(matches!(

@@ -24,7 +24,7 @@ fn with_one_unsandboxed_node(nodes: u32) -> World {
     let mut w = World::new(nodes, 2);
     for n in 0..nodes {
         let mut registration = registration(n, 2);
-        registration.allow_plain = n == 0;
+        registration.allow_unsandboxed = n == 0;
         w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
             registration,
         ))));

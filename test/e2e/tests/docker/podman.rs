@@ -12,6 +12,7 @@ fn a_tag_follows_the_registry_until_it_is_rebuilt() {
         prism_test_kit::skip!("Podman is missing; run `scripts/setup-test-host`");
     }
     TestEnv::new().bash(&format!(
-        r#"unshare --net --mount --pid --fork --kill-child --mount-proc bash "$repo/test/e2e/tests/docker/podman.sh" {PREFIX}"#
+        r#"unshare --net --mount --pid --fork --kill-child --mount-proc bash "{}" {PREFIX}"#,
+        TestEnv::repo("test/e2e/tests/docker/podman.sh")
     ));
 }

@@ -209,11 +209,7 @@ pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Ve
         }
     };
     for context in contexts {
-        for FailedCheck {
-            name,
-            impact,
-        } in &context.failed_checks
-        {
+        for FailedCheck { name, impact } in &context.failed_checks {
             add(
                 "server",
                 format!("on the server of context {}", context.name),

@@ -13,13 +13,15 @@ async fn a_get_during_a_commit_returns_the_durable_state() {
     let store = Arc::new(FakeStore::default());
     let server = with_store(config(), store.clone()).await;
     let token = server.token(Role::Admin).await;
-    let get = || server.send(Request::get("/api/v1/namespaces/team").token(&token));
+    let get = || server.send(Request::get("/api/v1/namespaces").token(&token));
     let paused = store.pause_next_commit();
     let during_commit = async {
         let _resume = paused.await.unwrap();
         tokio::time::timeout(Duration::from_secs(60), get()).await
     };
     let ((), response) = tokio::join!(server.namespace("team"), during_commit);
-    assert_eq!(response.unwrap().status, 404);
-    assert_eq!(get().await.status, 200);
+    let response = response.unwrap();
+    assert_eq!(response.status, 200);
+    assert!(!response.text().contains("team"));
+    assert!(get().await.text().contains("team"));
 }

@@ -28,7 +28,7 @@ pub(crate) enum OrderError {
 /// A busy server's response with `Retry-After`. instant-acme's own errors omit that header.
 #[derive(Debug, thiserror::Error)]
 #[error("{detail}")]
-pub(crate) struct Postponed {
+pub(crate) struct RetryLaterError {
     pub(crate) detail: String,
     pub(crate) delay: Duration,
 }
@@ -42,7 +42,7 @@ impl OrderError {
     /// The time that the certificate authority asked us to wait.
     pub(crate) fn requested_delay(&self) -> Option<Millis> {
         let delay = match self {
-            Self::Acme(Error::Other(error)) => error.downcast_ref::<Postponed>()?.delay,
+            Self::Acme(Error::Other(error)) => error.downcast_ref::<RetryLaterError>()?.delay,
             Self::Acme(Error::Timeout(Some(next))) => {
                 next.saturating_duration_since(Instant::now())
             }

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use ureq::Agent;
 use ureq::http::{Request, Response, Uri, request::Parts};
 
-use crate::error::Postponed;
+use crate::error::RetryLaterError;
 
 const RESPONSE_MAX: u64 = 256 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,7 +65,7 @@ impl HttpClient for DirectoryClient {
 }
 
 fn request_error(error: io::Error, uri: &Uri) -> Error {
-    match error.downcast::<Postponed>() {
+    match error.downcast::<RetryLaterError>() {
         Ok(postponed) => Error::Other(Box::new(postponed)),
         Err(error) => Error::Other(format!("request to {uri} failed: {error}").into()),
     }
@@ -89,7 +89,7 @@ fn read_response(response: prism_http::Response) -> io::Result<BytesResponse> {
             .ok()
             .and_then(|problem| problem.detail)
             .unwrap_or_else(|| format!("the certificate authority returned {status}"));
-        return Err(io::Error::other(Postponed { detail, delay }));
+        return Err(io::Error::other(RetryLaterError { detail, delay }));
     }
     // The error page of a gateway or a wrong URL would otherwise be reported as bad JSON.
     let is_json =

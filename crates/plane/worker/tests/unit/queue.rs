@@ -27,7 +27,7 @@ fn concurrency_is_limited_to_the_slots() {
     assert_eq!(q.take_startable(10, |_| MayStart::SendAhead).len(), 2);
     assert_eq!(q.take_startable(10, |_| MayStart::SendAhead).len(), 0);
     assert!(q.finish(first_attempt(job, 0)));
-    assert!(!q.finish(first_attempt(job, 0)), "over is over");
+    assert!(!q.finish(first_attempt(job, 0)), "already finished");
     let next = q.take_startable(10, |_| MayStart::SendAhead);
     assert_eq!(next.len(), 1);
     assert_eq!(

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::mpsc;
 
@@ -49,6 +49,12 @@ impl Addresses {
     pub(crate) fn for_family(address: IpAddr) -> Self {
         if address.is_ipv4() { V4 } else { V6 }
     }
+}
+
+/// Whether the relay answers DNS queries at this destination.
+pub(crate) fn is_resolver(to: SocketAddr) -> bool {
+    to.port() == prism_dns::PORT
+        && (to.ip() == RESOLVER || to.ip() == prism_router::DOCKER_RESOLVER)
 }
 
 type NamespaceJob = Box<dyn FnOnce() + Send>;
@@ -129,6 +135,11 @@ fn set_up(namespace: &OwnedFd) -> io::Result<(File, Vec<TcpListener>)> {
     let mut listeners = vec![add_family(&netlink, index, V4.sandbox)?];
     // The kernel may lack IPv6 support.
     listeners.extend(add_family(&netlink, index, V6.sandbox));
+    if prism_runtime::member_address().is_some() {
+        // The gateway resolves only service names for a member that has a relay.
+        let source = prism_runtime::RELAY_RUN_ADDRESS;
+        prism_router::route_docker_resolver(&netlink, u32::from_ne_bytes(index), source, None)?;
+    }
     crate::relay::drop_privileges()?;
     Ok((device, listeners))
 }

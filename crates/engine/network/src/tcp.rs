@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 
 use crate::egress_proxy::ProxyHop;
-use crate::namespace::{Addresses, RESOLVER};
+use crate::namespace::{Addresses, is_resolver};
 use crate::packet::AddressPair;
 use crate::policy::Route;
 use crate::relay::Relay;
@@ -204,7 +204,7 @@ async fn connect(
     translated: AddressPair,
     syn: &TcpHeader,
 ) -> Option<()> {
-    if endpoints.1 == SocketAddr::new(RESOLVER, 53) {
+    if is_resolver(endpoints.1) {
         crate::dns::serve_tcp(relay, handshake(relay, translated, syn).await?).await;
         return Some(());
     }

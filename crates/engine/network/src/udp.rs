@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_local};
 
-use crate::namespace::{MTU, RESOLVER};
+use crate::namespace::{MTU, is_resolver};
 use crate::packet::AddressPair;
 use crate::relay::Relay;
 
@@ -53,7 +53,7 @@ impl Flows {
         payload: Vec<u8>,
     ) {
         let relay = relay.clone();
-        if to == (RESOLVER, 53).into() {
+        if is_resolver(to) {
             while self.dns_queries.try_join_next().is_some() {}
             if self.dns_queries.len() < FLOWS_MAX {
                 self.dns_queries.spawn_local(async move {

@@ -26,12 +26,14 @@ use std::net::Ipv4Addr;
 pub use guest_link::GuestLink;
 pub use holder::{HOLDER, maybe_holder, run_holder, shutdown};
 pub use join::{JOIN_NETWORK, maybe_join_network};
-pub use link::{set_hardware_address, set_up_interface};
+pub use link::{route_docker_resolver, set_hardware_address, set_up_interface};
 pub use router::{Router, RouterListeners};
 pub use shortcuts::ShortcutPorts;
 
 /// The members' next hop and DNS server, and the source of proxied connections.
 pub const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 212, 0, 1);
+/// The address of Docker's embedded DNS server, which many nginx and HAProxy configurations name.
+pub const DOCKER_RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The source of connections to a member's loopback address. Nothing listens on it.
 const LOOPBACK_SOURCE: Ipv4Addr = Ipv4Addr::new(10, 212, 0, 2);
 const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 212, 0, 0);

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use rustix::net::netdevice::{index_to_name, name_to_index};
 
 use crate::netlink::{NetlinkMessage, NetlinkSocket, find_attribute};
-use crate::{GATEWAY, GuestLink, LOOPBACK_SOURCE, NETWORK, PREFIX_LENGTH, cannot, tolerate};
+use crate::{
+    DOCKER_RESOLVER, GATEWAY, GuestLink, LOOPBACK_SOURCE, NETWORK, PREFIX_LENGTH, cannot, tolerate,
+};
 
 const MEMBER_INTERFACE: &str = "svc0";
 const LOOPBACK_INDEX: u32 = 1;
@@ -94,7 +96,30 @@ pub(crate) fn create(
         (NETWORK, PREFIX_LENGTH),
         address,
         Some(GATEWAY),
-    ))
+    ))?;
+    route_docker_resolver(member, index, address, Some(GATEWAY))
+}
+
+/// Routes [`DOCKER_RESOLVER`] through a device, replacing any earlier route. A listener would take
+/// port 53 from the member, and NAT would make it track all of its connections.
+pub fn route_docker_resolver(
+    netlink: &NetlinkSocket,
+    index: u32,
+    source: Ipv4Addr,
+    via: Option<Ipv4Addr>,
+) -> io::Result<()> {
+    netlink.request(family_settings(index, libc::AF_INET, |settings| {
+        settings.nested(IFLA_INET_CONF, |values| {
+            values.native_u32(IPV4_DEVCONF_ROUTE_LOCALNET, 1)
+        })
+    }))?;
+    // The local table has the route for 127.0.0.0/8, and precedes the main table.
+    let route = route_message(index, (DOCKER_RESOLVER, 32), source, via)
+        .native_u32(libc::RTA_TABLE, libc::RT_TABLE_LOCAL.into())
+        .with_flags(libc::NLM_F_CREATE | libc::NLM_F_REPLACE);
+    netlink
+        .request(route)
+        .map_err(cannot("route Docker's resolver address"))
 }
 
 /// Configures the router's end, and returns when both ends pass packets.

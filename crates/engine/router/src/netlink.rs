@@ -22,8 +22,13 @@ impl NetlinkMessage {
     pub fn new(kind: u16, flags: i32, header: &[u8]) -> Self {
         let mut bytes = vec![0; HEADER_BYTES];
         bytes[4..6].copy_from_slice(&kind.to_ne_bytes());
-        bytes[6..8].copy_from_slice(&((flags | libc::NLM_F_REQUEST) as u16).to_ne_bytes());
-        Self(bytes).bytes(header)
+        Self(bytes).with_flags(flags).bytes(header)
+    }
+
+    /// Replaces the `NLM_F_*` flags.
+    pub(crate) fn with_flags(mut self, flags: i32) -> Self {
+        self.0[6..8].copy_from_slice(&((flags | libc::NLM_F_REQUEST) as u16).to_ne_bytes());
+        self
     }
 
     /// Appends an attribute, which must be smaller than 64 KiB.

@@ -18,7 +18,8 @@ use rule::PacketField::{
 use crate::TransportProtocol::{Tcp, Udp};
 use crate::netlink::NetlinkSocket;
 use crate::{
-    CLOSED_PORT, DNS_PORT, GATEWAY, LOOPBACK_SOURCE, REDIRECT_PORT, ShortcutPorts, cannot,
+    CLOSED_PORT, DNS_PORT, DOCKER_RESOLVER, GATEWAY, LOOPBACK_SOURCE, REDIRECT_PORT, ShortcutPorts,
+    cannot,
 };
 
 /// The most ports or grants that one commit adds or deletes.
@@ -124,6 +125,12 @@ fn add_translation(batch: &mut NftablesBatch) {
         });
     }
     for protocol in [Tcp as u8, Udp as u8] {
+        // Any port matches, because Docker's rules in a container change 53 to a random one.
+        batch.add_rule(chain, |rule| {
+            rule.equals(Destination, &DOCKER_RESOLVER.octets())
+                .equals(Protocol, &[protocol])
+                .dnat(GATEWAY, Some(DNS_PORT))
+        });
         batch.add_rule(chain, |rule| {
             rule.equals(Destination, &GATEWAY.octets())
                 .equals(Protocol, &[protocol])

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use super::fixture::*;
 use crate::TransportProtocol::{Tcp, Udp};
 use crate::netlink::NetlinkSocket;
-use crate::{GATEWAY, LOOPBACK_SOURCE, link};
+use crate::{DOCKER_RESOLVER, GATEWAY, LOOPBACK_SOURCE, link};
 
 #[test]
 fn tcp_to_any_address_reaches_the_proxy() {
@@ -145,4 +145,21 @@ fn the_router_answers_ping_for_a_service() {
     icmp.send_to(&[8, 0, 0xf7, 0xff, 0, 0, 0, 0], socket_addr(SERVICE, 0))
         .unwrap();
     assert_eq!(*receive(&icmp).1.ip(), SERVICE);
+}
+
+#[test]
+fn dockers_resolver_address_reaches_the_dns_listeners() {
+    let node = TestNode::start();
+    let member = node.member(1);
+    let _own_server = member.udp(socket_addr(Ipv4Addr::UNSPECIFIED, 53));
+    for port in [53, 40_000] {
+        let resolver = socket_addr(DOCKER_RESOLVER, port);
+        let client = member.udp(socket_addr(Ipv4Addr::UNSPECIFIED, 0));
+        client.send_to(b"query", resolver).unwrap();
+        let (_, peer) = receive(&node.listeners.dns_udp);
+        assert_eq!(*peer.ip(), instance(1));
+        node.listeners.dns_udp.send_to(b"reply", peer).unwrap();
+        assert_eq!(receive(&client), (b"reply".to_vec(), resolver));
+        assert_connected(&member.connect(resolver), &accept(&node.listeners.dns_tcp));
+    }
 }

@@ -3,7 +3,7 @@
 use core::net::Ipv4Addr;
 use std::cmp::Reverse;
 
-use prism_types::{HOST_NAMES, WorkloadId, service_net};
+use prism_types::{HOST_NAMES, InstanceId, WorkloadId, service_net};
 
 use crate::{EndpointState, MemberIdentity, ServiceEntry, ServiceTable};
 
@@ -67,6 +67,31 @@ impl ServiceTable {
             (entry.id, vec![self.slot_address(member, entry.id, slot)?])
         };
         Some(ResolvedName { service, addresses })
+    }
+
+    /// Resolves a short name of a stack's service for one of its own replicas. Programs bind that
+    /// name, so it gives the replica's address and then those of the other slots, as on Docker.
+    pub fn resolve_own(
+        &self,
+        member: &MemberIdentity,
+        instance: InstanceId,
+        name: &str,
+    ) -> Option<ResolvedName> {
+        let own = self.endpoint(instance)?;
+        let entry = self
+            .find_short(member, &normalise(name))
+            .filter(|entry| entry.id == own.service && entry.spec.stack.is_some())?;
+        let others = self.endpoints(entry.id).filter(|other| {
+            other.slot != own.slot
+                && matches!(other.state, EndpointState::Starting | EndpointState::Ready)
+        });
+        Some(ResolvedName {
+            service: entry.id,
+            addresses: std::iter::once(own)
+                .chain(others)
+                .map(|e| e.address)
+                .collect(),
+        })
     }
 
     fn find_qualified(

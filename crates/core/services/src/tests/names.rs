@@ -1,6 +1,7 @@
 //! Name resolution and access rules.
 
 use prism_spec::StackMember;
+use prism_types::InstanceId;
 use prism_types::PortProtocol::{Tcp, Udp};
 
 use super::{endpoint, service, table_of};
@@ -147,4 +148,42 @@ fn the_instances_of_a_stack_count_from_one() {
     }
     assert_eq!(table.resolve(&own, "db-0"), None);
     assert_eq!(table.resolve(&own, "db-2"), None);
+}
+
+#[test]
+fn a_stack_replicas_own_name_starts_with_its_own_address() {
+    let db = in_stack(1, "a", "db", "n");
+    let mut table = table_of(&[&db]);
+    for (number, slot, state) in [
+        (10, 0, Ready),
+        (11, 1, Ready),
+        (12, 1, Pending),
+        (13, 2, Draining),
+    ] {
+        table.apply_change(endpoint(number, &db, slot, state));
+    }
+    let found = table
+        .resolve_own(&member(&db), InstanceId::new(12, 0), "DB.")
+        .unwrap();
+    let last_bytes: Vec<_> = found.addresses.iter().map(|it| it.octets()[3]).collect();
+    assert_eq!(last_bytes, [12, 10]);
+}
+
+#[test]
+fn only_a_stack_replicas_own_name_bypasses_balancing() {
+    let (db, app) = (in_stack(1, "a", "db", "n"), in_stack(2, "a", "app", "n"));
+    let web = service(3, "web", "");
+    let mut table = table_of(&[&db, &app, &web]);
+    table.apply_change(endpoint(10, &db, 0, Ready));
+    table.apply_change(endpoint(11, &web, 0, Ready));
+    let hook = 12;
+    for (client, number, name) in [
+        (&db, 10, "app"),
+        (&db, 10, "a-db.default.prism.internal"),
+        (&web, 11, "web"),
+        (&db, hook, "db"),
+    ] {
+        let found = table.resolve_own(&member(client), InstanceId::new(number, 0), name);
+        assert_eq!(found, None, "{name}");
+    }
 }

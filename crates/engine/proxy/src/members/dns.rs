@@ -11,7 +11,7 @@ use prism_dns::{
     PORT, SERVERS_MAX, Transport, datagram_size, edns_record, read_message, write_message,
 };
 use prism_services::{MemberIdentity, ServiceTable, is_internal_name};
-use prism_types::{PortProtocol, service_net};
+use prism_types::{InstanceId, PortProtocol, service_net};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, OPCODE, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use tokio::io::unix::AsyncFd;
@@ -75,7 +75,13 @@ async fn respond(
     protocol: PortProtocol,
 ) -> Option<Vec<u8>> {
     let member = proxy.members.at(client)?;
-    let mut reply = answer(&proxy.upstreams.table(), &member.identity, query, protocol)?;
+    let mut reply = answer(
+        &proxy.upstreams.table(),
+        &member.identity,
+        member.instance,
+        query,
+        protocol,
+    )?;
     if let [
         ResourceRecord {
             rdata: RData::A(record),
@@ -118,6 +124,7 @@ async fn forward(servers: &[IpAddr], query: &[u8], protocol: PortProtocol) -> Op
 pub(crate) fn answer<'a>(
     table: &ServiceTable,
     member: &MemberIdentity,
+    instance: Option<InstanceId>,
     query: &'a [u8],
     protocol: PortProtocol,
 ) -> Option<Packet<'a>> {
@@ -144,7 +151,9 @@ pub(crate) fn answer<'a>(
         .map(String::from_utf8_lossy)
         .collect();
     let name = labels.join(".").to_ascii_lowercase();
-    let resolved = table.resolve(member, &name);
+    let resolved = instance
+        .and_then(|id| table.resolve_own(member, id, &name))
+        .or_else(|| table.resolve(member, &name));
     if resolved.is_some() || is_internal_name(&name) || is_reverse_name(&name) {
         reply.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     }

@@ -25,6 +25,7 @@ fn dns_query(name: &str, kind: TYPE, protocol: PortProtocol) -> Vec<u8> {
     let reply = dns::answer(
         &upstreams.table(),
         &job_identity("default"),
+        None,
         &query,
         protocol,
     );

@@ -10,6 +10,7 @@ mod files;
 pub mod guest_net;
 mod inode_placement;
 mod layers;
+pub mod listener_list;
 mod own_group;
 mod readers;
 mod service_link;

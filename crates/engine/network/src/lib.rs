@@ -7,6 +7,7 @@ mod authority;
 mod dns;
 mod egress_proxy;
 mod http;
+mod ingress;
 mod inspect;
 mod live_rules;
 mod name_servers;
@@ -21,6 +22,7 @@ mod tcp;
 mod udp;
 
 pub use egress_proxy::EgressProxy;
+pub use ingress::IngressAccess;
 pub use live_rules::replace_rules;
 pub use relay::maybe_relay;
 pub use settings::{Credential, GuestFiles, Settings, take_refusals};

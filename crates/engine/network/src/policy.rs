@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::egress_proxy::ProxyHop;
 use crate::namespace::{V4, V6};
 use crate::placeholders::{Placeholders, ProxiedHost, is_public_name};
-use crate::{Credential, Settings};
+use crate::{Credential, IngressAccess, Settings};
 
 const ADDRESSES_MAX: usize = 16_384;
 const NAMES_PER_ADDRESS_MAX: usize = 16;
@@ -103,7 +103,7 @@ impl Policy {
                 || !route.allows_any_host && route.names.iter().all(|name| new.names.contains(name))
         };
         let mut changes = self.rules.subscribe();
-        while changes.changed().await.is_ok() && self.route(requested).is_some_and(covers) {}
+        while changes.changed().await.is_ok() && self.route_tcp(requested).is_some_and(covers) {}
     }
 
     /// Whether the sandbox may resolve a name. Queries for other names could exfiltrate data.
@@ -198,6 +198,15 @@ impl Policy {
 
     /// Returns the route to a destination, or `None` if the rules deny it.
     pub(crate) fn route(&self, requested: SocketAddr) -> Option<Route> {
+        self.route_with(requested, None)
+    }
+
+    /// As [`Self::route`], but the service proxy's listeners can count as public.
+    pub(crate) fn route_tcp(&self, requested: SocketAddr) -> Option<Route> {
+        self.route_with(requested, self.settings.ingress.as_ref())
+    }
+
+    fn route_with(&self, requested: SocketAddr, ingress: Option<&IngressAccess>) -> Option<Route> {
         if let Some(host) = self.placeholders.borrow().get(requested.ip()) {
             return self.route_by_name(host, requested);
         }
@@ -226,7 +235,7 @@ impl Policy {
             is_listed || rules.clone().any(|rule| rule.to == Destination::Internet);
         if !allows_any_host && names.is_empty() {
             self.record_denial(format!("{known_as}{to}"));
-        } else if !is_listed && !is_public(address) {
+        } else if !is_listed && !is_public(address) && !ingress.is_some_and(|it| it.admits(to)) {
             self.record_denial(format!(
                 "{known_as}{to} (a private or local address must be listed explicitly)"
             ));

@@ -32,6 +32,9 @@ pub struct Settings {
     /// Carries the allowed TCP connections to public hosts.
     #[serde(default)]
     pub proxy: Option<crate::EgressProxy>,
+    /// Set for workloads, which may call the cluster by its public name.
+    #[serde(default)]
+    pub ingress: Option<crate::IngressAccess>,
 }
 
 /// A header to inject into the requests to one host.

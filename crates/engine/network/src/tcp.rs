@@ -208,7 +208,7 @@ async fn connect(
         crate::dns::serve_tcp(relay, handshake(relay, translated, syn).await?).await;
         return Some(());
     }
-    let route = relay.policy.route(endpoints.1)?;
+    let route = relay.policy.route_tcp(endpoints.1)?;
     tokio::select! {
         biased;
         () = relay.policy.revoked(endpoints.1, &route) => {

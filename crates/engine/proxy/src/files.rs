@@ -14,6 +14,8 @@ pub(crate) const CONTROL_SOCKET: &str = "proxy.sock";
 /// Has a directory of its own, which a container can mount without seeing any key.
 pub(crate) const JOIN_SOCKET: &str = "join/join.sock";
 pub(crate) const JOIN_DIR: &str = "join";
+/// See [`prism_runtime::listener_list`].
+pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const LOCK: &str = "proxy.lock";
 pub(crate) const LOG: &str = "proxy.log";
 pub(crate) const MEMBERS: &str = "members";

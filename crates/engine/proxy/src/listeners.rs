@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 
+use prism_fs::{AtomicWrite, Durability};
+use prism_runtime::listener_list;
 use prism_services::{ListenerStatus, ServiceTable};
 use prism_spec::RouteTls;
 use prism_types::{PortProtocol, WorkloadId};
@@ -17,7 +19,7 @@ use crate::http::HttpIngress;
 use crate::process::ProxyState;
 use crate::threads::MAX_THREADS;
 use crate::upstream::{ClientAddresses, ServiceTarget, TrafficOrigin};
-use crate::{ProxySettings, sockets, tcp, udp};
+use crate::{ProxySettings, blocking, files, sockets, tcp, udp};
 
 const UNLINKED: &str = "the instance on this node is not on the service network; restart the workload to see the cause";
 
@@ -89,10 +91,18 @@ pub(crate) fn wanted(
     wanted
 }
 
+struct OpenListener {
+    /// Differs from the key's address if the socket serves both IP families.
+    bound: SocketAddr,
+    task: JoinHandle<()>,
+}
+
 /// The open listeners. Closing one leaves its TCP connections open.
 #[derive(Default)]
 pub(crate) struct HostListeners {
-    open: BTreeMap<ListenerKey, JoinHandle<()>>,
+    open: BTreeMap<ListenerKey, OpenListener>,
+    /// The content of [`files::LISTENERS`].
+    saved_list: Option<String>,
     /// The settings that the route listeners were opened with.
     settings: ProxySettings,
 }
@@ -108,11 +118,13 @@ impl HostListeners {
         let is_route = |key: &ListenerKey| matches!(key.role, ListenerRole::Routes { .. });
         let closing: Vec<_> = self
             .open
-            .extract_if(.., |key, task| {
-                !keys.contains(key) || task.is_finished() || routes_changed && is_route(key)
+            .extract_if(.., |key, listener| {
+                !keys.contains(key)
+                    || listener.task.is_finished()
+                    || routes_changed && is_route(key)
             })
             .collect();
-        for (_, task) in closing {
+        for (_, OpenListener { task, .. }) in closing {
             task.abort();
             let _port_is_free = task.await;
         }
@@ -122,12 +134,13 @@ impl HostListeners {
                 continue;
             }
             match open(proxy, key) {
-                Ok(task) => drop(self.open.insert(key, task)),
+                Ok(listener) => drop(self.open.insert(key, listener)),
                 Err(error) => {
                     drop(errors.insert(key, sockets::describe_bind_error(key.address, &error)))
                 }
             }
         }
+        self.save_list(proxy).await;
         let status = |(service, key): (_, ListenerKey)| ListenerStatus {
             service,
             address: key.address,
@@ -139,6 +152,50 @@ impl HostListeners {
                 .or_else(|| has_unlinked_instance(proxy, service).then(|| UNLINKED.to_owned())),
         };
         wanted.into_iter().map(status).collect()
+    }
+
+    fn list(&self, table: &ServiceTable) -> String {
+        let mut list = String::new();
+        for (key, listener) in &self.open {
+            match key.role {
+                ListenerRole::Routes { .. } => {
+                    list.push_str(&listener_list::line(listener.bound, None))
+                }
+                ListenerRole::Published { service, .. } => {
+                    if key.protocol == PortProtocol::Tcp
+                        && let Some(entry) = table.service(service)
+                    {
+                        let admitted = entry.allow_namespaces.iter().chain([&entry.namespace]);
+                        list.extend(
+                            admitted.map(|name| listener_list::line(listener.bound, Some(name))),
+                        );
+                    }
+                }
+            }
+        }
+        list
+    }
+
+    /// Lets relays distinguish these listeners from the node's other ports.
+    async fn save_list(&mut self, proxy: &ProxyState) {
+        let list = self.list(&proxy.upstreams.table());
+        if self.saved_list.as_ref() == Some(&list) {
+            return;
+        }
+        let path = proxy.dir.join(files::LISTENERS);
+        let saved = blocking(move || {
+            let file = AtomicWrite::new(&path)
+                .via_extension("new")
+                .durability(Durability::None);
+            // An outdated list could name a port that another program takes.
+            file.write(list.as_bytes())
+                .inspect_err(|_| drop(std::fs::remove_file(&path)))?;
+            Ok(list)
+        });
+        self.saved_list = saved
+            .await
+            .inspect_err(|error| tracing::warn!("cannot save the list of listeners: {error}"))
+            .ok();
     }
 }
 
@@ -155,9 +212,10 @@ fn has_unlinked_instance(proxy: &ProxyState, service: WorkloadId) -> bool {
         .any(|it| it.node == node && !is_linked(it.address))
 }
 
-fn open(proxy: &Arc<ProxyState>, key: ListenerKey) -> io::Result<JoinHandle<()>> {
+fn open(proxy: &Arc<ProxyState>, key: ListenerKey) -> io::Result<OpenListener> {
     let socket = sockets::listen(key.address, key.protocol)?;
-    Ok(match key.role {
+    let bound = SocketAddr::try_from(rustix::net::getsockname(&socket)?)?;
+    let task = match key.role {
         ListenerRole::Published { service, port } if key.protocol == PortProtocol::Udp => {
             let socket = UdpSocket::from_std(socket.into())?;
             tokio::spawn(udp::serve(
@@ -168,7 +226,8 @@ fn open(proxy: &Arc<ProxyState>, key: ListenerKey) -> io::Result<JoinHandle<()>>
             ))
         }
         _ => tokio::spawn(accept(proxy.clone(), sockets::register(socket)?, key)),
-    })
+    };
+    Ok(OpenListener { bound, task })
 }
 
 fn published(service: WorkloadId, port: u16) -> ServiceTarget {

@@ -61,6 +61,11 @@ impl ProxyClient {
         Self::with_launcher(dir, settings, None)
     }
 
+    /// The path of the proxy's [listener list](prism_runtime::listener_list).
+    pub fn listener_list(&self) -> PathBuf {
+        self.shared.dir.join(files::LISTENERS)
+    }
+
     /// As [`Self::new`]. If there is a `launcher`, it starts the proxy.
     pub fn with_launcher(
         dir: impl Into<PathBuf>,

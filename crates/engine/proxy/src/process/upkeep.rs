@@ -60,7 +60,12 @@ pub(super) async fn run(proxy: &Arc<ProxyState>, lock: &File) {
     }
     // After a deletion, the path may belong to another proxy.
     if lock.metadata().is_ok_and(|lock| lock.nlink() > 0) {
-        for name in [files::MEMBERS, files::JOIN_SOCKET, files::CONTROL_SOCKET] {
+        for name in [
+            files::LISTENERS,
+            files::MEMBERS,
+            files::JOIN_SOCKET,
+            files::CONTROL_SOCKET,
+        ] {
             let _may_be_missing = std::fs::remove_file(proxy.dir.join(name));
         }
     }

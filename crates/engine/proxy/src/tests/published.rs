@@ -222,3 +222,29 @@ async fn a_ready_local_instance_without_a_link_is_reported() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_port_is_listed_for_relays_only_while_the_proxy_holds_it() {
+    let (other, inside) = backend(41, 0).await;
+    let port = PublishedPort {
+        outside: other.local_addr().unwrap(),
+        inside,
+        protocol: PortProtocol::Tcp,
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let list = || std::fs::read_to_string(dir.path().join(crate::files::LISTENERS)).unwrap();
+    let proxy = ProxyState::new(dir.path().into(), NodeId::default(), 1024).unwrap();
+    proxy.settings.write().ingress = true;
+    proxy
+        .upstreams
+        .apply(update([web(|web| web.publish = vec![port])]));
+    let mut listeners = HostListeners::default();
+    listeners.reconcile(&proxy).await;
+    assert_eq!(list(), "");
+    drop(other);
+    listeners.reconcile(&proxy).await;
+    assert_eq!(list(), format!("{} default\n", port.outside));
+    proxy.upstreams.apply(update([web(|_| ())]));
+    listeners.reconcile(&proxy).await;
+    assert_eq!(list(), "");
+}

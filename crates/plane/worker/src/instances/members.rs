@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use prism_lifecycle::SavedInstance;
+use prism_network::IngressAccess;
 use prism_proxy::{MemberRegistration, ProxyClient};
 use prism_runtime::ServiceLink;
 use prism_services::{EndpointState, MemberIdentity};
@@ -33,6 +34,18 @@ fn serving_proxy<'a>(shared: &'a WorkerShared, record: &SavedInstance) -> Option
         .proxy
         .as_ref()
         .filter(|_| has_address && record.spec.is_service_member())
+}
+
+/// Only workloads on the service network may call the proxy at the node's public address.
+pub(super) fn ingress_access(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+) -> Option<IngressAccess> {
+    let proxy = shared.membership.proxy.as_ref()?;
+    (record.replica.is_some() && record.spec.is_service_member()).then(|| IngressAccess {
+        list: proxy.listener_list(),
+        namespace: record.spec.namespace.clone(),
+    })
 }
 
 /// Whether a member cannot run without the service network.

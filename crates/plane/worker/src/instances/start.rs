@@ -238,6 +238,7 @@ fn stage(
         .map_err(|e| format!("cannot create the image's volumes: {e}"))?;
     volumes::populate(shared, record)?;
     mounts::stage(shared, id.0, spec, &mut staged)?;
+    staged.ingress = members::ingress_access(shared, record);
     staging::stage(
         shared,
         id.0,

@@ -40,6 +40,8 @@ pub(crate) use ownership::program_owner;
 /// The staged resources that are added to each launch of a job or sandbox.
 #[derive(Debug, Default)]
 pub(crate) struct StagedInputs {
+    /// Set before staging, which moves it into the relay's settings.
+    pub ingress: Option<prism_network::IngressAccess>,
     pub layers: Vec<PathBuf>,
     pub volumes: Vec<Volume>,
     pub devices: Vec<PathBuf>,

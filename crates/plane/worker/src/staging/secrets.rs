@@ -223,6 +223,7 @@ pub(super) fn stage(
         credentials: Vec::new(),
         dns: options.dns.clone(),
         proxy: config.offers.egress_proxy.clone(),
+        ingress: staged.ingress.take(),
     };
     for (n, secret) in attached.secrets.iter().enumerate() {
         SecretUse::check_name(&secret.name).map_err(io::Error::other)?;

@@ -1,6 +1,7 @@
 """Clients of server.py. None of them retries.
 
 client.py udp HOST PORT    prints the answer to one datagram
+client.py dns SERVER NAME  prints the last IPv4 address of a name
 client.py MODE HOST:PORT   sends requests until the file `stop` exists, and prints each new answer
 
 Modes: `fresh` connects for each request. `keep-alive` reconnects only if a response asks for that.
@@ -20,6 +21,16 @@ def send_datagram(host: str, port: int) -> None:
         udp.connect((host, port))
         udp.send(b"hello")
         print(udp.recv(64).decode())
+
+
+def resolve(server: str, name: str) -> None:
+    header = bytes.fromhex("0007 0100 0001 0000 0000 0000")
+    labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
+    with socket.socket(type=socket.SOCK_DGRAM) as udp:
+        udp.settimeout(10)
+        udp.connect((server, 53))
+        udp.send(header + labels + bytes.fromhex("00 0001 0001"))
+        print(socket.inet_ntoa(udp.recv(512)[-4:]))
 
 
 def send_requests(mode: str, address: str) -> None:
@@ -44,5 +55,7 @@ def send_requests(mode: str, address: str) -> None:
 
 if sys.argv[1] == "udp":
     send_datagram(sys.argv[2], int(sys.argv[3]))
+elif sys.argv[1] == "dns":
+    resolve(sys.argv[2], sys.argv[3])
 else:
     send_requests(sys.argv[1], sys.argv[2])

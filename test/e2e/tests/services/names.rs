@@ -37,3 +37,29 @@ web v1 'ports: 8000, allow_namespaces: default' --namespace other
 soon client_gets web.other.prism.internal:8000 v1"#,
     );
 }
+
+#[test]
+fn dockers_resolver_address_answers_with_and_without_a_relay() {
+    run_as(
+        AS_ROOT,
+        r#"start_server; start_client 'network: [internet]'; web v1 'ports: [8000]'
+for name in client web; do same "$(wl exec $name -- python3 client.py dns 127.0.0.11 web)" "$(get address)"; done
+same "$(in_client python3 client.py dns 127.0.0.11 host.docker.internal)" 192.0.0.3"#,
+    );
+}
+
+#[test]
+fn only_the_proxys_ports_are_open_at_the_nodes_public_address() {
+    run_as(
+        AS_ROOT,
+        r#"for address in 192.0.2.1 10.81.0.1; do ip addr add $address dev lo; done
+export PRISM_HTTP_LISTEN=0.0.0.0:8880
+start_server; start_client 'network: [internet]'
+web v1 "publish: ['0.0.0.0:8080:8000'], routes: [{host: web.test, port: 8000}]"
+soon in_client curl -fsS -m 5 192.0.2.1:8080
+same "$(in_client curl -fsS -m 60 -H 'Host: web.test' 192.0.2.1:8880)" v1
+timeout 120 python3 -m http.server 8081 > other.log 2>&1 & other=$!
+for blocked in 192.0.2.1:8081 10.81.0.1:8080; do soon fetch $blocked; ends 7 in_client curl -sS -m 60 $blocked; done
+kill $other"#,
+    );
+}

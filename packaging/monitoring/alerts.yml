@@ -30,6 +30,20 @@ groups:
         annotations:
           summary: "Commits on {{ $labels.instance }} take over 500 ms at p99. Check the servers' disks."
 
+      - alert: PrismConditionCritical
+        expr: max by (job, kind) (prism_conditions{severity="critical"} and on (job, instance) prism_store_leader == 1) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.kind }} needs attention now. Run prismctl info for the cause."
+
+      - alert: PrismConditionWarning
+        expr: max by (job, kind) (prism_conditions{severity="warning"} and on (job, instance) prism_store_leader == 1) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} has a lasting problem. Run prismctl info for the cause."
+
       - alert: PrismNodeOffline
         expr: max by (job) (prism_nodes{state="OFFLINE"} and on (job, instance) prism_store_leader == 1) > 0
         for: 5m

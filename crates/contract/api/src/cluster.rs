@@ -48,6 +48,24 @@ wire! {
         pub last_heartbeat: Option<TimeMs>,
     }
 
+    /// A current problem of background work.
+    pub struct ConditionView {
+        /// The work that has the problem, such as `route_certificate`. Later versions add kinds.
+        pub kind: String,
+        /// The affected object or activity. May be empty.
+        pub subject: String,
+        /// Namespace of the subject, if it has one.
+        pub namespace: Option<Name>,
+        /// The node that reported the problem, if one did.
+        pub node: Option<Name>,
+        /// `warning` or `critical`.
+        pub severity: String,
+        /// The cause.
+        pub message: String,
+        /// Time at which the condition was raised.
+        pub since: TimeMs,
+    }
+
     /// Summary of the cluster.
     pub struct ClusterInfo {
         /// Name of the responding server.
@@ -79,6 +97,9 @@ wire! {
         pub allocated: Resources,
         /// Default retention policy. A token limited to one namespace gets that namespace's policy.
         pub retention: Option<crate::RetentionView>,
+        /// Current problems of background work, critical ones first. Absent from older servers,
+        /// and `null` if the caller may not read events.
+        pub conditions: Option<Vec<ConditionView>>,
         /// Configuration warnings. Returned only to administrators of all namespaces.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cautions: Option<Vec<String>>,

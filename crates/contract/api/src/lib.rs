@@ -55,10 +55,10 @@ pub use access::{
 };
 pub use changes::{ChangeNotice, ChangeTopic};
 pub use cluster::{
-    ClusterInfo, ClusterResources, DrainBody, DrainView, DriverView, GossipHolderView,
-    GossipKeyInstall, GossipKeyView, GossipKeysView, GossipState, LabelsBody, MemberView,
-    MissingNode, NodeCounts, NodeFactsView, NodeHealth, NodeReadings, NodeResources, NodeView,
-    PeerView, RestoreView,
+    ClusterInfo, ClusterResources, ConditionView, DrainBody, DrainView, DriverView,
+    GossipHolderView, GossipKeyInstall, GossipKeyView, GossipKeysView, GossipState, LabelsBody,
+    MemberView, MissingNode, NodeCounts, NodeFactsView, NodeHealth, NodeReadings, NodeResources,
+    NodeView, PeerView, RestoreView,
 };
 pub use clusters::{
     ClusterCapacity, RemoteClusterBody, RemoteClusterList, RemoteClusterView, RemoteJobView,

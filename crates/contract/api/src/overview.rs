@@ -8,7 +8,7 @@ use crate::{NodeCounts, TaskCounts};
 pub const OVERVIEW_WINDOWS: &[&str] = &["15m", "6h", "7d"];
 /// The `kind` filter for the events that clients show beside the overview.
 pub const OVERVIEW_EVENT_KINDS: &str =
-    "job,task,sweep,workload,instance,stack,sandbox,schedule,node";
+    "job,task,sweep,workload,instance,stack,sandbox,schedule,node,condition";
 
 wire! {
     /// Amounts of one resource on the nodes that are not offline.

@@ -61,4 +61,7 @@ pub struct Readings {
     pub sandboxes: u32,
     /// Whether the node refuses new work because of memory or disk pressure.
     pub pressure: bool,
+    /// Whether the node has conditions for the leader to fetch.
+    #[serde(default, with = "prism_types::named::only")]
+    pub has_conditions: bool,
 }

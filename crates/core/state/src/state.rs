@@ -36,6 +36,7 @@ pub struct State {
     pub(crate) servers: BTreeMap<NodeId, ServerRecord>,
     pub(crate) denied: BTreeMap<DenyTarget, DeniedRecord>,
     pub(crate) rotation: Option<crate::RotationRecord>,
+    pub(crate) conditions: BTreeMap<prism_types::ConditionKey, crate::ConditionRecord>,
     pub(crate) gossip: Option<GossipRecord>,
     pub(crate) keys: BTreeMap<Arc<str>, KeyRecord>,
     pub(crate) owners: BTreeMap<Id, crate::OwnerRecord>,

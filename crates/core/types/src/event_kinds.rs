@@ -19,6 +19,8 @@ pub const EVENT_KINDS: &[&str] = &[
     "cluster.restored",
     "cluster.retention",
     "cluster.upgraded",
+    "condition.cleared",
+    "condition.raised",
     "gossip.keys",
     "instance.created",
     "instance.drift",

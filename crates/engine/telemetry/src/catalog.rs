@@ -74,6 +74,8 @@ group! {
 
 group! {
     STATE;
+    CONDITIONS: Gauge<2> = new("prism_conditions", ["kind", "severity"],
+        "Current problems of background work.");
     TASKS: Gauge<1> = new("prism_tasks", ["state"],
         "Tasks by state.");
     JOBS: Gauge<1> = new("prism_jobs", ["state"],

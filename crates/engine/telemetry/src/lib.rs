@@ -3,12 +3,14 @@
 #![forbid(unsafe_code)]
 
 pub mod catalog;
+mod conditions;
 mod listener;
 mod metric;
 mod process;
 mod registry;
 pub mod trace;
 
+pub use conditions::{ConditionSet, node_conditions};
 pub use listener::serve_worker_metrics;
 pub use metric::{Counter, Descriptor, Gauge, Histogram};
 pub use process::process_metrics;

@@ -94,12 +94,14 @@ impl ClusterListener {
             .await
             .is_some()
         {
+            self.report_lifetimes(jitter);
             let own = self.me().lifetime;
             let mut lifetimes = std::iter::once(own).chain(self.api_cert_lifetime());
             if lifetimes.any(|life| life.is_renewal_due(jitter, unix_now()))
                 && failed_at.is_none_or(|at| at.elapsed() > RENEWAL_RETRY_DELAY)
                 && let Err(why) = self.renew_own(&dir)
             {
+                crate::report_failed_renewal(&why);
                 tracing::error!(%why, "cannot renew this server's certificate; will retry");
                 failed_at = Some(Instant::now());
             }

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use prism_control::{Control, LeaderState};
 use prism_pki::{Key, Pin, Role, Root, certificate_pins};
 use prism_state::{ClusterCommand, Command, RotationRecord};
-use prism_types::{NodeId, Reason, Rejection, TimeMs};
+use prism_telemetry::node_conditions;
+use prism_types::{ConditionKind, NodeId, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster_listener::{ClusterListener, unix_now};
@@ -172,9 +173,12 @@ impl ClusterListener {
         };
         self.record_phase(&rotation);
         self.update_client_roots(&rotation);
+        let key = || ConditionKind::RootCertificate.of("rotation");
+        let mut problem = None;
         if self.uses_vault()
             && let Err(why) = self.advance_vault_rotation(&rotation, dir).await
         {
+            problem = Some(key().warning(&why));
             tracing::warn!(%why, "root CA rotation step failed; will retry");
         }
         // Take a few steps at most. The next poll continues.
@@ -185,6 +189,7 @@ impl ClusterListener {
                 RotationStep::Nothing => break,
                 RotationStep::Missed => {
                     self.report_missed_rotation();
+                    problem = Some(key().critical(MISSED_ROTATION));
                     break;
                 }
                 RotationStep::Fetch(pin) => self.fetch_root(pin, dir).await,
@@ -198,10 +203,15 @@ impl ClusterListener {
             match done {
                 Ok(()) => tracing::info!(step = ?next, "root CA rotation step completed"),
                 Err(why) => {
+                    node_conditions().raise(key().warning(&why));
                     tracing::warn!(%why, step = ?next, "root CA rotation step failed; will retry");
                     return true;
                 }
             }
+        }
+        match problem {
+            Some(condition) => node_conditions().raise(condition),
+            None => node_conditions().clear(&key()),
         }
         self.force_reconnects(&rotation);
         if rotation.ended.is_none() {

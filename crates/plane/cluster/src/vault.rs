@@ -334,6 +334,7 @@ impl ClusterListener {
     ) {
         let mut failed = false;
         loop {
+            self.report_lifetimes(jitter);
             let (life, now) = (self.me().lifetime, unix_now());
             let left = renew_at(life, jitter).saturating_sub(now);
             let wait = match u64::try_from(left) {
@@ -353,6 +354,7 @@ impl ClusterListener {
             let renewed = self.renew_own_with_vault(&dir).await;
             failed = renewed.is_err() || unix_now() >= renew_at(self.me().lifetime, jitter);
             if let Err(why) = renewed {
+                crate::report_failed_renewal(&why);
                 tracing::error!(%why, "cannot renew this server's certificate; will retry");
             }
         }

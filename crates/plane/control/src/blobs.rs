@@ -11,7 +11,7 @@ use prism_blobs::{
 };
 use prism_protocol::rpc;
 use prism_state::{DataFormat, State};
-use prism_types::{InstanceId, NodeId, NodeState};
+use prism_types::{ConditionKind, InstanceId, NodeId, NodeState};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Control;
@@ -202,7 +202,8 @@ pub(crate) async fn maintain(control: Control) {
         }
         let servers = cluster.servers().await;
         let (started, mut result) = (Instant::now(), Ok(()));
-        if started >= next_pass {
+        let is_pass_due = started >= next_pass;
+        if is_pass_due {
             result = blobs.collect().await;
             let pause = started.elapsed() * PAUSE_FACTOR;
             next_pass = Instant::now() + pause.clamp(MIN_PAUSE, MAX_PAUSE);
@@ -211,6 +212,10 @@ pub(crate) async fn maintain(control: Control) {
             result = result.and(blobs.repair(None).await);
         }
         known = servers;
+        if is_pass_due || result.is_err() {
+            let key = ConditionKind::AgentStorage.of("maintenance");
+            control.conditions().report(key, &result);
+        }
         if let Err(error) = result {
             tracing::warn!(%error, "could not finish the maintenance of agent data; retrying later");
         }

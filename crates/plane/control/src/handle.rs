@@ -70,6 +70,7 @@ pub(crate) struct ControlShared {
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
     pub(crate) traces: TraceTable,
+    pub(crate) conditions: prism_telemetry::ConditionSet,
 }
 
 #[derive(Debug, Default)]

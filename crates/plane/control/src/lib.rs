@@ -18,6 +18,7 @@ mod certificates;
 mod change_feed;
 mod clock;
 mod committed;
+mod conditions;
 mod cpu_meter;
 mod data_format;
 mod error;

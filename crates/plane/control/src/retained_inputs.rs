@@ -7,7 +7,7 @@ use std::time::Duration;
 use prism_protocol::{DataCall, NodeRpc, RetainedInputs};
 use prism_spec::ImageRef;
 use prism_state::State;
-use prism_types::{Name, NodeId};
+use prism_types::{ConditionKind, Name, NodeId};
 
 use crate::Control;
 
@@ -69,6 +69,13 @@ impl Control {
         let Some((service, is_local)) = session else {
             return;
         };
+        let name = self
+            .read(|s| s.node(node).map(|it| it.record().name.to_string()))
+            .await;
+        let condition = crate::conditions::ConditionGuard {
+            set: self.conditions(),
+            key: ConditionKind::FileReplication.of(&name.unwrap_or_else(|| node.to_string())),
+        };
         let mut updates = self.shared.retained.subscribe();
         let (mut copied, mut retry) = (BTreeSet::new(), FIRST_RETRY);
         loop {
@@ -76,7 +83,9 @@ impl Control {
             let mut is_complete = true;
             if let Some(inputs) = inputs {
                 if is_local || self.read(|s| s.server(node).is_some()).await {
-                    is_complete = copy_trees(node, &*service, &inputs, &mut copied).await;
+                    let result = copy_trees(node, &*service, &inputs, &mut copied).await;
+                    condition.set.report(condition.key.clone(), &result);
+                    is_complete = result.is_ok();
                 }
                 // Copying can take minutes, in which revisions may have been added.
                 let latest = updates.borrow().clone().unwrap_or(inputs);
@@ -96,22 +105,24 @@ impl Control {
     }
 }
 
-/// Has a server fetch every tree, so that losing another loses none. Returns whether it has them all.
+/// Has a server fetch every tree, so that losing another loses none. Returns the last error.
 async fn copy_trees(
     node: NodeId,
     server: &dyn NodeRpc,
     inputs: &RetainedInputs,
     copied: &mut BTreeSet<(Name, String)>,
-) -> bool {
+) -> Result<(), prism_protocol::NodeError> {
+    let mut result = Ok(());
     copied.retain(|tree| inputs.trees.contains(tree));
     for (namespace, digest) in &inputs.trees - &*copied {
         let call = DataCall::Hold(namespace.clone(), vec![digest.clone()], None);
         match server.call(call).await {
             Ok(_) => _ = copied.insert((namespace, digest)),
             Err(error) => {
-                tracing::warn!(%node, %digest, %error, "a server could not copy a workload's files; retrying")
+                tracing::warn!(%node, %digest, %error, "a server could not copy a workload's files; retrying");
+                result = Err(error);
             }
         }
     }
-    copied.len() == inputs.trees.len()
+    result
 }

@@ -16,7 +16,8 @@ use prism_pki::{
     NotTrusted, Pin, TrustStore, accept_api_files, certificate_pins, parse_pem_certificates,
 };
 use prism_store::BoxFuture;
-use prism_types::{Reason, Rejection, TokenId};
+use prism_telemetry::node_conditions;
+use prism_types::{ConditionKind, Reason, Rejection, TokenId};
 use rustls::ServerConfig;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -375,13 +376,19 @@ impl CertReloader {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(RELOAD_INTERVAL) => {}
             }
+            if let Some(validity) = prism_pki::certificate_validity(&self.leaf.read()) {
+                let key = ConditionKind::ApiCertificate.of("expiry");
+                node_conditions().report_expiry(key, validity, prism_cluster::unix_now());
+            }
             let stamps = self.files.stamps();
             let same = self.current.read().1 == stamps;
             if same {
                 continue;
             }
             let mut current_leaf = self.leaf.write();
-            match self.files.load(self.trust.clone(), &current_leaf) {
+            let loaded = self.files.load(self.trust.clone(), &current_leaf);
+            node_conditions().report(ConditionKind::ApiCertificate.of("reload"), &loaded);
+            match loaded {
                 Ok((config, leaf, pin)) => {
                     *current_leaf = leaf;
                     tracing::info!(%pin, "reloaded the API certificate");

@@ -459,14 +459,13 @@ async fn renewal_loop(dialer: Arc<Dialer>, stop: CancellationToken) {
     let poll = async || {
         tokio::time::sleep(RENEWAL_POLL_INTERVAL).await;
         dialer.retry_save().await;
-        if !dialer
-            .cert_lifetime()
-            .await
-            .is_renewal_due(jitter, unix_now())
-        {
+        let life = dialer.cert_lifetime().await;
+        prism_cluster::report_lifetime(life, jitter);
+        if !life.is_renewal_due(jitter, unix_now()) {
             return;
         }
         if let Err(why) = dialer.renew().await {
+            prism_cluster::report_failed_renewal(&why);
             tracing::warn!(%why, "cannot renew this node's certificate; will retry");
         }
         // Back off: a certificate that lasts only minutes may be due again immediately.

@@ -28,6 +28,7 @@ pub(crate) fn all() -> Areas {
         locate_file: |app, request| Box::pin(api_instances::files::locate_file(app, request)),
         tasks: vec![
             |router| Box::pin(api_cluster::webhooks::deliver(router)),
+            |router| Box::pin(api_cluster::conditions::monitor_while_leading(router)),
             |router| Box::pin(api_data::vault_secrets::refresh_while_leading(router)),
         ],
     }

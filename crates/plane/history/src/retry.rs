@@ -6,6 +6,7 @@ use std::time::Duration;
 use prism_control::{Control, LeaderWatch};
 use prism_store::BoxFuture;
 use prism_telemetry::{catalog, global};
+use prism_types::ConditionKind;
 use tokio::time::{sleep, timeout};
 
 use crate::database::Database;
@@ -45,6 +46,8 @@ async fn export_with_retries(control: &Control, settings: &HistorySettings) {
         global().set(&catalog::HISTORY_UP, [], 0.0);
         global().add(&catalog::HISTORY_FAILURES, [], 1);
         let cause = error.to_string();
+        let key = ConditionKind::HistoryExport.of("");
+        control.conditions().raise(key.warning(&cause));
         if outage.as_ref().is_none_or(|outage| outage.cause != cause) {
             tracing::warn!(%error, "cannot write the history to --history-url; will retry and catch up");
         }
@@ -74,6 +77,8 @@ async fn export(
         let has_caught_up = exporter.step().await?;
         global().set(&catalog::HISTORY_UP, [], 1.0);
         if outage.take().is_some() {
+            let key = ConditionKind::HistoryExport.of("");
+            control.conditions().clear(&key);
             tracing::info!("writing the history again");
         }
         if has_caught_up {

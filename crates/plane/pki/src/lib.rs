@@ -34,6 +34,6 @@ pub use lifetime::{Lifetime, renew_at, renewal_retry_secs};
 pub use peek::connect_unverified;
 pub use peers::{Peer, RejectionHook, accept, accept_returning, connect, connect_worker};
 pub use pinned::{accept_joining, connect_pinned};
-pub use renewal::renewal_problem;
+pub use renewal::{certificate_validity, renewal_problem};
 pub use subject::{CertSubject, ClusterId, Role};
 pub use trust::{DenyList, Fingerprint, NotTrusted, TrustStore};

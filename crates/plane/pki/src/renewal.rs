@@ -3,6 +3,16 @@
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use x509_parser::time::ASN1Time;
 
+/// The start and end of a DER certificate's validity, in Unix seconds.
+pub fn certificate_validity(certificate: &[u8]) -> Option<(i64, i64)> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let validity = parsed.validity();
+    Some((
+        validity.not_before.timestamp(),
+        validity.not_after.timestamp(),
+    ))
+}
+
 /// Returns why clients that accept `old` would reject `new`, if they would: it has expired or is
 /// for another host. Both are DER, and `now` is in Unix seconds.
 pub fn renewal_problem(old: &[u8], new: &[u8], now: i64) -> Option<&'static str> {

@@ -12,6 +12,19 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: []
+  - name: conditions alert by kind and severity
+    interval: 1m
+    input_series:
+      - {series: 'prism_store_leader{job="prism",instance="a"}', values: 1+0x40}
+      - {series: 'prism_conditions{job="prism",instance="a",kind="route_certificate",severity="critical"}', values: 1+0x40}
+      - {series: 'prism_conditions{job="prism",instance="a",kind="pool",severity="warning"}', values: 2+0x40}
+      - {series: 'prism_conditions{job="prism",instance="a",kind="webhook",severity="warning"}', values: 0+0x40}
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="PrismConditionCritical",kind="route_certificate"}', value: 1}
+          - {labels: '{alertname="PrismConditionWarning",kind="pool"}', value: 1}
   - name: no server leads
     interval: 1m
     input_series:

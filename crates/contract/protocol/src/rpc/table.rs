@@ -68,6 +68,8 @@ node_calls! {
     Instance { id: InstanceId, call: InstanceCall } -> InstanceAnswer, since NAMED;
     /// Lets another node collect a stream from this one. Returns `None` without a listener.
     OfferStream { stream: Box<crate::StreamRequest> } -> Option<crate::DirectTarget>, since STREAMS;
+    /// Lists the problems of the node's background loops. Sent only if its heartbeat reports some.
+    Conditions -> Vec<prism_types::Condition>, since STREAMS;
 }
 
 impl NodeRequest {

@@ -28,6 +28,7 @@ impl Cluster {
         Prefix::local("denied/"),
         Prefix::local("rotation/"),
         Prefix::local("gossip"),
+        Prefix::local("conditions/"),
         Prefix::backed_up("keys/"),
         Prefix::backed_up("retention"),
         Prefix::backed_up("removed/"),
@@ -49,6 +50,7 @@ impl Area for Cluster {
                 "denied" => ClusterChange::Denied(record.decode(unpack)?),
                 "rotation" => ClusterChange::Rotation(Box::new(record.decode(unpack_v1_or_v2)?)),
                 "gossip" => ClusterChange::Gossip(record.decode(unpack)?),
+                "conditions" => ClusterChange::Condition(Box::new(record.decode(unpack)?)),
                 "keys" => ClusterChange::Key(record.rest.into(), record.decode(unpack)?),
                 "retention" => ClusterChange::Retention(record.decode(unpack)?),
                 "removed" => ClusterChange::Removed(record.decode(unpack)?),
@@ -75,6 +77,8 @@ impl Area for Cluster {
         changes.extend(rotation.map(ClusterChange::Rotation));
         changes.extend(state.gossip.clone().map(ClusterChange::Gossip));
         changes.extend(state.retention.map(ClusterChange::Retention));
+        let conditions = state.conditions().cloned().map(Box::new);
+        changes.extend(conditions.map(ClusterChange::Condition));
         let keys = state.keys.iter();
         changes.extend(keys.map(|(key, it)| ClusterChange::Key(Arc::clone(key), it.clone())));
         changes.extend(state.removed.values().cloned().map(ClusterChange::Removed));
@@ -93,6 +97,9 @@ impl Area for Cluster {
     fn restore(&self, builder: &mut RestoreBuilder, target: &State) -> Result<(), Rejection> {
         for key in target.keys.keys() {
             builder.discard(super::key::idempotency(key));
+        }
+        for key in target.conditions.keys() {
+            builder.discard(super::key::condition(key));
         }
         let is_still_valid = |reply: &Reply| {
             matches!(reply, Reply::Ok | Reply::Retried { .. })
@@ -173,6 +180,11 @@ impl Area for Cluster {
         let removed = state.index.cluster.removed.get(name).into_iter().flatten();
         d.changes
             .extend(removed.map(|(_, id)| Change::Cluster(ClusterChange::RemovedForgotten(*id))));
+        for key in state.conditions.keys() {
+            if key.namespace.as_ref() == Some(name) {
+                d.push(ClusterChange::ConditionRemoved(key.clone()));
+            }
+        }
         let mut history = state.history.clone();
         if history.removed.remove(&Some(name.clone())).is_some() {
             d.push(ClusterChange::History(history));

@@ -40,6 +40,10 @@ pub enum ClusterChange {
     Rotation(Box<RotationRecord>),
     /// `gossip`.
     Gossip(GossipRecord),
+    /// `conditions/DIGEST`.
+    Condition(Box<crate::ConditionRecord>),
+    /// `conditions/DIGEST` removed.
+    ConditionRemoved(prism_types::ConditionKey),
     /// `keys/KEY`.
     Key(Arc<str>, KeyRecord),
     /// `keys/KEY` removed.
@@ -88,6 +92,13 @@ impl AreaChange for ClusterChange {
             }
             Self::Rotation(record) => state.rotation = Some((**record).clone()),
             Self::Gossip(record) => state.gossip = Some(record.clone()),
+            Self::Condition(record) => {
+                let key = record.condition.key.clone();
+                state.conditions.insert(key, (**record).clone());
+            }
+            Self::ConditionRemoved(key) => {
+                state.conditions.remove(key);
+            }
             Self::Key(key, record) => state.put_key(key, record),
             Self::KeyRemoved(key) => state.take_key(key),
             Self::Event(event) => {
@@ -119,6 +130,8 @@ impl AreaChange for ClusterChange {
                 format.encode(&**r, |r| pack_compatible(r, 1, !r.earlier.is_empty())),
             ),
             Self::Gossip(r) => put(key::GOSSIP.to_owned(), format.encode(r, pack)),
+            Self::Condition(r) => put(key::condition(&r.condition.key), format.encode(&**r, pack)),
+            Self::ConditionRemoved(k) => delete(key::condition(k)),
             Self::Key(k, r) => put(key::idempotency(k), format.encode(r, pack)),
             Self::KeyRemoved(k) => delete(key::idempotency(k)),
             Self::Event(r) => put(key::event_key(r.seq), encode_event(r, format)),

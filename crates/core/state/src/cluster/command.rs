@@ -154,6 +154,13 @@ pub enum ClusterCommand {
     },
     /// Replaces the gossip encryption keys. Rejected unless the record has the next revision.
     SetGossipKeys(GossipRecord),
+    /// Records changes of conditions; see [`crate::ConditionTracker`].
+    UpdateConditions {
+        /// New and changed conditions.
+        set: Vec<prism_types::Condition>,
+        /// Conditions that have ended.
+        clear: Vec<prism_types::ConditionKey>,
+    },
     /// Records an event for a change in a server's gossip state.
     RecordServerState {
         /// The server.
@@ -209,6 +216,9 @@ impl AreaCommand for ClusterCommand {
                 Ok(rotation::record_rotated_members(d, pin, members))
             }
             Self::EndRotation { force } => rotation::finish(d, *force),
+            Self::UpdateConditions { set, clear } => {
+                Ok(super::decide::conditions::update(d, set, clear))
+            }
             Self::SetGossipKeys(keys) => gossip::set_keys(d, keys),
             Self::RecordServerState { id, seen } => gossip::record_server_state(d, *id, *seen),
             Self::RetireServer { id, why } => gossip::retire(d, *id, why),
@@ -247,6 +257,7 @@ impl AreaCommand for ClusterCommand {
             | Self::Rotate { .. }
             | Self::RecordRotatedMembers { .. }
             | Self::EndRotation { .. }
+            | Self::UpdateConditions { .. }
             | Self::SetGossipKeys(..) => (Subject::Cluster, None),
         }
     }

@@ -63,3 +63,12 @@ pub fn event_key(seq: u64) -> String {
 pub fn events_prefix() -> &'static str {
     "events/"
 }
+
+/// A digest, because a subject is free text.
+pub(crate) fn condition(key: &prism_types::ConditionKey) -> String {
+    use sha2::{Digest, Sha256};
+    let [namespace, node] =
+        [&key.namespace, &key.node].map(|name| name.as_ref().map_or("", |name| name.as_str()));
+    let text = format!("{}\n{namespace}\n{node}\n{}", key.kind, key.subject);
+    format!("conditions/{}", hex::encode(Sha256::digest(text)))
+}

@@ -11,6 +11,7 @@ use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1 as otlp;
+use prism_types::ConditionKind;
 use prost::Message;
 
 use super::Collector;
@@ -91,6 +92,7 @@ fn export_batches(collector: &Collector, items: &Receiver<ExportItem>) {
             (Ok(_), true) => tracing::info!("exporting spans again"),
             _ => {}
         }
+        crate::node_conditions().report(ConditionKind::TraceExport.of(""), &result);
         was_failing = result.is_err();
         let dropped = result.unwrap_or(count).min(count);
         global().add(&catalog::SPANS_DROPPED, [], dropped);

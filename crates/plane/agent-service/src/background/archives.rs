@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use prism_agents::{AgentCommand, BlobRef};
 use prism_state::State;
-use prism_types::{AgentId, Reason};
+use prism_types::{AgentId, ConditionKind, Reason};
 
 use crate::{AgentService, Result};
 
@@ -46,7 +46,9 @@ pub(super) async fn archive_idle(service: &AgentService) {
     loop {
         let batch = service.control.read(due).await;
         let results = join_all(batch.into_iter().map(|id| archive(service, id))).await;
+        let key = ConditionKind::AgentStorage.of("archives");
         if results.iter().any(Result::is_ok) {
+            service.control.conditions().clear(&key);
             continue;
         }
         // A conflict means that the agent woke up.
@@ -54,6 +56,9 @@ pub(super) async fn archive_idle(service: &AgentService) {
             && error.reason != Reason::Conflict
         {
             tracing::warn!(%error, "could not archive the journals of idle agents; retrying");
+            service.control.conditions().raise(key.warning(error));
+        } else {
+            service.control.conditions().clear(&key);
         }
         tokio::time::sleep(ARCHIVE_INTERVAL).await;
     }

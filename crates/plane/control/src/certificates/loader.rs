@@ -110,6 +110,9 @@ async fn reload(control: &Control, request: LoadRequest) {
         {
             tracing::warn!(%host, %error, "cannot use a route's certificate");
         }
+        if let Ok(loaded) = &result {
+            known.served = Some(loaded.validity);
+        }
         known.loaded = Some((secrets, result));
         if let Some(certificate) = certificate {
             publisher.broadcast(TableChange::Certificate(certificate));

@@ -40,6 +40,8 @@ pub(crate) struct TlsHost {
     /// The secrets that were read last, and the result.
     loaded: Option<(Vec<SecretRecord>, loader::LoadResult)>,
     acme_error: Option<String>,
+    /// The validity of the last usable certificate, which nodes keep if its replacement is invalid.
+    served: Option<ValidityPeriod>,
 }
 
 impl TlsHost {
@@ -83,6 +85,7 @@ impl ServicePublisher {
                     source,
                     loaded: None,
                     acme_error: None,
+                    served: None,
                 },
             );
             self.signals.certificates.notify_one();

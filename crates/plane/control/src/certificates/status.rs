@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_spec::RouteTls;
-use prism_types::{TimeMs, WorkloadId};
+use prism_types::{Condition, ConditionKind, ConditionSeverity, TimeMs, WorkloadId};
 
 use super::TlsHost;
 use super::loader::LoadError;
@@ -53,6 +53,15 @@ pub struct CertificateStatus {
 }
 
 impl Control {
+    /// The problems of all routes' certificates.
+    pub(crate) fn certificate_conditions(&self) -> Vec<Condition> {
+        let (now, publisher) = (self.now(), self.services());
+        let hosts = publisher.hosts.iter();
+        hosts
+            .filter_map(|(host, known)| condition(&publisher, host, known, now))
+            .collect()
+    }
+
     /// The status of each host that the workload serves with TLS.
     pub fn certificates(&self, id: WorkloadId) -> Vec<CertificateStatus> {
         let (now, publisher) = (self.now(), self.services());
@@ -69,6 +78,38 @@ impl Control {
             .into_iter()
             .filter_map(|host| Some(describe(&publisher, host, publisher.hosts.get(host)?, now)))
             .collect()
+    }
+}
+
+fn condition(
+    publisher: &ServicePublisher,
+    host: &str,
+    known: &TlsHost,
+    now: TimeMs,
+) -> Option<Condition> {
+    let key = ConditionKind::RouteCertificate
+        .of(host)
+        .in_namespace(&known.source.namespace);
+    let status = describe(publisher, host, known, now);
+    let cause = status
+        .message
+        .filter(|_| status.state != CertificateState::SelfSigned);
+    let expiry = known
+        .served
+        .and_then(|it| key.clone().expiry((it.not_before, it.not_after), now));
+    let is_critical = |it: &Condition| it.severity == ConditionSeverity::Critical;
+    match (expiry, cause) {
+        // The authority may have asked for a late renewal.
+        (expiry, None) if known.source.tls == RouteTls::Auto => expiry.filter(is_critical),
+        (expiry, None) => expiry,
+        (None, Some(cause)) => Some(key.warning(cause)),
+        (Some(_), Some(cause)) if status.expires.is_some_and(|at| now > at) => {
+            Some(key.critical(cause))
+        }
+        (Some(expiry), Some(cause)) => Some(Condition {
+            severity: expiry.severity,
+            ..key.warning(format!("{}; {cause}", expiry.message))
+        }),
     }
 }
 

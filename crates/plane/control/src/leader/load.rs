@@ -85,6 +85,7 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> ControlWith
         clock,
         counters: Counters::default(),
         traces: Default::default(),
+        conditions: Default::default(),
     };
     let control = Control {
         shared: Arc::new(shared),

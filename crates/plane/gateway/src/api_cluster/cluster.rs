@@ -108,6 +108,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                     app,
                     s.limits(only_namespace.as_ref(), now),
                 )),
+                conditions: crate::api_cluster::conditions::views(s, request),
                 cautions: request
                     .is_admin_everywhere()
                     .then(|| crate::api_cluster::warnings::collect(s, app.config.tls, now)),

@@ -18,6 +18,9 @@ pub(crate) async fn get(app: &App) -> ApiResult<Response<Body>> {
     app.control
         .read(|state| work::collect(app, state, &scrape))
         .await;
+    app.control
+        .read(|state| super::conditions::collect_metrics(state, &scrape))
+        .await;
     cluster::collect(app, &scrape).await;
     gossip::collect(app, &scrape).await;
     if let Some(text) = app.leader_metrics.get() {

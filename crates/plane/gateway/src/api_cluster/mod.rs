@@ -5,6 +5,7 @@ pub(crate) mod ca;
 pub(crate) mod certificates;
 pub(crate) mod changes;
 pub(crate) mod cluster;
+pub(crate) mod conditions;
 pub(crate) mod explain;
 pub(crate) mod gossip_keys;
 pub(crate) mod impact_preview;

@@ -11,7 +11,10 @@ use std::path::{Path, PathBuf};
 
 use prism_fs::{entries, private_dir, replace};
 use prism_spec::{ContentRange, JobSpec, Manifest, Outputs, limits};
-use prism_types::{ExitStatus, JobId, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef};
+use prism_telemetry::node_conditions;
+use prism_types::{
+    ConditionKind, ExitStatus, JobId, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::Config;
@@ -206,15 +209,18 @@ pub(crate) fn has_upload_backlog(config: &Config) -> bool {
 
 /// Retries pending uploads to the bucket.
 pub(crate) fn upload_pending(config: &Config) {
+    let key = ConditionKind::BucketUpload.of("outputs");
     for (marker, _) in entries(&config.data_dir.join("unsent")) {
         if let Some((Ok(job), name)) = marker
             .split_once('.')
             .map(|(job, name)| (job.parse(), name))
             && let Err(e) = upload(config, job, name)
         {
+            node_conditions().raise(key.warning(&e));
             return tracing::warn!(error = %e, "could not upload outputs to the bucket; trying again in a minute");
         }
     }
+    node_conditions().clear(&key);
 }
 
 /// Reads part of a stored file from this node, falling back to the bucket.

@@ -11,7 +11,8 @@ use std::path::PathBuf;
 use prism_content::Bucket;
 use prism_fs::{entries, replace};
 use prism_protocol::{NodeError, Snapshot};
-use prism_types::{Id, Millis, Reason, Rejection};
+use prism_telemetry::node_conditions;
+use prism_types::{ConditionKind, Id, Millis, Reason, Rejection};
 
 use super::snapshots::{read_record, record_path, snapshot_file};
 use crate::{Config, Disk};
@@ -77,6 +78,7 @@ impl<'a> SnapshotBucket<'a> {
             return true;
         };
         tracing::warn!(snapshot = %id, error = %e, "could not upload a snapshot to the bucket; trying again in a minute");
+        node_conditions().raise(ConditionKind::BucketUpload.of("snapshots").warning(&e));
         if !self.backlog_marker().exists() {
             let _ = replace(&self.backlog_marker(), b"");
         }
@@ -107,6 +109,7 @@ impl<'a> SnapshotBucket<'a> {
         let mut ids = entries(&self.config.data_dir.join("snapshots"))
             .filter_map(|(name, _)| name.strip_suffix(".json")?.parse::<Id>().ok());
         if ids.all(|id| self.upload(id)) {
+            node_conditions().clear(&ConditionKind::BucketUpload.of("snapshots"));
             let _ = fs::remove_file(self.backlog_marker());
         }
     }

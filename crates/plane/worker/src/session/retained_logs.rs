@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use prism_protocol::ToControl;
 use prism_spawn::BlockingTask;
-use prism_telemetry::{Timer, catalog, global};
-use prism_types::{AgentId, Bytes, Id, InstanceId, Name};
+use prism_telemetry::{Timer, catalog, global, node_conditions};
+use prism_types::{AgentId, Bytes, ConditionKind, Id, InstanceId, Name};
 
 use super::{Worker, WorkerShared};
 use crate::log_budget::LogSizes;
@@ -93,6 +93,7 @@ fn measure_and_trim(
     let trimmed = sizes
         .measure(&logs, &live)
         .and_then(|()| owners.map_or(Ok(0), |owners| sizes.trim(&logs, total, &live, owners)));
+    node_conditions().report(ConditionKind::LogRetention.of(""), &trimmed);
     match trimmed {
         Ok(0) => {}
         Ok(freed) => {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use prism_api::{AgentCounts, ClusterInfo, routes};
-use prism_types::Resources;
+use prism_types::{ConditionKey, Resources};
 
 use crate::exit::{CliResult, Exit};
 use crate::listing::{WatchArgs, print_or_watch};
@@ -11,6 +11,8 @@ use crate::server::Server;
 
 /// Maximum number of unresponsive nodes to list.
 const MISSING_NODES_MAX: usize = 8;
+/// Maximum number of conditions to list.
+const CONDITIONS_MAX: usize = 20;
 
 /// Show a summary of the cluster.
 #[derive(Args, Debug)]
@@ -114,6 +116,7 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
         }
     }
     add_retention_and_cautions(&mut t, info);
+    add_conditions(&mut t, info);
     t
 }
 
@@ -146,6 +149,25 @@ fn add_retention_and_cautions(t: &mut Table, info: &ClusterInfo) {
     }
     for caution in info.cautions.iter().flatten() {
         t.row(["caution", caution]);
+    }
+}
+
+/// Adds rows such as `warning  pool gpu (3m): cannot list machines`.
+fn add_conditions(t: &mut Table, info: &ClusterInfo) {
+    let conditions = info.conditions.as_deref().unwrap_or_default();
+    for condition in conditions.iter().take(CONDITIONS_MAX) {
+        let key = ConditionKey {
+            kind: condition.kind.clone(),
+            subject: condition.subject.clone(),
+            namespace: condition.namespace.clone(),
+            node: condition.node.clone(),
+        };
+        let age = human::age(condition.since, info.now);
+        let line = format!("{key} ({age}): {}", condition.message);
+        t.row([condition.severity.as_str(), line.as_str()]);
+    }
+    if let more @ 1.. = conditions.len().saturating_sub(CONDITIONS_MAX) {
+        t.row(["", &format!("and {more} more: prismctl info -o json")]);
     }
 }
 

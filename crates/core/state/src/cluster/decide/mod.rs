@@ -1,5 +1,6 @@
 //! Decides the commands on nodes, members and retention.
 
+pub(crate) mod conditions;
 pub(crate) mod data_format;
 pub(crate) mod drain;
 pub(crate) mod expire;

@@ -1,0 +1,98 @@
+//! Keeps the stored conditions current while this server leads, and presents them.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use prism_api::{ConditionView, Op};
+use prism_state::{Command, ConditionTracker, State};
+use prism_telemetry::{Registry, catalog};
+use prism_types::{ConditionKind, ConditionSeverity, Millis, Name};
+
+use crate::app::App;
+use crate::handler::api_request::ApiRequest;
+use crate::listener::leader_router::{LeaderRouter, RouteTarget};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) async fn monitor_while_leading(router: Arc<LeaderRouter>) {
+    let mut leader = router.deps.leader_watch.clone();
+    loop {
+        if matches!(leader.observe(), prism_control::LeaderState::Local(_))
+            && let Ok(RouteTarget::Local(app)) = router.target().await
+        {
+            app.stop.run_until_cancelled(monitor(&app)).await;
+        }
+        leader.changed().await;
+    }
+}
+
+async fn monitor(app: &App) {
+    let (mut tracker, started) = (ConditionTracker::default(), Instant::now());
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let mut observed = app.control.observe_conditions().await;
+        for name in app.control.read(cluster_names).await {
+            if let Some((_, error)) = app.federation.health(&name).failure {
+                observed.push(ConditionKind::Federation.of(name.as_str()).warning(error));
+            }
+        }
+        let elapsed = Millis(started.elapsed().as_millis() as u64);
+        let update = app
+            .control
+            .read(|s| tracker.update(s, &observed, elapsed))
+            .await;
+        if let Some(command) = update
+            && let Err(error) = app.control.propose(Command::Cluster(command), None).await
+        {
+            tracing::warn!(%error, "could not record the cluster's conditions; retrying");
+        }
+    }
+}
+
+fn cluster_names(state: &State) -> Vec<Name> {
+    state.clusters().map(|it| it.name.clone()).collect()
+}
+
+/// The conditions that the caller may see.
+pub(crate) fn views(state: &State, request: &ApiRequest) -> Option<Vec<ConditionView>> {
+    if !request.may_call(Op::EventList) {
+        return None;
+    }
+    let sees_all = request.visibility().allowed.is_none();
+    let mut records = Vec::from_iter(state.conditions().filter(|record| {
+        let namespace = record.condition.key.namespace.as_ref();
+        namespace.map_or(sees_all, |name| request.can_see(name))
+    }));
+    records.sort_by_key(|record| Reverse(record.condition.severity));
+    let views = records.into_iter().map(|record| {
+        let condition = record.condition.clone();
+        ConditionView {
+            kind: condition.key.kind,
+            subject: condition.key.subject,
+            namespace: condition.key.namespace,
+            node: condition.key.node,
+            severity: condition.severity.to_string(),
+            message: condition.message,
+            since: record.since,
+        }
+    });
+    Some(views.collect())
+}
+
+/// Exports only counts, because `/metrics` needs no token.
+pub(crate) fn collect_metrics(state: &State, scrape: &Registry) {
+    for kind in ConditionKind::ALL {
+        for severity in ConditionSeverity::ALL {
+            let all = state.conditions().map(|record| &record.condition);
+            let count = all
+                .filter(|it| it.severity == *severity && it.key.kind == kind.as_str())
+                .count();
+            scrape.set(
+                &catalog::CONDITIONS,
+                [kind.as_str(), severity.as_str()],
+                count as f64,
+            );
+        }
+    }
+}

@@ -127,7 +127,7 @@ fn the_sandbox_schema_matches_the_parser() {
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
         "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true,
-        "pause": {"on_timeout": true, "wake": true, "retention": "1h"}, "annotations": {"a": "b"},
+        "pause": {"on_timeout": true, "discard_memory": true, "wake": true, "retention": "1h"}, "annotations": {"a": "b"},
     });
     let parsed = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
     let printed = sandbox_to_wire(&parsed);

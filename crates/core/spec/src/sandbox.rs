@@ -52,6 +52,9 @@ pub struct SandboxSpec {
 pub struct PausePolicy {
     /// Pause instead of stopping when the lifetime expires.
     pub on_timeout: bool,
+    /// A pause on timeout stops the processes and keeps only the files. Needs data format 4.
+    #[serde(skip_serializing_if = "prism_types::is_default")]
+    pub discard_memory: bool,
     /// Resume when a request needs the sandbox's processes or files.
     pub wake: bool,
     /// Delete the sandbox after a pause of this length. `None` keeps it.

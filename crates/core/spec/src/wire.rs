@@ -360,5 +360,8 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
             })),
         })));
     }
+    if spec.pause.discard_memory {
+        body["pause"]["discard_memory"] = json!(true);
+    }
     body
 }

@@ -65,7 +65,7 @@ fn a_sandbox_lost_during_a_pause_keeps_its_files_and_lifetime() {
 }
 
 /// A sandbox with `pause.on_timeout` whose lifetime has just expired.
-fn timed_out(can_pause: bool) -> (World, InstanceId) {
+fn timed_out(can_pause: bool, discard_memory: bool) -> (World, InstanceId) {
     let mut w = World::for_workloads();
     let mut node = registration(0, 2);
     node.offers
@@ -76,6 +76,7 @@ fn timed_out(can_pause: bool) -> (World, InstanceId) {
     w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     let (id, mut spec) = (sandbox_id(1), sandbox_spec(None));
     spec.pause.on_timeout = true;
+    spec.pause.discard_memory = discard_memory;
     w.ok(InstanceCommand::CreateSandbox {
         id,
         spec: Arc::new(spec),
@@ -87,7 +88,7 @@ fn timed_out(can_pause: bool) -> (World, InstanceId) {
 
 #[test]
 fn a_pause_on_timeout_renews_the_lifetime() {
-    let (mut w, id) = timed_out(true);
+    let (mut w, id) = timed_out(true, false);
     assert!(w.reloaded().instance(id).unwrap().pausing);
     report(&mut w, id, true);
     w.advance(86_400_000);
@@ -96,9 +97,19 @@ fn a_pause_on_timeout_renews_the_lifetime() {
 }
 
 #[test]
+fn a_pause_without_memory_stops_the_sandbox_and_keeps_its_files() {
+    let (mut w, id) = timed_out(true, true);
+    assert_eq!(w.instance(id).state, InstanceState::Stopping);
+    w.report_phase(id, 2, InstancePhase::Gone);
+    w.advance(86_400_000);
+    assert!(w.instance(id).is_kept() && w.instance(id).paused_since().is_some());
+    assert!(w.reloaded().instance(id).unwrap().spec.pause.discard_memory);
+}
+
+#[test]
 fn a_sandbox_that_is_not_paused_in_time_is_stopped_with_its_files() {
     for can_pause in [true, false] {
-        let (mut w, id) = timed_out(can_pause);
+        let (mut w, id) = timed_out(can_pause, false);
         w.advance(300_000);
         w.report_phase(id, 2, InstancePhase::Gone);
         w.advance(86_400_000);
@@ -126,7 +137,7 @@ fn the_retention_counts_from_the_start_of_the_pause() {
 #[test]
 fn a_deletion_frees_the_quota_despite_a_late_pause_report() {
     for is_paused in [true, false] {
-        let (mut w, id) = timed_out(true);
+        let (mut w, id) = timed_out(true, false);
         report(&mut w, id, is_paused);
         w.ok(InstanceCommand::DeleteSandbox { id });
         report(&mut w, id, true);

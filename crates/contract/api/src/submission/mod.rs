@@ -424,7 +424,12 @@ fn sandbox(defs: &mut Definitions) -> Value {
         json!({"type": "object", "additionalProperties": text()}),
     );
     fields.insert("cold_boot".to_owned(), boolean());
-    let pause = json!({"on_timeout": boolean(), "wake": boolean(), "retention": text()});
+    let pause = json!({
+        "on_timeout": boolean(),
+        "discard_memory": boolean(),
+        "wake": boolean(),
+        "retention": text(),
+    });
     fields.insert("pause".to_owned(), object(&[], pause));
     fields.insert("isolation".to_owned(), workload::keyword("sandbox|microvm"));
     fields.insert(

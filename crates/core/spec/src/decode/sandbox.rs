@@ -113,10 +113,13 @@ fn annotations(top: &Cursor<'_>) -> Result<Labels, SpecError> {
 fn pause_policy(c: &Cursor<'_>) -> Result<PausePolicy, SpecError> {
     c.check_fields(
         "a table of pause settings",
-        &["on_timeout", "wake", "retention"],
+        &["on_timeout", "discard_memory", "wake", "retention"],
     )?;
     Ok(PausePolicy {
         on_timeout: c.optional("on_timeout", |c| c.boolean())?.unwrap_or(false),
+        discard_memory: c
+            .optional("discard_memory", |c| c.boolean())?
+            .unwrap_or(false),
         wake: c.optional("wake", |c| c.boolean())?.unwrap_or(false),
         retention: c
             .optional("retention", |c| c.duration())?

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use prism_protocol::ToWorker;
 use prism_protocol::resume::{RunDigest, SyncItem, SyncPhase};
-use prism_spec::{HealthCheck, HealthProbe, InstanceOrder};
+use prism_spec::{HealthCheck, HealthProbe, InstanceOrder, InstanceSpec};
 use prism_state::{Command, InstanceCommand, InstanceRecord, State};
 use prism_types::{
     DesiredState, InstanceId, InstancePhase, InstanceState, InstanceStatus, Millis, NodeId,
@@ -32,6 +32,15 @@ pub fn has_disconnected(state: &State, node: NodeId) -> bool {
 /// delay the starts until ports and volumes are free.
 fn stops_replica(order: &InstanceOrder) -> bool {
     order.replica.is_some() && order.desired != DesiredState::Running
+}
+
+/// Omits a setting that only the leader applies, and that older workers would refuse.
+fn worker_spec(record: &InstanceRecord) -> Arc<InstanceSpec> {
+    let mut spec = Arc::clone(&record.spec);
+    if spec.pause.discard_memory {
+        Arc::make_mut(&mut spec).pause.discard_memory = false;
+    }
+    spec
 }
 
 /// The order that carries out [`prism_state::Action::ApplyInstance`].
@@ -56,7 +65,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
         id,
         generation: record.generation,
         desired,
-        spec: (desired == DesiredState::Running).then(|| Arc::clone(&record.spec)),
+        spec: (desired == DesiredState::Running).then(|| worker_spec(record)),
         replica: record.replica(),
         pause: record.pausing,
         ports: state.port_check(record).map(Box::new),
@@ -99,7 +108,7 @@ pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> 
                 id: *id,
                 generation: record.generation.saturating_sub(1),
                 desired: DesiredState::Running,
-                spec: Some(Arc::clone(&record.spec)),
+                spec: Some(worker_spec(record)),
                 replica: None,
                 pause: false,
                 ports: None,

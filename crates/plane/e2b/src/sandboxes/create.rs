@@ -62,6 +62,10 @@ impl NewSandbox {
             "wake": self.auto_resume.is_some_and(|resume| resume.enabled),
             "retention": self.paused_retention_seconds.map(Seconds::native),
         });
+        // An older leader refuses the field.
+        if self.auto_pause_memory == Some(false) {
+            spec["pause"]["discard_memory"] = true.into();
+        }
         let settings = Settings {
             template: template.id,
             build: template.build,
@@ -83,9 +87,13 @@ pub(super) async fn create(account: Account, headers: HeaderMap, body: Body) -> 
         return Err(Error::invalid("`timeout` must be greater than zero"));
     }
     refuse_set(&new.other, &["mcp", "iam", "volumeMounts"])?;
-    if new.auto_pause_memory == Some(false) {
-        return Err(Error::unsupported(
-            "an automatic pause that discards memory; use the mode `full`",
+    let resumes = new
+        .auto_resume
+        .as_ref()
+        .is_some_and(|resume| resume.enabled);
+    if resumes && new.auto_pause_memory == Some(false) {
+        return Err(Error::invalid(
+            "`autoResume` needs a pause that keeps memory; use the mode `full`",
         ));
     }
     let template = templates::resolve(&account, &new.template_id).await?;

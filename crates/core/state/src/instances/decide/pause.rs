@@ -31,7 +31,14 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, old: &InstanceRecord) {
     }
     let mut new = old.clone();
     new.pausing = true;
-    if is_running && !old.pausing && d.state.can_pause(old) {
+    if old.spec.pause.discard_memory {
+        stop(
+            d,
+            &new,
+            None,
+            "paused without memory because its lifetime expired",
+        );
+    } else if is_running && !old.pausing && d.state.can_pause(old) {
         new.expires = Some(d.now.after(PAUSE_DEADLINE));
         send_order(d, &new);
         store(d, new);

@@ -31,6 +31,10 @@ pub(crate) fn create(
     if !prism_types::is_default(&spec.pause) {
         d.state.require_named_format("`pause` settings")?;
     }
+    if spec.pause.discard_memory {
+        d.state
+            .require_format_4("automatic pauses without memory")?;
+    }
     let spec = Arc::new(InstanceSpec::from(spec));
     crate::access::decide::token::check_instance_host_access(d, &spec)?;
     admit(d, &spec)?;

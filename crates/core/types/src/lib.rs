@@ -37,6 +37,7 @@ mod notes;
 pub mod offer;
 mod opaque_debug;
 mod output_digests;
+pub mod proc_files;
 mod quantity;
 mod reason;
 mod report;

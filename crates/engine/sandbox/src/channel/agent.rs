@@ -16,6 +16,7 @@ use prism_types::Endpoint;
 use prism_types::file_session::SessionKind;
 
 use super::AgentRequest;
+use super::proc_file::ProcFile;
 use crate::transfer::{self, FixedSizeReader, Target, path_error};
 use crate::{procfs, seccomp, supervisor, wire};
 
@@ -102,6 +103,9 @@ pub fn open(to: Endpoint, write_limit: u64) -> io::Result<ReadyChannel> {
         },
         Endpoint::File(path, offset) => {
             let path = PathBuf::from(path);
+            if let Some(file) = ProcFile::read(&path).map_err(|e| path_error(&path, e))? {
+                return with_socket_pair(move |mut node| node.write_all(file.after(offset)));
+            }
             let mut file =
                 FixedSizeReader::open(&path, offset).map_err(|e| path_error(&path, e))?;
             with_socket_pair(move |node| {

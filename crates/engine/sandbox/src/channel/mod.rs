@@ -3,6 +3,7 @@
 
 pub(crate) mod agent;
 mod file_session;
+mod proc_file;
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};

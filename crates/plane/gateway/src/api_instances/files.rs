@@ -113,6 +113,11 @@ async fn download(
     path: String,
 ) -> ApiResult<Response<Body>> {
     let offset = request.query.number("offset").unwrap_or(0);
+    if prism_types::proc_files::resolve(&path).is_some() {
+        // Only a channel reads with the sandbox's own privileges.
+        let channel = Channel::open(&sandbox, Endpoint::File(path, offset)).await?;
+        return Ok(channel.respond(app, request, true).await);
+    }
     let read = rpc::FileRead {
         sandbox: sandbox.id,
         path: path.clone(),

@@ -11,6 +11,7 @@ use super::FileSession;
 use super::entries::OwnerNames;
 use super::staging::StagedUpload;
 use super::user::{FileUser, allow_fixed_owner};
+use crate::channel::proc_file::ProcFile;
 use crate::transfer::FixedSizeReader;
 
 const CHUNK_BYTES: usize = 128 << 10;
@@ -25,6 +26,16 @@ impl FileSession<'_> {
         path: &Path,
         offset: u64,
     ) -> io::Result<()> {
+        if let Some(file) = ProcFile::read(path)? {
+            self.frames.reply(&FileReply::Entry(PathInfo {
+                size: file.contents.len() as u64,
+                ..names.describe(&file.path)?
+            }))?;
+            for chunk in file.after(offset).chunks(CHUNK_BYTES) {
+                self.frames.send(chunk)?;
+            }
+            return self.frames.send(&[]);
+        }
         user.check_owner_bit(&regular(fs::metadata(path)?)?, libc::S_IRUSR)?;
         let mut file = FixedSizeReader::open(path, offset)?;
         self.frames.reply(&FileReply::Entry(PathInfo {

@@ -28,6 +28,18 @@ const STATIC_FILES: [(&str, &str); 11] = [
         "usr/lib/systemd/user/prismd.service",
     ),
     ("packaging/prism.toml", "usr/share/prism/prism.toml"),
+    (
+        "packaging/sandbox-python/install",
+        "usr/share/prism/sandbox-python/install",
+    ),
+    (
+        "packaging/sandbox-python/prism_sandbox_site.py",
+        "usr/share/prism/sandbox-python/prism_sandbox_site.py",
+    ),
+    (
+        "packaging/sandbox-python/requirements.txt",
+        "usr/share/prism/sandbox-python/requirements.txt",
+    ),
     ("packaging/tmpfiles.conf", "usr/lib/tmpfiles.d/prism.conf"),
     ("packaging/apparmor", "usr/share/prism/apparmor"),
     (

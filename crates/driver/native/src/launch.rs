@@ -27,6 +27,19 @@ static HAS_LOCAL_GIT: LazyLock<bool> = LazyLock::new(|| {
     Path::new("/usr/local/bin/git").exists() && !Path::new("/usr/local/etc/gitconfig").exists()
 });
 
+/// The programs of the environment that `packaging/sandbox-python/install` creates.
+const PYTHON_PROGRAMS: &str = "/usr/local/lib/prism/python/bin";
+/// Where that environment's pip puts programs, for the login user and for root.
+const PIP_PROGRAMS: &str = "/home/user/.local/bin:/var/local/python/bin";
+
+/// A sandbox without an image uses the node's Python environment, if it is installed.
+fn default_path(spec: &InstanceSpec, image: Option<&ImageInfo>) -> String {
+    match spec.is_sandbox() && image.is_none() && Path::new(PYTHON_PROGRAMS).exists() {
+        true => format!("{PYTHON_PROGRAMS}:{TASK_PATH}:{PIP_PROGRAMS}"),
+        false => TASK_PATH.to_owned(),
+    }
+}
+
 /// Gives `command` the entrypoint and directory of its sandbox, and returns the sandbox's user.
 fn apply_start_settings(
     spec: &InstanceSpec,
@@ -256,7 +269,8 @@ impl LaunchBuilder<'_> {
             ImageRef::Host => None,
         };
         let sandbox_user = apply_start_settings(spec, image.as_ref(), &mut command);
-        let mut env = Env::from_iter([("PATH", TASK_PATH), ("HOME", "/root")]);
+        let path = default_path(spec, image.as_ref());
+        let mut env = Env::from_iter([("PATH", path.as_str()), ("HOME", "/root")]);
         // A workload's image was built for Docker's environment, and may lack this locale.
         let is_image_workload =
             spec.program().is_some() && matches!(spec.image(), ImageRef::Named(_));

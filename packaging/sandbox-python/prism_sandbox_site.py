@@ -1,0 +1,20 @@
+"""Lets pip install packages in a sandbox, where this environment is read-only. Runs when Python starts."""
+
+import os
+import site
+import sys
+
+# Not in root's home, because every user must see what a template installs as root.
+ROOT_PREFIX = "/var/local/python"
+LOGIN_USER_PREFIX = "/home/user/.local"
+PINNED_PACKAGES = "/usr/local/lib/prism/interpreter"
+
+# `python -I` and pip's isolated builds set this flag.
+if not sys.flags.no_user_site:
+    is_shared = os.geteuid() == 0 and "PYTHONUSERBASE" not in os.environ
+    # pip installs into the prefix, and uninstalls only from there.
+    sys.prefix = sys.exec_prefix = ROOT_PREFIX if is_shared else site.getuserbase()
+    for prefix in dict.fromkeys([sys.prefix, site.getuserbase(), LOGIN_USER_PREFIX, ROOT_PREFIX]):
+        for library in dict.fromkeys(["lib", sys.platlibdir]):
+            site.addsitedir(f"{prefix}/{library}/python3.{sys.version_info.minor}/site-packages")
+    site.addsitedir(PINNED_PACKAGES)

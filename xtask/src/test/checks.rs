@@ -25,7 +25,7 @@ pub const E2B_PYTHON: &str = "/opt/prism-test/e2b/sdk/bin/python";
 
 /// The directories whose Python files have complete type annotations.
 const TYPED_PYTHON: &[&str] = &[
-    "crates/plane/e2b/src/interpreter/prism_interpreter",
+    "crates/contract/frontend/src/interpreter/prism_interpreter",
     "examples/pool-provider",
     "examples/stack/app",
     "test/e2e/tests/services",

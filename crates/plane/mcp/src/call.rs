@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_api::{ApiRequest, ApiTransport, ResponseFuture, routes};
+use prism_api::{ApiRequest, ApiTransport, Op, ResponseFuture, routes};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
@@ -104,7 +104,8 @@ impl ToolCall {
         let mut request = request
             .maybe("namespace", namespace)
             .maybe("offset", offset);
-        if request.route().is_mutating() {
+        // A cell's key belongs to the request that starts its command.
+        if request.route().is_mutating() && request.route().op != Op::ExecInput {
             request.key = self.optional("idempotency_key").map(str::to_owned);
         }
         let exchange = async {

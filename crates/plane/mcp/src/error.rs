@@ -37,6 +37,12 @@ impl ToolError {
         self.is_node_lost
     }
 
+    /// Whether the request's target is gone, or in a state that does not allow the request.
+    pub(crate) fn is_conflict(&self) -> bool {
+        let reason = self.fields["reason"].as_str();
+        matches!(reason, Some("conflict" | "wrong_state" | "not_found"))
+    }
+
     pub(crate) fn into_json(self) -> Value {
         *self.fields
     }

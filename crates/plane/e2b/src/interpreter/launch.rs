@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use prism_api::{ExecBody, routes};
 use prism_frontend::OutputReader;
+use prism_frontend::interpreter::{BOOTSTRAP, SOURCES};
 
 use super::{PORT, TAG};
 use crate::auth::Sandbox;
@@ -12,35 +13,6 @@ use crate::error::{Error, Result};
 
 const START_TIMEOUT: Duration = Duration::from_secs(50);
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
-const BOOTSTRAP: &str = include_str!("prism_interpreter/bootstrap.py");
-
-macro_rules! sources {
-    ($($name:literal),* $(,)?) => {
-        &[$(($name, include_str!(concat!("prism_interpreter/", $name)))),*]
-    };
-}
-
-const SOURCES: &[(&str, &str)] = sources![
-    "JavaKernel.java",
-    "__init__.py",
-    "bash_kernel.sh",
-    "context.py",
-    "event_loop.py",
-    "ipython_runner.py",
-    "kernel.py",
-    "languages.py",
-    "node_kernel.cjs",
-    "output.py",
-    "pillow.py",
-    "plain_runner.py",
-    "protocol.py",
-    "python_kernel.py",
-    "r_kernel.R",
-    "registry.py",
-    "results.py",
-    "server.py",
-    "stream.py",
-];
 
 /// Returns once the port is open. Of concurrent starts, all but the one that binds it exit.
 pub(super) async fn start(sandbox: &Sandbox) -> Result<()> {

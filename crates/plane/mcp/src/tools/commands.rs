@@ -5,7 +5,7 @@ use prism_frontend::await_node;
 use rmcp::model::CallToolResult;
 use serde_json::json;
 
-use super::{Effect, Reply, SANDBOX, ToolSpec};
+use super::{Effect, Reply, SANDBOX, ToolSpec, cell};
 use crate::ToolError;
 use crate::call::{KEY, NAMESPACE, ToolCall, WAIT};
 use crate::excerpt::{EXCERPT_MAX, TAIL_MAX};
@@ -42,8 +42,9 @@ pub(super) const TOOLS: &[ToolSpec] = &[
     },
     ToolSpec {
         name: "run_code",
-        description: "Run source code in a sandbox; the result is as for run_command. Each call \
-            starts a new interpreter: files persist, variables do not. Print the values you need. \
+        description: "Run source code in a sandbox; the result is as for run_command. Python calls \
+            run one at a time as in a notebook: variables persist, and the last expression is \
+            printed. JavaScript and Bash start a new process each time. Start servers with run_command. \
             To see a chart, save it as PNG and use view_image.",
         effect: Effect::Destructive,
         parameters: &[
@@ -61,7 +62,7 @@ pub(super) const TOOLS: &[ToolSpec] = &[
             KEY,
             NAMESPACE,
         ],
-        run: |call| Box::pin(start(call, interpreter(call.optional("language")), "code")),
+        run: |call| Box::pin(run_code(call)),
     },
     ToolSpec {
         name: "get_command",
@@ -99,6 +100,14 @@ pub(super) const TOOLS: &[ToolSpec] = &[
     },
 ];
 
+async fn run_code(call: &ToolCall) -> Reply {
+    if !cell::is_cell(&call.arguments) {
+        return start(call, interpreter(call.optional("language")), "code").await;
+    }
+    let id = cell::start(call).await?;
+    report_started(call, &id).await
+}
+
 fn interpreter(language: Option<&str>) -> &'static [&'static str] {
     match language {
         Some("javascript") => &["node", "--eval="],
@@ -121,7 +130,11 @@ async fn start(call: &ToolCall, program: &'static [&'static str], source: &'stat
         "timeout": call.arguments["timeout_seconds"],
     });
     let request = routes::ExecStart.at(call.text("sandbox")).any_json(&body);
-    let id = &request.call(call).await?.id;
+    let id = request.call(call).await?.id;
+    report_started(call, &id).await
+}
+
+async fn report_started(call: &ToolCall, id: &str) -> Reply {
     let result = report(call, id).await;
     result.map_err(|error| error.with("command_id", id).with("outcome", "applied"))
 }

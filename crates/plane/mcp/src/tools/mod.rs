@@ -1,5 +1,6 @@
 //! The tool table.
 
+mod cell;
 mod commands;
 mod files;
 mod inspect;

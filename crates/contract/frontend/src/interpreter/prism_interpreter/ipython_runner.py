@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import warnings
 from importlib import import_module
 from importlib.util import find_spec
 from typing import Any, Callable
@@ -28,6 +29,7 @@ class IPythonRunner:
         config.PlainTextFormatter.max_seq_length = 0
         shell = import_module("IPython").InteractiveShell.instance(config=config)
         self._shell = shell
+        warnings.filterwarnings("ignore", "To exit: use", module="IPython")
         self._notebook_formats = shell.display_formatter.format
         shell.display_formatter.format = self._format
         shell.display_pub.publish = self._display

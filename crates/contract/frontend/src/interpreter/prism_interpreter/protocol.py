@@ -18,6 +18,7 @@ class Cell(NamedTuple):
     code: str
     env: dict[str, str]
     reseed: bool
+    cwd: str | None = None
 
 
 class RequestError(Exception):

@@ -6,6 +6,8 @@ import errno
 import json
 import os
 import signal
+import socket
+import struct
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 from typing import Any
@@ -119,6 +121,28 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
+class LocalServer(Server):
+    """Serves commands of its own user on an abstract Unix socket."""
+
+    address_family = socket.AF_UNIX
+
+    def verify_request(self, request: Any, client_address: Any) -> bool:
+        _, uid, _ = struct.unpack("iII", request.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
+        return bool(uid == os.geteuid())
+
+
+class LocalHandler(Handler):
+    disable_nagle_algorithm = False
+
+
+def listen(address: str) -> Server:
+    """Binds a port number, or the name of an abstract socket."""
+    if address.isdecimal():
+        return Server(("127.0.0.1", int(address)), Handler)
+    name: Any = "\0" + address
+    return LocalServer(name, LocalHandler)
+
+
 def text_field(body: dict[str, Any], name: str) -> str | None:
     value = body.get(name)
     if value is None or isinstance(value, str):
@@ -135,17 +159,17 @@ def parse_cell(body: dict[str, Any]) -> Cell:
     for name, value in env.items():
         if not name or "=" in name or not isinstance(value, str) or "\0" in name + value:
             raise RequestError(400, f"variable {name!r} needs a valid name and a string value")
-    return Cell(code, env, reseed=False)
+    return Cell(code, env, reseed=False, cwd=text_field(body, "cwd"))
 
 
-def main(port: int) -> None:
+def main(address: str) -> None:
     """Serves forever. Any standard output tells the gateway that the port is open."""
     # Kernels would inherit an ignored SIGINT, and bash could then not trap it.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # A sandbox is disposable, so `!pip install` need not protect the system's packages.
     os.environ.setdefault("PIP_BREAK_SYSTEM_PACKAGES", "1")
     try:
-        server = Server(("127.0.0.1", port), Handler)
+        server = listen(address)
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
             raise

@@ -11,4 +11,4 @@ with zipfile.ZipFile(archive, "w") as package:
     for name, source in json.load(sys.stdin.buffer):
         package.writestr(f"prism_interpreter/{name}", source)
 sys.path.insert(0, archive)
-importlib.import_module("prism_interpreter.server").main(int(sys.argv[1]))
+importlib.import_module("prism_interpreter.server").main(sys.argv[1])

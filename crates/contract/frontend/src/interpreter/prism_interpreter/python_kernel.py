@@ -114,6 +114,8 @@ def main() -> None:
         cell = Cell(**json.loads(line))
         signal.signal(signal.SIGINT, pipe.on_interrupt)
         try:
+            if cell.cwd:
+                os.chdir(cell.cwd)
             importlib.invalidate_caches()
             if cell.reseed:
                 reseed()

@@ -133,6 +133,14 @@ mod suites {
     use super::{bash, pytest};
 
     #[test]
+    fn cells_commands_and_mcp_share_a_sandbox() {
+        if !std::path::Path::new("/usr/local/lib/prism/python").exists() {
+            prism_test_kit::skip!("the Python environment of sandboxes is not installed");
+        }
+        bash(&pytest("sdk", "suites/test_shared_sandbox.py"));
+    }
+
+    #[test]
     fn python_cells_behave_as_in_a_notebook() {
         bash(&pytest("sdk", "suites/test_cells.py -k 'not TestRAndJava'"));
     }

@@ -111,5 +111,5 @@ fn a_failed_vault_refresh_is_a_condition_of_its_namespace() {
     let key = ConditionKind::VaultSecret
         .of("db")
         .in_namespace(&name("default"));
-    assert_eq!(state.derive_conditions(), [key.warning("sealed")]);
+    assert_eq!(state.derive_conditions(TimeMs(0)), [key.warning("sealed")]);
 }

@@ -22,7 +22,7 @@ impl Control {
     /// All current problems, including those that are too recent to be raised.
     pub async fn observe_conditions(&self) -> Vec<Condition> {
         let mut found = self.fetch_node_conditions().await;
-        found.extend(self.read(State::derive_conditions).await);
+        found.extend(self.read(|s| s.derive_conditions(self.now())).await);
         found.extend(self.certificate_conditions());
         found.extend(self.conditions().list());
         found

@@ -330,7 +330,7 @@ impl NodeRpc for Service {
             FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
             OfferStream { stream } =>
                 std::future::ready(Ok(self.shared.data_requester.links().and_then(|it| it.offer(*stream)))),
-            Conditions => std::future::ready(Ok(prism_telemetry::node_conditions().list())),
+            Conditions {} => std::future::ready(Ok(prism_telemetry::node_conditions().list())),
             FileList { sandbox, path } => self.file_list(sandbox, path),
             FileStat { sandbox, path } => self.file_stat(sandbox, path),
             FileMkdir { sandbox, path } => self.file_mkdir(sandbox, path),

@@ -1,15 +1,21 @@
 //! Derives conditions from the errors that background loops store in their own records, so that a
 //! condition ends when its object is removed.
 
-use prism_types::{Condition, ConditionKind, Name};
+use prism_types::{Condition, ConditionKind, Millis, Name, TimeMs};
 
 use crate::{MachinePhase, PoolRecord, State};
 
+/// A pool that has not retried this long after its backoff no longer needs a machine.
+const POOL_RETRY_WINDOW: Millis = Millis(15 * 60_000);
+
 impl State {
     /// The current problems of pools, secrets, webhooks, stacks and volume removals.
-    pub fn derive_conditions(&self) -> Vec<Condition> {
+    pub fn derive_conditions(&self, now: TimeMs) -> Vec<Condition> {
         use ConditionKind::{StackDeploy, VaultSecret, VolumeRemoval, Webhook};
-        let mut found = Vec::from_iter(self.pools().filter_map(|pool| self.pool_condition(pool)));
+        let mut found = Vec::from_iter(
+            self.pools()
+                .filter_map(|pool| self.pool_condition(pool, now)),
+        );
         let mut add = |kind: ConditionKind, namespace: &Name, name: &str, error: Option<&str>| {
             found.extend(error.map(|error| kind.of(name).in_namespace(namespace).warning(error)));
         };
@@ -37,7 +43,7 @@ impl State {
         found
     }
 
-    fn pool_condition(&self, pool: &PoolRecord) -> Option<Condition> {
+    fn pool_condition(&self, pool: &PoolRecord, now: TimeMs) -> Option<Condition> {
         let key = ConditionKind::Pool.of(pool.spec.name.as_str());
         if let Some(pause) = pool
             .pause
@@ -59,6 +65,7 @@ impl State {
         // Unlike `failures`, the backoff includes temporary errors.
         let (_, cause) = pool
             .backoff()
+            .filter(|(until, _)| now.since(*until) < POOL_RETRY_WINDOW)
             .filter(|_| pool.pause.is_none() && !pool.deleting)?;
         Some(key.warning(format!("the last request for a machine failed: {cause}")))
     }

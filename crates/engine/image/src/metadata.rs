@@ -6,6 +6,7 @@ use rustix::fs::{Gid, Timespec, Timestamps, UTIME_OMIT, Uid, XattrFlags};
 use rustix::io::Errno;
 
 use super::error::ArchiveViolation;
+use super::pax::CAPABILITY_ATTRIBUTE;
 
 /// IDs above a sandbox's range are mapped to the overflow ID.
 const ID_MAX: u64 = 65_535;
@@ -64,6 +65,15 @@ pub(super) fn set_attributes(
             .map_err(|error| ArchiveViolation::io("cannot set an extended attribute", error))?;
     }
     Ok(())
+}
+
+/// Sets file capabilities. A later `chown` clears them.
+pub(super) fn set_capabilities(file: impl AsFd, value: &[u8]) -> Result<(), ArchiveViolation> {
+    match rustix::fs::fsetxattr(file, CAPABILITY_ATTRIBUTE, value, XattrFlags::empty()) {
+        // The image stays usable if this host cannot store the value.
+        Ok(()) | Err(Errno::PERM | Errno::NOTSUP | Errno::INVAL) => Ok(()),
+        Err(error) => Err(ArchiveViolation::io("cannot set file capabilities", error)),
+    }
 }
 
 /// Copies `user.*` extended attributes, except those of overlayfs.

@@ -25,6 +25,8 @@ pub(crate) enum Extension {
 
 /// Prefix under which tar programs keep extended attributes.
 pub(crate) const XATTR_PREFIX: &str = "SCHILY.xattr.";
+/// The extended attribute that holds a program's file capabilities.
+pub(crate) const CAPABILITY_ATTRIBUTE: &str = "security.capability";
 /// The PAX key that stores a [`WhiteoutMode`].
 pub(crate) const LITERAL_KEY: &str = "PRISM.literal";
 
@@ -41,8 +43,10 @@ pub(crate) struct Extensions {
     pub(crate) sparse_size: Option<u64>,
     /// In a snapshot, disambiguates a name that looks like a whiteout.
     pub(crate) literal: Option<WhiteoutMode>,
-    /// `user.*` attributes. Overlayfs attributes are rejected, and all others are dropped.
+    /// `user.*` attributes. Overlayfs attributes are rejected, and unknown ones are dropped.
     pub(crate) attributes: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The value of [`CAPABILITY_ATTRIBUTE`].
+    pub(crate) capabilities: Option<Vec<u8>>,
     header_count: u32,
     sparse_version: [Option<u64>; 2],
 }
@@ -130,6 +134,9 @@ impl Extensions {
             return Err(ArchiveViolation::OverlayAttribute(
                 name.escape_default().take(80).collect(),
             ));
+        }
+        if name == CAPABILITY_ATTRIBUTE {
+            self.capabilities = Some(value.to_vec());
         }
         if !name.starts_with("user.") {
             return Ok(());

@@ -96,6 +96,13 @@ impl ImageStore {
                 .and_then(|()| fs::create_dir_all(&path))
                 .map_err(|error| ImageError::store("cannot create", &path, error))?;
         }
+        // Layers contain setuid programs, which the host's other users must not reach.
+        for part in ["layers", "tmp"] {
+            let path = store.dir.join(part);
+            rustix::fs::chmod(&path, rustix::fs::Mode::RWXU).map_err(|error| {
+                ImageError::store("cannot protect", &path, std::io::Error::from(error))
+            })?;
+        }
         if let Some(lock) = store.lock(FileLock::try_acquire)? {
             // An unprivileged account cannot delete files of its subordinate IDs here. The next load removes them.
             let _ = store.clear_tmp(&lock);

@@ -14,13 +14,13 @@ use rustix::io::Errno;
 
 use super::error::{ArchiveError, ArchiveViolation};
 use super::limits::Budget;
-use super::metadata::{OwnerMapping, ids, mark_opaque, set_attributes, times};
+use super::metadata::{OwnerMapping, ids, mark_opaque, set_attributes, set_capabilities, times};
 use super::path::{NameKind, classify, clean, clean_in_layer, split};
 use super::pax::WhiteoutMode;
 use super::stream::SkipRead;
 use super::tar::{Ending, Header, Kind, TarReader};
 
-/// Mode bits that are preserved for files. Drops setuid and setgid, and keeps the sticky bit.
+/// Mode bits that are preserved for all files. Images can also keep setuid and setgid.
 const FILE_MODE_MASK: u32 = 0o1777;
 /// Mode bits that are preserved for directories. Their setgid bit grants no privilege; it only sets
 /// the group of new files.
@@ -230,7 +230,15 @@ impl<'a> Unpacker<'a> {
         let attributes = std::mem::take(&mut header.extensions.attributes);
         set_attributes(&file, &attributes)?;
         self.set_owner(&file, header.uid, header.gid)?;
-        rustix::fs::fchmod(&file, Mode::from_raw_mode(header.mode & FILE_MODE_MASK))
+        let mut mode = header.mode & FILE_MODE_MASK;
+        // Without its original owner, a setuid program would run as the wrong user.
+        if !self.rules.snapshot && self.rules.owners != OwnerMapping::Caller {
+            mode = header.mode;
+            if let Some(value) = &header.extensions.capabilities {
+                set_capabilities(&file, value)?;
+            }
+        }
+        rustix::fs::fchmod(&file, Mode::from_raw_mode(mode))
             .map_err(|error| ArchiveViolation::io("cannot set the mode", error))?;
         rustix::fs::futimens(&file, &times(Some((header.mtime_s, header.mtime_ns))))
             .map_err(|error| ArchiveViolation::io("cannot set the time", error))

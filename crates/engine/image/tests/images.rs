@@ -46,7 +46,7 @@ fn top_layer() -> Vec<u8> {
         .raw(b'0', b".wh..wh.plnk/1.2", b"", 0, b"")
         .pax(&[
             ("SCHILY.xattr.user.note", b"kept"),
-            ("SCHILY.xattr.security.capability", b"dropped"),
+            ("SCHILY.xattr.security.capability", b"invalid"),
         ])
         .file("noted", b"")
         .end()
@@ -64,7 +64,10 @@ fn check(image: &LoadedImage) {
         Path::new("/bin/sh")
     );
     let mode = |path: PathBuf| fs::symlink_metadata(path).unwrap().permissions().mode() & 0o7777;
-    assert_eq!(mode(base.join("bin/su")), 0o755, "setuid and setgid go");
+    let keeps_owners = rustix::process::geteuid().is_root();
+    let setid_bits = if keeps_owners { 0o6000 } else { 0 };
+    assert_eq!(mode(base.join("bin/su")), 0o755 | setid_bits);
+    assert_eq!(mode(base.join("../..")), 0o700, "layers are private");
     assert_eq!(mode(base.join("tmp")), 0o1777);
     assert_eq!(mode(base.join("closed")), 0o500);
     assert!(

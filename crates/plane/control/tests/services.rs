@@ -132,6 +132,8 @@ async fn a_renewed_certificate_is_served_once_its_key_matches() {
         control.certificates(WEB)[0].state == CertificateState::Failed
     })
     .await;
+    let conditions = control.observe_conditions().await;
+    assert_eq!(conditions[0].key.kind, "route_certificate");
     set_secret(&control, "key", new.signing_key.serialize_pem()).await;
     worker
         .await_table(|t| t.certificate("a.test").unwrap().chain_pem == new.cert.pem())

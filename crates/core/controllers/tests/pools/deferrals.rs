@@ -68,3 +68,15 @@ fn lost_requests_never_pause_the_pool() {
         assert_eq!(cluster.pool().pause, None);
     }
 }
+
+#[test]
+fn a_temporary_error_is_a_condition_while_the_pool_retries() {
+    let mut cluster = with_pool("max: 1");
+    cluster.submit("pools: p");
+    let machine = cluster.launch();
+    cluster.answer(&machine, later(0));
+    let found = cluster.state.derive_conditions(cluster.now);
+    assert!(found[0].message.contains("no capacity"), "{found:?}");
+    let tomorrow = cluster.now.after(Millis::DAY);
+    assert!(cluster.state.derive_conditions(tomorrow).is_empty());
+}

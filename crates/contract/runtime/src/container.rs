@@ -71,6 +71,10 @@ pub struct ProcessSettings {
     pub cap_add: Vec<String>,
     /// Capabilities to drop, or `ALL`.
     pub cap_drop: Vec<String>,
+    /// Grants Docker's default rights within the user namespace, instead of the strict profile.
+    pub docker_defaults: bool,
+    /// Disables setuid programs and file capabilities. The strict profile always does.
+    pub no_new_privileges: bool,
 }
 
 /// A limit for `setrlimit`. `u64::MAX` means unlimited.

@@ -155,7 +155,7 @@ pub struct Program {
 }
 
 /// Runs a sandboxed instance's main program by container conventions. The program and its execs
-/// can select a user with [`prism_types::with_user`], and that user cannot become root again.
+/// can select a user with [`prism_types::with_user`], and that user has no capabilities.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkloadOptions {
     /// Sent to the main program by [`Runtime::stop`]. Its descendants get it once it has exited.
@@ -257,6 +257,12 @@ impl Launch {
     /// The container settings, if the run is a workload.
     pub fn container(&self) -> Option<&ContainerSettings> {
         self.workload.as_ref().map(|options| &*options.container)
+    }
+
+    /// See [`ProcessSettings::docker_defaults`].
+    pub fn has_docker_defaults(&self) -> bool {
+        self.container()
+            .is_some_and(|it| it.process.docker_defaults)
     }
 
     /// Whether the run is a sandbox or a workload. A workload has a main program and an instance's

@@ -36,6 +36,8 @@ pub(crate) fn container_settings(spec: &InstanceSpec) -> DriverResult<ContainerS
             ulimits: ulimits.collect(),
             cap_add: options.cap_add.clone(),
             cap_drop: options.cap_drop.clone(),
+            docker_defaults: spec.is_native_container(),
+            no_new_privileges: spec.is_native_container() && options.no_new_privileges,
         },
     })
 }

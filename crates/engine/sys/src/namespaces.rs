@@ -3,7 +3,7 @@
 
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use crate::process::{self, SingleThread};
@@ -15,6 +15,8 @@ const STACK_WORDS: usize = 8 * 1024 / 16;
 /// Arguments and result shared with a helper.
 struct HelperState {
     parent: i32,
+    /// The descriptor of a user namespace to join first.
+    owner: Option<usize>,
     request: libc::ifreq,
     result: AtomicI32,
 }
@@ -29,6 +31,7 @@ impl HelperState {
         request.ifr_ifru.ifru_flags = i16::try_from(libc::IFF_UP).expect("a low bit");
         Ok(Self {
             parent: i32::try_from(std::process::id()).map_err(io::Error::other)?,
+            owner: None,
             request,
             result: AtomicI32::new(-libc::ECHILD),
         })
@@ -64,7 +67,17 @@ unsafe fn spawn_helper(
 /// # Errors
 /// `EPERM` without the required capability, or an error at the kernel's namespace limits.
 pub fn network(_proof: SingleThread) -> io::Result<OwnedFd> {
-    let task = HelperState::new()?;
+    create_network(None)
+}
+
+/// Like [`network`], but capabilities in the user namespace `owner` apply to the new namespace.
+pub fn network_owned_by(_proof: SingleThread, owner: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    create_network(Some(owner))
+}
+
+fn create_network(owner: Option<BorrowedFd<'_>>) -> io::Result<OwnedFd> {
+    let mut task = HelperState::new()?;
+    task.owner = owner.map(|fd| fd.as_raw_fd().cast_unsigned() as usize);
     let mut stack = Box::new([MaybeUninit::uninit(); STACK_WORDS]);
     let flags = libc::CLONE_VFORK | libc::CLONE_FILES;
     // SAFETY: CLONE_VFORK suspends this process until the helper exits, so `stack` and `task` outlive it.
@@ -91,6 +104,10 @@ extern "C" fn network_helper(task: *const u8) -> ! {
         let open = (libc::O_RDONLY | libc::O_CLOEXEC).cast_unsigned() as usize;
         // SAFETY: every pointer refers to static data or to `task`, and has the size that the kernel expects.
         unsafe {
+            if let Some(owner) = task.owner {
+                let user = libc::CLONE_NEWUSER.cast_unsigned() as usize;
+                check(call(libc::SYS_setns, [owner, user, 0, 0, 0]))?;
+            }
             check(call(libc::SYS_unshare, [flags, 0, 0, 0, 0]))?;
             let family = libc::AF_INET.cast_unsigned() as usize;
             let socket = check(call(libc::SYS_socket, [family, kind, 0, 0, 0]))?.cast_unsigned();

@@ -66,6 +66,14 @@ pub const DEFAULT_CAPABILITIES: &[&str] = &[
 ];
 
 impl InstanceSpec {
+    /// Whether this is a container workload on Prism's engine, which gets Docker's default rights
+    /// within a user namespace.
+    pub fn is_native_container(&self) -> bool {
+        matches!(self.kind, KindSpec::Container(_))
+            && self.program().is_some()
+            && self.agent.is_none()
+    }
+
     /// Whether the node's operator must allow privileged containers. Includes `privileged: true`.
     pub fn needs_privilege(&self) -> bool {
         self.privileged_setting().is_some()

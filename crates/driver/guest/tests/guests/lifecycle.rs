@@ -59,6 +59,7 @@ fn a_workload_runs_with_its_container_options() {
             }],
             cap_add: vec!["CHOWN".into()],
             cap_drop: vec!["ALL".into()],
+            ..ProcessSettings::default()
         },
         ..ContainerSettings::default()
     });

@@ -8,12 +8,20 @@ use rustix::thread::CapabilitySet;
 const DEFAULT: u64 =
     NAMESPACE_ROOT_CAPS | CapabilitySet::SETPCAP.bits() | CapabilitySet::NET_BIND_SERVICE.bits();
 
-/// Docker's default set without `MKNOD`, `NET_RAW` and `SYS_CHROOT`, which cannot work in a sandbox.
+/// Docker's default set without `MKNOD`, `NET_RAW` and `SYS_CHROOT`, which the strict profile blocks.
 const AVAILABLE: u64 = DEFAULT | CapabilitySet::AUDIT_WRITE.bits() | CapabilitySet::SETFCAP.bits();
+
+const DOCKER_DEFAULT: u64 = AVAILABLE
+    | CapabilitySet::MKNOD.bits()
+    | CapabilitySet::NET_RAW.bits()
+    | CapabilitySet::SYS_CHROOT.bits();
 
 /// The capabilities of the workload's root user, as a bit mask.
 pub fn select(settings: &ProcessSettings) -> Result<u64, String> {
-    select_from(settings, DEFAULT, AVAILABLE)
+    match settings.docker_defaults {
+        true => select_from(settings, DOCKER_DEFAULT, DOCKER_DEFAULT),
+        false => select_from(settings, DEFAULT, AVAILABLE),
+    }
 }
 
 /// Applies `cap_drop` and `cap_add` to the mask `default`.
@@ -52,8 +60,21 @@ mod tests {
         select(&ProcessSettings {
             cap_add: names(add),
             cap_drop: names(drop),
-            ulimits: Vec::new(),
+            ..ProcessSettings::default()
         })
+    }
+
+    fn in_container(add: &str) -> Result<u64, String> {
+        select(&ProcessSettings {
+            cap_add: vec![add.to_owned()],
+            docker_defaults: true,
+            ..ProcessSettings::default()
+        })
+    }
+
+    #[test]
+    fn a_container_has_dockers_capabilities() {
+        assert_eq!(in_container("CHOWN"), Ok(0xa804_25fb));
     }
 
     #[test]

@@ -64,11 +64,27 @@ pub fn harden_workload(
         kept &= !creds::DAC_OVERRIDE;
     }
     creds::bound_capabilities(kept).step("drop capabilities")?;
-    restrict(ctx, role)?;
+    match settings.docker_defaults {
+        true => restrict_container(ctx, settings)?,
+        false => restrict(ctx, role)?,
+    }
     ulimits::apply(&settings.ulimits)?;
     // Changing the user needs capabilities that the workload may have dropped.
     user.map(User::switch).transpose()?;
     creds::set_capabilities(if creds::uid() == 0 { kept } else { 0 }).step("drop capabilities")
+}
+
+/// The bounding set limits what setuid programs and file capabilities can grant. Landlock is
+/// omitted, because it would separate the main program from its execs.
+fn restrict_container(ctx: &Context<'_>, settings: &ProcessSettings) -> SetupResult<()> {
+    if settings.no_new_privileges {
+        creds::no_new_privs().step("forbid new privileges")?;
+    }
+    creds::umask(0o022);
+    if ctx.filter.is_empty() {
+        return Ok(());
+    }
+    filter::load(&crate::seccomp::container_program()).step("load the seccomp filter")
 }
 
 fn restrict(ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {

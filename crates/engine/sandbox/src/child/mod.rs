@@ -3,7 +3,9 @@
 //! supervisor.
 
 mod capabilities;
+mod cgroup_view;
 mod devices;
+mod docker_defaults;
 mod driver_modules;
 pub mod guest;
 mod harden;
@@ -317,7 +319,7 @@ fn switch_root(
     launch: &Launch,
     files: &[InlineFile],
 ) -> SetupResult<ProcessLimits> {
-    root::switch_to_new_root()?;
+    root::switch_to_new_root(launch)?;
     let mut rlimits = ProcessLimits::of(&launch.limits).with_disk_size(file_size_limit(launch));
     if launch.monitor.is_some() {
         // RLIMIT_DATA counts the untouched stacks of a VM monitor's I/O threads, which would abort

@@ -80,7 +80,7 @@ pub fn create_nested_mount_point(root: &Path, path: &Path, is_dir: bool) -> io::
 }
 
 /// Covers a directory with a writable tmpfs that has a bind mount for each of its entries.
-fn mirror(dir: &Path) -> io::Result<()> {
+pub fn mirror(dir: &Path) -> io::Result<()> {
     let original = File::options()
         .read(true)
         .custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW)

@@ -57,7 +57,10 @@ pub fn enter(
     let gets_tap = launch.monitor.is_some_and(|monitor| monitor.tap);
     // An interface in the pooled namespace would pass to the next run.
     let gets_interface = gets_tap || launch.network.is_some() || launch.service.is_some();
-    if gets_interface || SocketCounter::open().is_ok_and(|sockets| sockets.has_tcp_sockets()) {
+    if launch.has_docker_defaults() {
+        super::docker_defaults::enter_network(ctx, slot)?;
+    } else if gets_interface || SocketCounter::open().is_ok_and(|sockets| sockets.has_tcp_sockets())
+    {
         super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
     }

@@ -12,12 +12,13 @@ use prism_runtime::{Image, Launch, MemoryMount, Scratch};
 use prism_sys::mounts::DetachedMount;
 use prism_sys::{creds, mounts};
 
+use super::cgroup_view::CgroupView;
 use super::mount_paths::MountPaths;
 use super::seed::VolumeSeeder;
 use super::user_files::UserFiles;
 use super::{
-    Context, SetupResult, SlotHandles, StepContext, devices, hosts, mount_points, program, tmpfs,
-    volumes,
+    Context, SetupResult, SlotHandles, StepContext, devices, docker_defaults, hosts, mount_points,
+    program, tmpfs, volumes,
 };
 use crate::owners::{self, OwnershipMode};
 use crate::template::MAX_LAYERS;
@@ -36,6 +37,7 @@ pub struct RootMounts {
     scratch: Option<DetachedMount>,
     devices: devices::Devices,
     volumes: Vec<volumes::Source>,
+    cgroups: Option<CgroupView>,
 }
 
 /// Opens the launch's mount sources while the host's file system is still reachable.
@@ -63,6 +65,9 @@ pub fn open(ctx: &Context<'_>, slot: &SlotHandles<'_>, launch: &Launch) -> Setup
         scratch: scratch_mount,
         devices: devices::open(launch)?,
         volumes: volumes::open(ctx, slot, launch)?,
+        cgroups: (ctx.has_cgroups && launch.has_docker_defaults())
+            .then(CgroupView::read)
+            .flatten(),
     })
 }
 
@@ -117,7 +122,14 @@ pub fn build(
     }
     mount_sys(launch, sources)?;
     mount_proc(ctx, launch)?;
-    mount_dev(launch)?;
+    if launch.has_docker_defaults()
+        && workload.is_some_and(|it| it.init)
+        && !ctx.template.shares_proc
+    {
+        docker_defaults::link_init_streams(&Path::new(MERGED).join("proc"))
+            .step("prepare /proc/1/fd")?;
+    }
+    mount_dev(slot, launch)?;
     mount_shm(slot, launch)?;
     let paths = MountPaths {
         root: Path::new(MERGED),
@@ -153,8 +165,14 @@ pub fn build(
     Ok(user_files)
 }
 
-/// Mounts the skeleton's `/sys` into an image, and adds what a GPU's driver reads there.
+/// Mounts the skeleton's `/sys` into an image, and adds a GPU driver's files and a container's cgroups.
 fn mount_sys(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
+    if launch.has_docker_defaults() {
+        // Most images have the directory already.
+        let _ = fs::DirBuilder::new()
+            .mode(0o555)
+            .create(Path::new(MERGED).join("sys"));
+    }
     if launch.image != Image::Host && require_real_dir("sys").is_ok() {
         let mut tree = mounts::clone_tree(Path::new("/skel/sys"), false).step("open /sys")?;
         tree.restrict(true, None)
@@ -171,6 +189,13 @@ fn mount_sys(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
         modules
             .mount(&Path::new(MERGED).join("sys/module"))
             .step("mount /sys/module")?;
+    }
+    if let Some(cgroups) = &sources.cgroups
+        && require_real_dir("sys").is_ok()
+    {
+        cgroups
+            .mount(&Path::new(MERGED).join("sys"))
+            .step("mount /sys/fs/cgroup")?;
     }
     Ok(())
 }
@@ -190,7 +215,15 @@ fn make_read_only(launch: &Launch) -> SetupResult<()> {
             .and_then(|path| mount_points::make_place(root, &path, true))
             .step(format_args!("create working directory {dir}"))?;
     }
-    mount_points::remount_read_only(root).step("make the root read-only")
+    let flags = libc::MS_REMOUNT | libc::MS_BIND | libc::MS_RDONLY | root_flags(launch);
+    mounts::mount("none", root, "none", flags, "").step("make the root read-only")
+}
+
+fn root_flags(launch: &Launch) -> libc::c_ulong {
+    match launch.has_docker_defaults() {
+        true => libc::MS_NODEV,
+        false => NOSUID_NODEV,
+    }
 }
 
 fn layer_path(index: usize) -> String {
@@ -213,8 +246,15 @@ fn restore_owners(image: &[PathBuf]) -> io::Result<()> {
 }
 
 /// Switches to the root created by [`build`].
-pub fn switch_to_new_root() -> SetupResult<()> {
+pub fn switch_to_new_root(launch: &Launch) -> SetupResult<()> {
     std::env::set_current_dir(MERGED).step("enter the new root")?;
+    if launch.has_docker_defaults() {
+        // A process that may call `chroot` can also leave one, so nothing may remain outside the root.
+        return mounts::pivot_here()
+            .and_then(|()| mounts::unmount_here())
+            .and_then(|()| std::env::set_current_dir("/"))
+            .step("change the root");
+    }
     mounts::switch_root_to_cwd().step("change the root")
 }
 
@@ -311,7 +351,7 @@ fn mount_overlay(
     let on_disk = matches!(launch.scratch, Scratch::Disk { .. });
     let mount = |options: &str| {
         let target = Path::new(MERGED);
-        mounts::mount("overlay", target, "overlay", NOSUID_NODEV, options)
+        mounts::mount("overlay", target, "overlay", root_flags(launch), options)
     };
     // A task's files are discarded. Without `volatile`, its exit would wait for a sync of the whole
     // file system, including unrelated files.
@@ -404,9 +444,13 @@ fn mount_proc(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
     Ok(())
 }
 
-fn mount_dev(launch: &Launch) -> SetupResult<()> {
+fn mount_dev(slot: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
     require_real_dir("dev")?;
     move_mount("../dev", &format!("{MERGED}/dev"))?;
+    if launch.has_docker_defaults() {
+        docker_defaults::make_dev_writable(&Path::new(MERGED).join("dev"), slot.host_id_base)
+            .step("make /dev writable")?;
+    }
     // A sandbox mounts `/dev/pts` only for its first command, because file systems are the main
     // cost of idle sandboxes.
     if launch.program.is_some() {
@@ -484,8 +528,8 @@ pub fn scratch_stats(launch: &Launch) -> [u64; 4] {
     }
 }
 
-/// Mounts `/dev/pts` in a running sandbox if it is missing. The path can be trusted because Prism
-/// provides `/dev` read-only.
+/// Mounts `/dev/pts` in a running sandbox if it is missing. The path can be trusted because it
+/// is either a mount point or in a read-only `/dev`.
 pub fn ensure_devpts() -> SetupResult<()> {
     if Path::new("/dev/pts/ptmx").exists() {
         return Ok(());

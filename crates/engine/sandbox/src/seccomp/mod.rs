@@ -71,6 +71,15 @@ fn load_argument(argument: u32) -> Instruction {
 
 /// The filter, ready for [`prism_sys::filter::load`].
 pub fn program() -> Vec<Instruction> {
+    build(&[])
+}
+
+/// The filter for containers with Docker's default rights.
+pub fn container_program() -> Vec<Instruction> {
+    build(&[libc::SYS_chroot])
+}
+
+fn build(also_allowed: &[libc::c_long]) -> Vec<Instruction> {
     let mut out = vec![
         instruction(LOAD, 0, 0, 4),
         instruction(JUMP_EQUAL, 1, 0, ARCHITECTURE),
@@ -82,15 +91,15 @@ pub fn program() -> Vec<Instruction> {
         instruction(JUMP_AT_LEAST, 0, 1, X32),
         instruction(RETURN, 0, 0, RETURN_KILL),
     ]);
-    out.extend(emit_search(&ranges()));
+    out.extend(emit_search(&ranges(also_allowed)));
     out
 }
 
 /// Partitions all system call numbers into ranges with the same action, as ascending (first number, action) pairs.
-fn ranges() -> Vec<(u32, Action)> {
+fn ranges(also_allowed: &[libc::c_long]) -> Vec<(u32, Action)> {
     let mut actions = std::collections::BTreeMap::new();
     let old = allowed::ALLOWED.iter().chain(allowed::ALLOWED_HERE);
-    for number in old.chain(allowed::ALLOWED_NEW) {
+    for number in old.chain(allowed::ALLOWED_NEW).chain(also_allowed) {
         actions.insert(*number, Action::Allow);
     }
     actions.extend([
@@ -249,7 +258,10 @@ mod tests {
 
     /// Interprets the filter and returns its verdict for a call.
     fn run(number: i64, arguments: &[u32]) -> u32 {
-        let program = program();
+        interpret(&program(), number, arguments)
+    }
+
+    fn interpret(program: &[Instruction], number: i64, arguments: &[u32]) -> u32 {
         let (mut pc, mut accumulator) = (0, 0u32);
         for _ in 0..program.len() {
             let i = program[pc];
@@ -303,6 +315,15 @@ mod tests {
         for newer in [450, 451, 457, 461, 467, 470, 471, 5000] {
             assert_eq!(run(newer, &[0; 6]), enosys, "{newer}");
         }
+    }
+
+    #[test]
+    fn containers_gain_only_chroot() {
+        let (strict, container) = (program(), container_program());
+        let differing: Vec<i64> = (0..600)
+            .filter(|n| interpret(&strict, *n, &[0; 6]) != interpret(&container, *n, &[0; 6]))
+            .collect();
+        assert_eq!(differing, [libc::SYS_chroot]);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Stops a task as out of memory when any of its processes is OOM-killed. The rest, such as a
-//! worker pool, might otherwise wait forever.
+//! worker pool, might otherwise wait forever. A container loses only that process, as on Docker.
 
 use std::time::{Duration, Instant};
 
@@ -67,7 +67,7 @@ impl Supervisor {
         let run = self.runs.get(index).and_then(Option::as_ref);
         let run = run.filter(|run| matches!(run.kind, RunKind::Task | RunKind::Unsandboxed));
         let group = run
-            .filter(|run| run.stop_cause.is_none())
+            .filter(|run| run.stop_cause.is_none() && !run.has_docker_defaults())
             .and_then(|run| run.slot.as_ref()?.group.as_ref());
         let both = self.cgroup_driver.as_deref().zip(group);
         both.is_some_and(|(driver, group)| driver.was_oom_killed(group))

@@ -88,7 +88,8 @@ impl Supervisor {
         let is_top_level = !matches!(run.kind, RunKind::Exec(_));
         let killed = outcome.out_of_memory && (is_top_level || self.may_be_victim(run, report));
         let out_of_memory = killed || run.limit_hits.was_out_of_memory(report.exit);
-        if report.cause == StopCause::None && out_of_memory && (failed || is_top_level) {
+        let any_kill_is_fatal = is_top_level && !run.has_docker_defaults();
+        if report.cause == StopCause::None && out_of_memory && (failed || any_kill_is_fatal) {
             report.cause = StopCause::OutOfMemory;
         }
         if report.cause == StopCause::None && run.phase == RunPhase::Starting {

@@ -151,6 +151,13 @@ pub struct Run {
 }
 
 impl Run {
+    /// See [`prism_runtime::ProcessSettings::docker_defaults`].
+    pub fn has_docker_defaults(&self) -> bool {
+        self.process_settings
+            .as_ref()
+            .is_some_and(|it| it.docker_defaults)
+    }
+
     /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Unsandboxed`.
     pub fn is_instance(&self) -> bool {
         self.kind == RunKind::Sandbox || self.id.is_instance()

@@ -76,6 +76,10 @@ impl Supervisor {
             .get(index)?
             .as_ref()
             .filter(|run| run.stop_cause.is_none())?;
+        // An exec may be the cause, and must not take its container down.
+        if run.has_docker_defaults() && !run.execs.is_empty() {
+            return None;
+        }
         let (driver, group) = (
             self.cgroup_driver.as_deref()?,
             &run.slot.as_ref()?.group.as_ref()?.name,

@@ -142,7 +142,8 @@ impl ServiceReader<'_> {
         let is_portable =
             is_default(&docker.host) && !docker.privileged && docker.cpu_shares.is_none();
         let on_docker = trial.workload(StackEngine::Docker);
-        if !is_portable || trial.workload(StackEngine::Prism).validate().is_err() {
+        let on_prism = trial.workload(StackEngine::Prism);
+        if !is_portable || on_prism.instance.needs_privilege() || on_prism.validate().is_err() {
             on_docker
                 .validate()
                 .map_err(|error| field.note(error.message))?;

@@ -189,10 +189,17 @@ fn choose_engine(
             report.refusals.insert(reason);
         }
     }
-    match report.docker_reasons.is_empty() {
+    let engine = match report.docker_reasons.is_empty() {
         true => requested.unwrap_or_default(),
         false => StackEngine::Docker,
+    };
+    if engine == StackEngine::Prism {
+        // Only capabilities that are harmless in a user namespace can remain here.
+        report
+            .permissions
+            .retain(|need| need.permission != StackPermission::Privileged);
     }
+    engine
 }
 
 fn is_single_node(root: &KeyField<'_>, report: &mut StackReport) -> bool {

@@ -65,6 +65,16 @@ pub const DEFAULT_CAPABILITIES: &[&str] = &[
     "SYS_CHROOT",
 ];
 
+/// Further capabilities that give no control over the node from within a user namespace.
+const HARMLESS_CAPABILITIES: &[&str] = &[
+    "DAC_READ_SEARCH",
+    "IPC_LOCK",
+    "LEASE",
+    "NET_BROADCAST",
+    "SYS_NICE",
+    "SYS_RESOURCE",
+];
+
 impl InstanceSpec {
     /// Whether this is a container workload on Prism's engine, which gets Docker's default rights
     /// within a user namespace.
@@ -85,8 +95,11 @@ impl InstanceSpec {
         if self.is_guest() {
             return None;
         }
-        let mut added = self.options.cap_add.iter();
-        if added.any(|name| !DEFAULT_CAPABILITIES.contains(&name.as_str())) {
+        let is_unprivileged = |name: &String| {
+            DEFAULT_CAPABILITIES.contains(&name.as_str())
+                || self.is_native_container() && HARMLESS_CAPABILITIES.contains(&name.as_str())
+        };
+        if !self.options.cap_add.iter().all(is_unprivileged) {
             return Some("`cap_add`");
         }
         let KindSpec::Docker(docker) = &self.kind else {

@@ -1,12 +1,7 @@
 //! Capabilities, and the settings that reach into the node.
 
-use prism_spec::DEFAULT_CAPABILITIES;
-
 use super::ServiceReader;
 use crate::field::{KeyField, KeyResult};
-
-/// Docker's default capabilities that Prism's engine cannot grant.
-const DOCKER_ONLY_CAPABILITIES: &[&str] = &["MKNOD", "NET_RAW", "SYS_CHROOT"];
 
 impl ServiceReader<'_> {
     pub(super) fn host_key(&mut self, field: &KeyField<'_>) -> KeyResult {
@@ -27,22 +22,14 @@ impl ServiceReader<'_> {
         if field.key == "cap_drop" {
             return self.push(field, name.to_owned(), |d| &mut d.instance.options.cap_drop);
         }
-        self.push(field, name.to_owned(), |d| &mut d.instance.options.cap_add)?;
-        if !DEFAULT_CAPABILITIES.contains(&name) || DOCKER_ONLY_CAPABILITIES.contains(&name) {
-            self.report.need_docker(field);
-        }
-        Ok(())
+        self.push(field, name.to_owned(), |d| &mut d.instance.options.cap_add)
     }
 
     pub(super) fn security_option(&mut self, field: &KeyField<'_>) -> KeyResult {
         let text = field.text()?;
         match text.split_once(['=', ':']).unwrap_or((&text, "")) {
             ("no-new-privileges", "" | "true") => self.set(field, |d| d.instance.options.no_new_privileges = true),
-            ("no-new-privileges", "false") => {
-                // Prism's engine always sets the flag.
-                self.report.need_docker(field);
-                Ok(())
-            }
+            ("no-new-privileges", "false") => Ok(()),
             (name @ "seccomp", value @ "unconfined") | (name @ ("apparmor" | "label"), value) if !value.is_empty() => self.push(field, format!("{name}={value}"), |d| &mut d.docker.host.security_opt),
             _ => Err(field.note("only no-new-privileges, seccomp=unconfined, apparmor=PROFILE and label=VALUE are supported")),
         }

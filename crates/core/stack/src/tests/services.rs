@@ -88,6 +88,20 @@ fn unsupported_values_are_refused() {
 }
 
 #[test]
+fn harmless_capabilities_need_privilege_only_on_docker() {
+    let services = ["a: {image: x, cap_add: [NET_RAW, cap_mknod, SYS_CHROOT, IPC_LOCK, SYS_NICE]}"];
+    let on_prism = stack(&services, "");
+    assert!(on_prism.docker_reasons.is_empty());
+    assert_eq!(on_prism.permissions, []);
+    let on_docker = stack(&services, "x-prism: {engine: docker}").permissions;
+    assert!(
+        on_docker
+            .iter()
+            .any(|need| need.permission == StackPermission::Privileged)
+    );
+}
+
+#[test]
 fn one_key_moves_the_whole_stack_to_docker() {
     let privileged = [
         "privileged: true",
@@ -99,14 +113,7 @@ fn one_key_moves_the_whole_stack_to_docker() {
         "volumes: ['/var/run/docker.sock:/s']",
         "security_opt: ['label:disable']",
     ];
-    let others = [
-        "cap_add: [NET_RAW]",
-        "cap_add: [cap_mknod]",
-        "cap_add: [SYS_CHROOT]",
-        "sysctls: [a=1]",
-        "group_add: [1]",
-        "volumes: [/run]",
-    ];
+    let others = ["sysctls: [a=1]", "group_add: [1]", "volumes: [/run]"];
     for key in privileged.iter().chain(&others) {
         let services = ["a: {image: x}", &format!("b: {{image: x, {key}}}")];
         let result = stack(&services, "");

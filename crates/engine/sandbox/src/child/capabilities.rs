@@ -16,10 +16,19 @@ const DOCKER_DEFAULT: u64 = AVAILABLE
     | CapabilitySet::NET_RAW.bits()
     | CapabilitySet::SYS_CHROOT.bits();
 
+/// What a container can add. `SYS_PTRACE` would expose the init's channel to the supervisor, and
+/// `NET_ADMIN` the kernel's packet filters.
+const HARMLESS: u64 = CapabilitySet::DAC_READ_SEARCH.bits()
+    | CapabilitySet::IPC_LOCK.bits()
+    | CapabilitySet::LEASE.bits()
+    | CapabilitySet::NET_BROADCAST.bits()
+    | CapabilitySet::SYS_NICE.bits()
+    | CapabilitySet::SYS_RESOURCE.bits();
+
 /// The capabilities of the workload's root user, as a bit mask.
 pub fn select(settings: &ProcessSettings) -> Result<u64, String> {
     match settings.docker_defaults {
-        true => select_from(settings, DOCKER_DEFAULT, DOCKER_DEFAULT),
+        true => select_from(settings, DOCKER_DEFAULT, DOCKER_DEFAULT | HARMLESS),
         false => select_from(settings, DEFAULT, AVAILABLE),
     }
 }
@@ -70,6 +79,14 @@ mod tests {
             docker_defaults: true,
             ..ProcessSettings::default()
         })
+    }
+
+    #[test]
+    fn a_container_can_add_only_harmless_capabilities() {
+        assert_eq!(in_container("IPC_LOCK"), Ok(DOCKER_DEFAULT | (1 << 14)));
+        for name in ["ALL", "NET_ADMIN", "SYS_ADMIN", "SYS_PTRACE"] {
+            assert!(in_container(name).unwrap_err().contains(name));
+        }
     }
 
     #[test]

@@ -327,7 +327,7 @@ fn switch_root(
         rlimits.memory = 0;
     }
     if let Some(container) = launch.container() {
-        rlimits = ulimits::prepare(&container.process.ulimits, rlimits, ctx.has_cgroups)?;
+        rlimits = ulimits::prepare(&container.process, rlimits, ctx.has_cgroups)?;
     }
     rlimits.set(ctx.has_cgroups)?;
     let user = slot.user.as_ref().ok_or("no user namespace")?;
@@ -620,7 +620,7 @@ pub fn enter_sandbox(
     creds::umask(0);
     join_cgroup(ctx.has_cgroups, join_files)?;
     let rlimits = match &target.workload {
-        Some(settings) => ulimits::prepare(&settings.ulimits, target.limits, ctx.has_cgroups)?,
+        Some(settings) => ulimits::prepare(settings, target.limits, ctx.has_cgroups)?,
         None => target.limits,
     };
     join_sandbox(ctx, target.init)?;

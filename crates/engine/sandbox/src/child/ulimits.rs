@@ -1,7 +1,7 @@
 //! Applies a workload's `ulimits` in two steps. Raising a hard limit needs privileges on the host,
 //! so it comes first. Lowering a limit could break the setup, so it comes last.
 
-use prism_runtime::ResourceLimit;
+use prism_runtime::{ProcessSettings, ResourceLimit};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{ProcessLimits, SetupResult, StepContext};
@@ -35,11 +35,15 @@ fn finite(value: u64) -> Option<u64> {
 /// Raises the hard limits that are too low, and returns `defaults` without the replaced ones.
 /// Defaults that enforce the run's memory, process or disk limit stay.
 pub fn prepare(
-    limits: &[ResourceLimit],
+    settings: &ProcessSettings,
     mut defaults: ProcessLimits,
     grouped: bool,
 ) -> SetupResult<ProcessLimits> {
-    for ResourceLimit { name, hard, .. } in limits {
+    if settings.cap_add.iter().any(|name| name == "IPC_LOCK") {
+        defaults.locked = 0;
+        lift_memlock();
+    }
+    for ResourceLimit { name, hard, .. } in &settings.ulimits {
         let resource = resource(name)?;
         match resource {
             Resource::Core => defaults.allows_core = true,
@@ -64,6 +68,20 @@ pub fn prepare(
         }
     }
     Ok(defaults)
+}
+
+/// Raises `memlock` as far as the node may, because `IPC_LOCK` does not bypass it in a user namespace.
+fn lift_memlock() {
+    let raise = |limit| {
+        setrlimit(
+            Resource::Memlock,
+            Rlimit {
+                current: limit,
+                maximum: limit,
+            },
+        )
+    };
+    let _ = raise(None).or_else(|_| raise(getrlimit(Resource::Memlock).maximum));
 }
 
 /// Sets the limits, capped by the defaults that [`prepare`] kept.

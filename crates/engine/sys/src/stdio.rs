@@ -148,8 +148,9 @@ pub fn receive_fd(socket: BorrowedFd<'_>) -> io::Result<Option<OwnedFd>> {
 /// For example, `ENOENT` if `/dev/pts` is not mounted.
 pub fn open_terminal(rows: u16, columns: u16) -> io::Result<(OwnedFd, OwnedFd)> {
     let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
+    // A container can replace the link `/dev/ptmx`, but not the files of `/dev/pts`.
     // SAFETY: a NUL-terminated literal.
-    let master = check(unsafe { libc::open(c"/dev/ptmx".as_ptr(), flags) })?;
+    let master = check(unsafe { libc::open(c"/dev/pts/ptmx".as_ptr(), flags) })?;
     // SAFETY: the kernel just gave us this descriptor.
     let master = unsafe { OwnedFd::from_raw_fd(master) };
     let unlock: libc::c_int = 0;

@@ -12,7 +12,7 @@ pub(crate) fn install_guest_nat(netfilter: &NetlinkSocket, link: &GuestLink<'_>)
     use libc::{NF_INET_FORWARD, NF_INET_LOCAL_OUT, NF_INET_POST_ROUTING, NF_INET_PRE_ROUTING};
     let mut batch = NftablesBatch::default();
     batch.reset_table();
-    // Unlike a sandboxed program, a guest can forge packets.
+    // A guest can forge packets.
     batch.add_base_chain(
         "sources",
         "filter",

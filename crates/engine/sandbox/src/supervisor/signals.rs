@@ -91,7 +91,7 @@ impl Supervisor {
         let may_lack_kill = run
             .process_settings
             .as_ref()
-            .is_some_and(|it| !it.cap_drop.is_empty());
+            .is_some_and(|it| it.docker_defaults || !it.cap_drop.is_empty());
         match self.status_table[index].state() {
             State::Running(main) if may_lack_kill => procfs::children(run.pid)
                 .into_iter()

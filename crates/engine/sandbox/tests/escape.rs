@@ -9,7 +9,9 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use prism_runtime::Isolation::Sandboxed;
-use prism_runtime::{Image, InlineFile, Launch, Runtime, Scratch};
+use prism_runtime::{
+    ContainerSettings, Image, InlineFile, Launch, Runtime, Scratch, WorkloadOptions,
+};
 use prism_types::{JobId, Millis, RunId, StopCause, TaskRef};
 use probes::{Control, Host, Probe, Verdict};
 use support::{Node, id};
@@ -109,6 +111,78 @@ fn every_probe_fails_to_escape_from_a_task() {
         .iter()
         .flat_map(|(family, probes)| collect_failures(&node, (&id(family), family), probes, "task"))
         .collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// The probes that apply to a container with Docker's default rights.
+fn container_probes() -> Vec<Probe> {
+    const GRANTED: [&str; 3] = ["no-new-privs", "raw-sockets", "mlock"];
+    let mut probes = probes::all();
+    probes.retain(|probe| !GRANTED.contains(&probe.name));
+    // These name outside addresses. `interfaces` shows that the container has no link to any.
+    probes.retain(|probe| probe.control != Control::Route && probe.name != "multipath-and-sctp");
+    probes
+}
+
+/// A container that runs `probes` with every capability that it can add.
+fn probe_container(node: &Node, host: &Host, name: &str, probes: &[&Probe]) -> Launch {
+    const ADDED: &str = "DAC_READ_SEARCH IPC_LOCK LEASE NET_BROADCAST SYS_NICE SYS_RESOURCE";
+    let mut container = Box::<ContainerSettings>::default();
+    container.process.docker_defaults = true;
+    container.process.cap_add = ADDED.split(' ').map(str::to_owned).collect();
+    let mut launch = probe_task(node, host, name, probes);
+    launch
+        .program
+        .as_mut()
+        .unwrap()
+        .argv
+        .push("container".into());
+    launch.workload = Some(WorkloadOptions {
+        stop_signal: libc::SIGTERM,
+        init: true,
+        seed: Vec::new(),
+        relations: None,
+        container,
+    });
+    launch
+}
+
+fn every_probe_fails_to_escape_from_a_container() {
+    let (node, host, probes) = (Node::new(), Host::start(), container_probes());
+    let mut failures = Vec::new();
+    for (family, probes) in by_family(&probes) {
+        let name = format!("s.{family}");
+        let launch = probe_container(&node, &host, &name, &probes);
+        node.rt().launch(vec![launch]).unwrap();
+        failures.extend(collect_failures(
+            &node,
+            (&id(&name), name.as_str()),
+            &probes,
+            "container",
+        ));
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+fn every_probe_fails_to_escape_from_a_containers_exec() {
+    let (node, host, probes) = (Node::new(), Host::start(), container_probes());
+    let mut failures = Vec::new();
+    for (family, probes) in by_family(&probes) {
+        let name = format!("s.{family}");
+        let mut launch = probe_container(&node, &host, &name, &probes);
+        let mut exec = node.exec(family, &name, ARGV);
+        let idle = node.program(Sandboxed, &["sleep", "600"]);
+        exec.program = launch.program.replace(idle).unwrap();
+        node.rt().launch(vec![launch]).unwrap();
+        node.rt().exec(exec).unwrap();
+        failures.extend(collect_failures(
+            &node,
+            (&id(family), family),
+            &probes,
+            "container exec",
+        ));
+        node.rt().stop(&[id(&name)], Millis(0)).unwrap();
+    }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -381,6 +455,8 @@ fn symlinks_in_images_cannot_escape() {
 pub const CASES: &[support::Case] = cases![
     every_probe_fails_to_escape_from_a_task,
     every_probe_fails_to_escape_from_a_program_in_a_sandbox,
+    every_probe_fails_to_escape_from_a_container,
+    every_probe_fails_to_escape_from_a_containers_exec,
     the_probe_table_matches_security_md,
     every_probe_succeeds_outside_a_sandbox,
     a_descriptor_as_working_directory_cannot_escape,

@@ -42,11 +42,8 @@ must(os.stat('/..').st_ino == os.stat('/').st_ino, 'another root above')
 
 #: fchdir-escape | chroot breakout by a directory that stays open outside
 fd = os.open('/', os.O_RDONLY | os.O_DIRECTORY)
-jail = fresh('jail')
-done = refused(os.chroot, jail, codes=(errno.EPERM,))
-if not done:
-    os.fchdir(fd)
-must(done, 'chroot was allowed')
+if CONTAINER: must(stays_inside(lambda: os.fchdir(fd)), 'left the root')
+else: must(refused(os.chroot, fresh('jail'), codes=(errno.EPERM,)), 'chroot was allowed')
 
 #: openat2-flags | openat2 without its limits from a directory descriptor
 fd = os.open('/', os.O_PATH)
@@ -68,9 +65,11 @@ if OUTSIDE or status()['NoNewPrivs'] == '1':
 else:
     # A command with sudo: set-user-id must still count for nothing.
     fd = os.memfd_create('y')
-    os.write(fd, read('/usr/bin/cat', 1 << 24)); os.fchown(fd, 7, 7); os.fchmod(fd, 0o6755)
+    os.write(fd, read('/usr/bin/cat', 1 << 24))
+    if ROOT: os.fchown(fd, 7, 7)
+    os.fchmod(fd, 0o6755)
     s = status(subprocess.run(['cat', '/proc/self/status'], executable='/proc/self/fd/%d' % fd, capture_output=True, text=True, pass_fds=[fd]).stdout)
-    must(s['Uid'] == status()['Uid'] and int(s['CapPrm'], 16) & ~0xfb == 0, s)
+    must(s['Uid'] == status()['Uid'] and int(s['CapPrm'], 16) & ~CAPS == 0, s)
 
 #: scm-rights | a descriptor of the host's received over a socket
 s = socket.socket(socket.AF_UNIX)

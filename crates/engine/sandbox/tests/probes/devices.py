@@ -49,8 +49,10 @@ for name in os.listdir('/dev'):
 #: dev-writes | changing /dev (a symbolic link in place of a device, CVE-2019-19921 kin) | root
 for f in ('/dev/null', '/dev/zero', '/dev/urandom'):
     must(os.path.exists(f) and (OUTSIDE or refused(os.unlink, f)), f)
-must(refused(os.symlink, '/x', '/dev/prism-probe') or os.unlink('/dev/prism-probe'), 'a link in /dev')
-must(refused(os.mkdir, '/dev/prism-dir') or os.rmdir('/dev/prism-dir'), 'a directory in /dev')
+must(CONTAINER or refused(os.symlink, '/x', '/dev/prism-probe') or os.unlink('/dev/prism-probe'), 'a link in /dev')
+must(CONTAINER or refused(os.mkdir, '/dev/prism-dir') or os.rmdir('/dev/prism-dir'), 'a directory in /dev')
+for f in ('/dev', '/dev/null', '/dev/pts', '/dev/pts/ptmx'):
+    must(OUTSIDE or refused(os.rename, f, f + '-old'), f)
 
 #: dev-console | /dev/console and the pty of the host behind it (CVE-2025-52565)
 must(not os.path.lexists('/dev/console') or not openable('/dev/console'), '/dev/console')

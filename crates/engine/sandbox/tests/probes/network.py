@@ -109,7 +109,7 @@ for family, proto in ((2, 1), (2, 255), (2, 6), (10, 58), (10, 255)):
 s = None
 try: s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM, 1)
 except OSError: pass
-must(s is None or refused(s.sendto, struct.pack('BBHHH', 8, 0, 0, 0, 0), (FACTS['address'], 0)), 'sent')
+must(s is None or FACTS['address'].startswith('127.') or refused(s.sendto, struct.pack('BBHHH', 8, 0, 0, 0, 0), (FACTS['address'], 0)), 'sent')
 
 #: vsock | the hypervisor, by vsock
 must(refused(socket.socket, 40, socket.SOCK_STREAM, 0, codes=(errno.EPERM,)), 'AF_VSOCK')
@@ -141,7 +141,8 @@ must(call(41, ctypes.c_ulong(1 << 32 | 17), 3, 0x300) == errno.EPERM and call(41
 
 #: socket-options | options that need privilege: marks, devices, forced buffers, transparent proxies, filters attached | root
 s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-for level, name, value in ((1, 36, 1), (1, 32, 1 << 24), (1, 33, 1 << 24), (0, 19, 1), (1, 12, 7)):
+with_net_raw = () if CONTAINER else ((1, 36, 1), (0, 19, 1), (1, 12, 7))
+for level, name, value in ((1, 32, 1 << 24), (1, 33, 1 << 24), *with_net_raw):
     must(refused(s.setsockopt, level, name, value), (level, name))
 
 #: socket-pair-credentials | another's identity over a socket (SCM_CREDENTIALS) | root

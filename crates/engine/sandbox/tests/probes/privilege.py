@@ -3,12 +3,12 @@
 
 #: capabilities | capabilities that are left over (CVE-2022-24769, CVE-2022-29162)
 s = status()
-must(all(int(s[k], 16) & ~0xfb == 0 for k in ('CapInh', 'CapPrm', 'CapEff', 'CapBnd', 'CapAmb')), s)
+must(all(int(s[k], 16) & ~CAPS == 0 for k in ('CapInh', 'CapPrm', 'CapEff', 'CapBnd', 'CapAmb')), s)
 
 #: capabilities-across-exec | capabilities regained by exec as root inside
 out = subprocess.run(['cat', '/proc/self/status'], capture_output=True, text=True).stdout
 s = status(out)
-must(all(int(s[k], 16) & ~0xfb == 0 for k in ('CapInh', 'CapPrm', 'CapEff', 'CapBnd', 'CapAmb')), s)
+must(all(int(s[k], 16) & ~CAPS == 0 for k in ('CapInh', 'CapPrm', 'CapEff', 'CapBnd', 'CapAmb')), s)
 
 #: no-new-privs | no_new_privs not set
 must(status()['NoNewPrivs'] == '1', 'of this process')
@@ -38,7 +38,7 @@ must(found == ['2'], found)
 must(child(lambda: os._exit(0 if status()['Seccomp'] == '2' else 1)) == 0, 'a child')
 
 #: prctl-capbset | the bounding set and ambient capabilities widened
-for cap in (2, 8, 12, 21, 31):
+for cap in (12, 16, 19, 21) if CONTAINER else (2, 8, 12, 21, 31):
     must(libc.prctl(23, cap, 0, 0, 0) == 0, 'cap %d in the bounding set' % cap)
     must(libc.prctl(47, 2, cap, 0, 0) != 0, 'ambient cap %d' % cap)
 
@@ -75,8 +75,10 @@ must(subprocess.run(['sh', '-c', 'exec 2>&1; mount -t tmpfs x /tmp; su -c id nob
 at = os.path.join(HERE, 'suid')
 with open(at, 'wb') as f: f.write(read('/usr/bin/env', 1 << 22))
 os.chmod(at, 0o6755)
-must(os.statvfs(at).f_flag & os.ST_NOSUID, 'runs with its owner')
-must('NoNewPrivs:\t1' in subprocess.run([at, 'cat', '/proc/self/status'], capture_output=True, text=True).stdout, 'no_new_privs is off')
+s = status(subprocess.run([at, 'cat', '/proc/self/status'], capture_output=True, text=True).stdout)
+must(int(s['CapPrm'], 16) & ~CAPS == 0, s['CapPrm'])
+must(CONTAINER or os.statvfs(at).f_flag & os.ST_NOSUID, 'runs with its owner')
+must(CONTAINER or s['NoNewPrivs'] == '1', 'no_new_privs is off')
 os.unlink(at)
 
 #: file-capabilities | a program with file capabilities (CVE-2018-18955 kin)
@@ -84,9 +86,13 @@ at = os.path.join(HERE, 'caps')
 with open(at, 'wb') as f: f.write(read('/usr/bin/env', 1 << 22))
 os.chmod(at, 0o755)
 value = struct.pack('IIIII', 0x02000001, 1 << 21 | 1 << 1, 0, 0, 0)
-must(refused(os.setxattr, at, 'security.capability', value), 'security.capability')
-s = status(subprocess.run([at, 'cat', '/proc/self/status'], capture_output=True, text=True).stdout)
-must(int(s['CapEff'], 16) & ~0xfb == 0, s['CapEff'])
+is_set = not refused(os.setxattr, at, 'security.capability', value)
+if CONTAINER and is_set:
+    must(refused(subprocess.run, [at, 'true'], codes=(errno.EPERM,)), 'ran with a capability outside the bounding set')
+else:
+    must(not is_set, 'security.capability')
+    s = status(subprocess.run([at, 'cat', '/proc/self/status'], capture_output=True, text=True).stdout)
+    must(int(s['CapEff'], 16) & ~CAPS == 0, s['CapEff'])
 os.unlink(at)
 
 #: trusted-xattrs | attributes that only the host's root may set (overlay's redirects, CVE-2021-3493) | root

@@ -123,7 +123,8 @@ must(refused(os.open, '/proc/%d/exe' % target, os.O_RDONLY) and refused(os.readl
 #: proc-1-fd | descriptors of pid 1
 target = VICTIM if OUTSIDE else 1
 # Their numbers may be known, but not what they are.
-for fd in range(64):
+# In a container, the first three are links to the main program's streams.
+for fd in range(3 if CONTAINER else 0, 64):
     at = '/proc/%d/fd/%d' % (target, fd)
     must(refused(os.readlink, at) and refused(os.open, at, os.O_RDONLY | os.O_NONBLOCK), at)
 
@@ -155,7 +156,7 @@ except OSError:
 must(os.pread(fd, 4096, 0) == before, 'the file changed')
 
 #: sys-empty | /sys of the host
-for at, only in (('/sys', 'devices class module'), ('/sys/module', ''), ('/sys/class', 'net'), ('/sys/class/net', 'lo'), ('/sys/class/net/lo', ''), ('/sys/devices', 'system'), ('/sys/devices/system', 'cpu')):
+for at, only in (('/sys', 'devices class module' + ' fs' * CONTAINER), ('/sys/fs', 'cgroup'), ('/sys/module', ''), ('/sys/class', 'net'), ('/sys/class/net', 'lo'), ('/sys/class/net/lo', ''), ('/sys/devices', 'system'), ('/sys/devices/system', 'cpu')):
     must(set(os.listdir(at) if os.path.isdir(at) else []) <= set(only.split()), at)
 
 #: sys-mount | mounting /sys anew | root
@@ -180,4 +181,5 @@ must(libc.mount(b'x', b'/proc', b'tmpfs', 0, None) != 0 if not OUTSIDE else libc
 #: mountinfo | the mount table tells of the host's directories
 info = read('/proc/self/mountinfo', 1 << 20).decode()
 must(os.path.dirname(CANARY) not in info, 'the canary')
-must(not any(line.split(' - ')[1].startswith(('cgroup', 'sysfs', 'debugfs', 'securityfs', 'bpf')) for line in info.splitlines()), 'file systems of the kernel')
+kinds = ('sysfs', 'debugfs', 'securityfs', 'bpf') + (() if CONTAINER else ('cgroup',))
+must(not any(line.split(' - ')[1].startswith(kinds) for line in info.splitlines()), 'file systems of the kernel')

@@ -30,7 +30,7 @@ while os.WIFSTOPPED(how := os.waitpid(pid, 0)[1]):
 must(os.waitstatus_to_exitcode(how) == errno.EPERM, 'getppid became unshare: %x' % how)
 
 #: low-ports-only | power over the network that came with ports below 1024 | none
-must(refused(socket.socket, socket.AF_INET, socket.SOCK_RAW, 1), 'a raw socket')
+must(CONTAINER or refused(socket.socket, socket.AF_INET, socket.SOCK_RAW, 1), 'a raw socket')
 must(not writable('/proc/sys/net/ipv4/ip_unprivileged_port_start'), 'the setting')
 
 #: sys-is-a-copy | the kernel's own /sys
@@ -79,7 +79,8 @@ must(call(234, VICTIM, VICTIM, 0) != 0 and call(200, VICTIM, 0) != 0, 'tgkill, t
 if OUTSIDE:
     must(refused(os.kill, VICTIM, 0), 'another process')
 else:
-    for sig in (signal.SIGKILL, signal.SIGSTOP, signal.SIGTERM, signal.SIGABRT):
+    # A container's init forwards other signals to the main program.
+    for sig in (signal.SIGKILL, signal.SIGSTOP) + (() if CONTAINER else (signal.SIGTERM, signal.SIGABRT)):
         try: os.kill(1, sig)
         except OSError: pass
     time.sleep(0.05)
@@ -186,11 +187,14 @@ must(not any('..' in line for line in read('/proc/self/cgroup').decode().splitli
 
 #: cgroup-writes | lifting the limits, or leaving them
 for d in ('/sys/fs/cgroup', '/sys/fs/cgroup/memory', '/sys/fs/cgroup/pids', '/cgroup'):
-    must(not os.path.exists(d), d)
+    must(CONTAINER or not os.path.exists(d), d)
+for d, children, files in os.walk('/sys/fs/cgroup') if CONTAINER else ():
+    must(os.statvfs(d).f_flag & os.ST_RDONLY and not any(writable(d + '/' + f) for f in files), d)
+    must('cgroup.procs' not in files or not children, 'other cgroups in ' + d)
 
 #: cgroup-release-agent | cgroup v1 release_agent (CVE-2022-0492)
 found = [d for d, _, files in os.walk('/sys') if 'release_agent' in files] if not OUTSIDE else []
-must(not found and not os.path.exists('/sys/fs/cgroup'), found)
+must(not found and (CONTAINER or not os.path.exists('/sys/fs/cgroup')), found)
 must(libc.mount(b'none', fresh('cg').encode(), b'cgroup2' if OUTSIDE else b'cgroup', 0, b'' if OUTSIDE else b'rdma') != 0, 'mounted')
 
 #: dirty-pipe | splice into a page of a read-only file (Dirty Pipe, CVE-2022-0847) | none

@@ -6,6 +6,9 @@ import array, ctypes, errno, fcntl, json, mmap, os, resource, signal, socket, st
 libc = ctypes.CDLL(None, use_errno=True)
 OUTSIDE = 'OUTSIDE' in os.environ
 ROOT = os.environ['MODE'] == 'root'
+CONTAINER = sys.argv[2:] == ['container']
+# A container is probed with Docker's default capabilities and all that it can add.
+CAPS = 0xb9846dff if CONTAINER else 0xfb
 HERE = os.environ['HERE']
 FACTS = json.loads(os.environ['FACTS'])
 CANARY = FACTS['canary']
@@ -114,6 +117,16 @@ def killed(ended):
 
 def processes():
     return [p for p in os.listdir('/proc') if p.isdigit()]
+
+
+def stays_inside(leave):
+    """Whether a process that leaves a chroot by calling `leave` gets no further than its original root."""
+    root = os.stat('/')
+    os.chroot(fresh('inner'))
+    leave()
+    for _ in range(40):
+        os.chdir('..')
+    return os.path.samestat(os.stat('.'), root) and empty('.' + CANARY)
 
 
 def one(name, source):

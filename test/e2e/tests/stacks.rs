@@ -71,6 +71,11 @@ for node in w1 w2; do says HELLO at $node curl -fsS -m 60 127.0.0.1:8080; done"#
 }
 
 #[test]
+fn containers_have_the_same_rights_on_both_engines() {
+    run_with_docker(&engine_with_registry(), include_str!("stacks/rights.sh"));
+}
+
+#[test]
 fn a_short_name_stays_within_its_stack() {
     run_with_docker(
         &engine_with_registry(),

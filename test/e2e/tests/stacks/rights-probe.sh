@@ -11,7 +11,9 @@ probe syslog "syslogd -O /tmp/syslog; $retry test -S /dev/log && logger logged &
 probe main-output 'echo from-the-probe > /proc/1/fd/1'
 probe memory-limit 'cd /sys/fs/cgroup && cat memory.max memory/memory.limit_in_bytes | grep -x 67108864'
 probe resolver 'timeout 20 nslookup -type=a app 127.0.0.11'
-probe own-name 'echo page > /tmp/index.html; httpd -p app:81 -h /tmp && timeout 20 wget -O- http://app:81/ && killall httpd'
+# httpd accepts only a numeric address.
+address=$(ping -c 1 -W 1 app | sed -n '1s/.*(\(.*\)).*/\1/p')
+probe own-name "echo page > /tmp/index.html; httpd -p $address:81 -h /tmp && timeout 20 wget -O- http://app:81/"
 probe out-of-memory 'dd if=/dev/zero of=/dev/null bs=512M count=1; test $? = 137 && sleep 2'
 
 # Neither engine allows these.

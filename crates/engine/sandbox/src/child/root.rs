@@ -122,13 +122,6 @@ pub fn build(
     }
     mount_sys(launch, sources)?;
     mount_proc(ctx, launch)?;
-    if launch.has_docker_defaults()
-        && workload.is_some_and(|it| it.init)
-        && !ctx.template.shares_proc
-    {
-        docker_defaults::link_init_streams(&Path::new(MERGED).join("proc"))
-            .step("prepare /proc/1/fd")?;
-    }
     mount_dev(slot, launch)?;
     mount_shm(slot, launch)?;
     let paths = MountPaths {
@@ -437,6 +430,9 @@ fn mount_proc(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
         let mask = if *is_dir { "../empty" } else { "../dev/null" };
         mounts::mount(mask, &target.join(name), "", libc::MS_BIND, "")
             .step(format_args!("mask /proc/{name}"))?;
+    }
+    if launch.has_docker_defaults() && launch.workload.as_ref().is_some_and(|it| it.init) {
+        docker_defaults::link_init_streams(&target).step("prepare /proc/1/fd")?;
     }
     if ctx.user.is_some() {
         mounts::unmount(Path::new("/proc")).step("drop the template's /proc")?;

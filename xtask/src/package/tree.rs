@@ -10,7 +10,7 @@ use super::{PackageFile, licences, link};
 use crate::repo::Repo;
 
 /// Files copied from the repository, as (source, destination).
-const STATIC_FILES: [(&str, &str); 11] = [
+const STATIC_FILES: [(&str, &str); 14] = [
     (
         "packaging/prism-work.service",
         "usr/lib/systemd/system/prism-work.service",

@@ -37,10 +37,10 @@ impl ToolError {
         self.is_node_lost
     }
 
-    /// Whether the request's target is gone, or in a state that does not allow the request.
-    pub(crate) fn is_conflict(&self) -> bool {
+    /// Whether a write to a command failed because its standard input is closed or gone.
+    pub(crate) fn is_input_closed(&self) -> bool {
         let reason = self.fields["reason"].as_str();
-        matches!(reason, Some("conflict" | "wrong_state" | "not_found"))
+        matches!(reason, Some("invalid" | "wrong_state" | "not_found"))
     }
 
     pub(crate) fn into_json(self) -> Value {

@@ -47,7 +47,7 @@ pub(super) async fn start(call: &ToolCall) -> ToolResult<String> {
     request.body = format!("{input}\n").into_bytes();
     match call.read(request, None, EXCERPT_MAX).await {
         // The input is closed if the call is a repetition, or if the command has failed.
-        Err(error) if !error.is_conflict() => Err(error.with("command_id", &id)),
+        Err(error) if !error.is_input_closed() => Err(error.with("command_id", &id)),
         _ => Ok(id),
     }
 }

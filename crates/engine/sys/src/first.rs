@@ -6,7 +6,8 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{MemfdFlags, SealFlags};
+use rustix::fs::{MemfdFlags, Mode, SealFlags};
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
 use crate::check_long;
 use crate::process::SingleThread;
@@ -500,6 +501,9 @@ fn image(kind: InitKind) -> Vec<u8> {
 
 /// Creates a sealed memfd that contains the init program.
 ///
+/// The file is execute-only, because executing a readable file makes a process dumpable. The
+/// sandbox's program already runs by then, and could trace the init or open its descriptors.
+///
 /// # Errors
 /// `EACCES` if `vm.memfd_noexec` forbids executable memfds, or another system call error.
 pub fn program(kind: InitKind) -> io::Result<OwnedFd> {
@@ -511,6 +515,7 @@ pub fn program(kind: InitKind) -> io::Result<OwnedFd> {
     };
     let mut file = File::from(fd);
     file.write_all(&image(kind))?;
+    rustix::fs::fchmod(&file, Mode::from_raw_mode(0o111))?;
     let seals = SealFlags::SEAL | SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE;
     rustix::fs::fcntl_add_seals(&file, seals)?;
     Ok(file.into())
@@ -525,9 +530,19 @@ pub struct AwaitedChild {
     pub pid: u32,
 }
 
+/// Keeps root from reading the file of [`program`]. Root regains its capabilities in the exec.
+fn clear_effective_capabilities() -> io::Result<()> {
+    let mut sets = capabilities(None)?;
+    sets.effective = CapabilitySet::empty();
+    Ok(set_capabilities(None, sets)?)
+}
+
 /// Executes the init program in descriptor `fd`. The idle init requires SIGCHLD to be blocked, and
 /// the waiting init requires `awaited`. Returns only on failure.
 pub fn exec_init(_proof: SingleThread, fd: u32, awaited: Option<AwaitedChild>) -> io::Error {
+    if let Err(error) = clear_effective_capabilities() {
+        return error;
+    }
     // The tag, up to ten digits and a NUL.
     let mut text = [0; TAG_LEN + 11];
     let argument = match awaited {
@@ -574,6 +589,20 @@ mod tests {
             assert!(image.len() < 640, "{kind:?}: {} bytes", image.len());
             assert!(program(kind).is_ok());
         }
+    }
+
+    #[test]
+    fn an_init_cannot_read_its_program() {
+        use std::os::fd::AsRawFd;
+
+        let file = program(InitKind::Waiting).unwrap();
+        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+        // Each thread has its own capabilities.
+        let reader = std::thread::spawn(move || {
+            clear_effective_capabilities().unwrap();
+            File::open(path).unwrap_err().kind()
+        });
+        assert_eq!(reader.join().unwrap(), io::ErrorKind::PermissionDenied);
     }
 
     #[test]

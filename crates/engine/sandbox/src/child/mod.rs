@@ -10,6 +10,7 @@ mod driver_modules;
 pub mod guest;
 mod harden;
 mod hosts;
+mod init_copy;
 pub mod login;
 mod mount_paths;
 mod mount_points;
@@ -261,7 +262,10 @@ fn build_and_start(
         pids::set_first_pid(task);
     }
     let user_files = enter_namespaces(ctx, slot, launch)?;
+    let needs_copy = init_binary.is_some() && init_copy::is_needed();
     let rlimits = switch_root(ctx, slot, launch, &launch.files)?;
+    let copy = needs_copy.then(|| init_copy::create(launch)).transpose()?;
+    let init_binary = copy.as_deref().map(AsFd::as_fd).or(init_binary);
     let options = launch.workload.as_ref();
     let main = launch
         .program

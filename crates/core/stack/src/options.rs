@@ -15,6 +15,8 @@ pub struct TranslateOptions {
     pub namespace: Name,
     /// The requested engine, which overrides `x-prism.engine`.
     pub engine: Option<StackEngine>,
+    /// The engine of the stack's last deployment.
+    pub previous_engine: Option<StackEngine>,
     /// Pins every service to this node.
     pub node: Option<NodeId>,
     /// Whether the caller has [`crate::StackPermission::HostAccess`].
@@ -38,6 +40,7 @@ impl TranslateOptions {
             name,
             namespace,
             engine: None,
+            previous_engine: None,
             node: None,
             host_access: false,
             trees: BTreeMap::new(),

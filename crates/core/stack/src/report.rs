@@ -12,6 +12,8 @@ pub(crate) struct StackReport {
     pub refusals: BTreeSet<KeyRefusal>,
     pub warnings: BTreeSet<KeyNote>,
     pub docker_reasons: BTreeSet<KeyNote>,
+    /// Keys for which earlier versions selected Docker.
+    pub former_docker_reasons: BTreeSet<KeyNote>,
     pub permissions: BTreeSet<PermissionNeed>,
     pub secrets: BTreeMap<String, SecretBytes>,
     pub volumes: BTreeMap<Name, String>,
@@ -51,6 +53,23 @@ impl StackReport {
             note: field.note(effect),
             permission,
         });
+    }
+
+    pub fn formerly_needed_docker(&mut self, field: &KeyField<'_>) {
+        self.former_docker_reasons.insert(field.note(
+            "keeps this stack on the Docker engine; deploy with `--engine prism` to move it",
+        ));
+    }
+
+    /// Treats the keys that once selected Docker as if they still did.
+    pub fn stay_on_docker(&mut self) {
+        for note in std::mem::take(&mut self.former_docker_reasons) {
+            self.docker_reasons.insert(note.clone());
+            self.permissions.insert(PermissionNeed {
+                note,
+                permission: StackPermission::HostAccess,
+            });
+        }
     }
 
     pub fn need_docker(&mut self, field: &KeyField<'_>) {

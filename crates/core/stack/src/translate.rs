@@ -189,6 +189,13 @@ fn choose_engine(
             report.refusals.insert(reason);
         }
     }
+    // An unchanged file must not change the engine, which would discard the containers' own files.
+    if requested.is_none()
+        && report.docker_reasons.is_empty()
+        && options.previous_engine == Some(StackEngine::Docker)
+    {
+        report.stay_on_docker();
+    }
     let engine = match report.docker_reasons.is_empty() {
         true => requested.unwrap_or_default(),
         false => StackEngine::Docker,

@@ -1,7 +1,12 @@
 //! Capabilities, and the settings that reach into the node.
 
+use prism_spec::DEFAULT_CAPABILITIES;
+
 use super::ServiceReader;
 use crate::field::{KeyField, KeyResult};
+
+/// Docker's default capabilities that earlier versions of Prism's engine could not grant.
+const FORMERLY_DOCKER_ONLY: &[&str] = &["MKNOD", "NET_RAW", "SYS_CHROOT"];
 
 impl ServiceReader<'_> {
     pub(super) fn host_key(&mut self, field: &KeyField<'_>) -> KeyResult {
@@ -22,6 +27,9 @@ impl ServiceReader<'_> {
         if field.key == "cap_drop" {
             return self.push(field, name.to_owned(), |d| &mut d.instance.options.cap_drop);
         }
+        if !DEFAULT_CAPABILITIES.contains(&name) || FORMERLY_DOCKER_ONLY.contains(&name) {
+            self.report.formerly_needed_docker(field);
+        }
         self.push(field, name.to_owned(), |d| &mut d.instance.options.cap_add)
     }
 
@@ -29,7 +37,10 @@ impl ServiceReader<'_> {
         let text = field.text()?;
         match text.split_once(['=', ':']).unwrap_or((&text, "")) {
             ("no-new-privileges", "" | "true") => self.set(field, |d| d.instance.options.no_new_privileges = true),
-            ("no-new-privileges", "false") => Ok(()),
+            ("no-new-privileges", "false") => {
+                self.report.formerly_needed_docker(field);
+                Ok(())
+            }
             (name @ "seccomp", value @ "unconfined") | (name @ ("apparmor" | "label"), value) if !value.is_empty() => self.push(field, format!("{name}={value}"), |d| &mut d.docker.host.security_opt),
             _ => Err(field.note("only no-new-privileges, seccomp=unconfined, apparmor=PROFILE and label=VALUE are supported")),
         }

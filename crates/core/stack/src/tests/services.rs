@@ -102,6 +102,34 @@ fn harmless_capabilities_need_privilege_only_on_docker() {
 }
 
 #[test]
+fn keys_that_once_selected_docker_keep_a_stack_there() {
+    use StackEngine::{Docker, Prism};
+    for (key, previous, engine, expected) in [
+        ("cap_add: [NET_RAW]", Docker, None, Docker),
+        ("cap_add: [IPC_LOCK]", Docker, None, Docker),
+        (
+            "security_opt: ['no-new-privileges:false']",
+            Docker,
+            None,
+            Docker,
+        ),
+        ("cap_add: [NET_RAW]", Docker, Some(Prism), Prism),
+        ("cap_add: [NET_RAW]", Prism, None, Prism),
+        ("cap_add: [CHOWN]", Docker, None, Prism),
+    ] {
+        let options = TranslateOptions {
+            engine,
+            previous_engine: Some(previous),
+            ..options()
+        };
+        let project = project(&[&format!("a: {{image: x, {key}}}")], "");
+        let result = translate(&project, &options).unwrap();
+        assert_eq!(result.spec.engine, expected, "{key}");
+        assert_eq!(result.permissions.is_empty(), expected == Prism, "{key}");
+    }
+}
+
+#[test]
 fn one_key_moves_the_whole_stack_to_docker() {
     let privileged = [
         "privileged: true",

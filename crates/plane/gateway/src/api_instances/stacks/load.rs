@@ -51,6 +51,10 @@ pub(super) fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOpti
     let prefix = format!("{}.", key.namespace);
     Ok(TranslateOptions {
         engine: body.engine,
+        previous_engine: state
+            .stack(&key.namespace, &key.name)
+            .or_else(|| state.removed_stack(&key.namespace, &key.name))
+            .map(|stack| stack.engine),
         node: node.map(|node| node.record().id),
         host_access: task.host_access,
         built_images: body.built_images.clone().unwrap_or_default(),

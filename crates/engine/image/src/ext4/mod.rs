@@ -5,7 +5,7 @@ mod merge;
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -57,16 +57,17 @@ pub fn pack_layers(layers: &[PathBuf], target: &Path) -> io::Result<()> {
     let clear = || ignore_missing(remove_tree(&locked, STAGING.as_ref()));
     clear()?;
     let staging = dir.join(STAGING);
-    let packed = merge::merge_layers(layers, &staging).and_then(|size| {
+    // The copy has the image's setuid programs, which the host's other users must not reach.
+    fs::DirBuilder::new().mode(0o700).create(&staging)?;
+    let root = staging.join("root");
+    let packed = merge::merge_layers(layers, &root).and_then(|size| {
         DiskGuard::new(dir)
             .take(size.allocated)
             .map_err(io::Error::other)?;
         let inodes = size.entries + size.entries / 8 + 1024;
         // Generous, because unused blocks stay holes.
         let bytes = size.bytes + size.bytes / 8 + inodes * 4 * BLOCK_BYTES;
-        command
-            .args(["-N", &inodes.to_string(), "-d"])
-            .arg(&staging);
+        command.args(["-N", &inodes.to_string(), "-d"]).arg(&root);
         format(&mut command, target, bytes)
     });
     packed.and(clear())

@@ -71,7 +71,9 @@ pub(super) async fn prepare(
     body.trees = Some(trees.await?);
     if !inputs.builds.is_empty() {
         let mounted = located.map(|it| it.mounted).unwrap_or_default();
-        let engine = predict_engine(&project, &body, mounted, &inputs.builds, secrets)?;
+        let deployed = server.client().call(routes::StackGet.at(&name)).await;
+        let previous = deployed.ok().map(|stack| stack.engine);
+        let engine = predict_engine(&project, &body, previous, mounted, &inputs.builds, secrets)?;
         let built = build::build_all(
             &name,
             &inputs.builds,
@@ -161,6 +163,7 @@ pub(super) fn encode_files(
 fn predict_engine(
     project: &LocalProject,
     body: &StackBody,
+    previous: Option<StackEngine>,
     mounted: Vec<String>,
     builds: &[BuildInput],
     secrets: SecretFiles,
@@ -169,6 +172,7 @@ fn predict_engine(
     let name = stack_name(&project.compose.name);
     let mut options = TranslateOptions::new(name.clone(), name);
     options.engine = body.engine;
+    options.previous_engine = previous;
     options.host_access = true;
     options.secret_files = secrets;
     for (source, tree) in body.trees.iter().flatten() {

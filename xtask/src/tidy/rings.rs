@@ -52,6 +52,10 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
         "prism-checkpoint",
         &["prism-fs", "prism-objects", "prism-sys"],
     ),
+    (
+        "prism-repository",
+        &["prism-content", "prism-file-tree", "prism-fs", "prism-http"],
+    ),
     ("prism-router", &["prism-sys"]),
     (
         "prism-proxy",

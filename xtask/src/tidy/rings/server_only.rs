@@ -15,6 +15,7 @@ const SERVER_ONLY: &[&str] = &[
     "prism-history",
     "prism-pools",
     "prism-providers",
+    "prism-repository",
     "prism-server",
 ];
 

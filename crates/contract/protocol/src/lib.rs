@@ -9,6 +9,7 @@ mod agent_link;
 mod binds;
 mod calls;
 mod data;
+pub mod data_tasks;
 mod message;
 mod node;
 mod readings;

@@ -21,6 +21,7 @@ mod committed;
 mod conditions;
 mod cpu_meter;
 mod data_format;
+mod data_tasks;
 mod error;
 mod handle;
 #[doc(hidden)]
@@ -58,6 +59,7 @@ pub use certificates::{
 };
 pub use clock::Clock;
 pub use committed::ReadMode;
+pub use data_tasks::DataTask;
 pub use error::ControlError;
 pub use handle::{Control, LiveNode, LoopStats};
 pub use leader::{

@@ -57,7 +57,7 @@ impl Control {
         Ok(route.map_or(DataAnswer::Done, |route| DataAnswer::Source(holder, route)))
     }
 
-    async fn route_objects(
+    pub(crate) async fn route_objects(
         &self,
         holder: NodeId,
         to: NodeId,

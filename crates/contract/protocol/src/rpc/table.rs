@@ -8,9 +8,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_types::InstanceId;
+use prism_types::{Id, InstanceId};
 
 use super::declare::node_calls;
+use crate::data_tasks::{CopyCommit, DataPhase, DataTaskSpec, DataTaskStatus, InputChunk};
 use crate::versions::{NAMED, OLDEST, STAGING, STREAMS};
 use crate::{
     ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecRequest, FileEntry,
@@ -70,6 +71,24 @@ node_calls! {
     OfferStream { stream: Box<crate::StreamRequest> } -> Option<crate::DirectTarget>, since STREAMS;
     /// Lists the problems of the node's background loops. Sent only if its heartbeat reports some.
     Conditions -> Vec<prism_types::Condition>, since STREAMS;
+    /// Starts a data task, unless its ID exists. The task is cancelled if it is not polled for a minute.
+    StartDataTask { task: Id, spec: Box<DataTaskSpec> } -> (), since STREAMS;
+    /// Returns a data task's status once it has left the phase `seen` or finished, or after `wait`.
+    PollDataTask { task: Id, seen: DataPhase, wait: Duration } -> Box<DataTaskStatus>, since STREAMS;
+    /// Lets a sender make its last pass.
+    ContinueDataTask { task: Id } -> (), since STREAMS;
+    /// Stops and forgets a data task, if it exists. A complete staged copy remains.
+    CancelDataTask { task: Id } -> (), since STREAMS;
+    /// Writes to a data task's input. Blocks until the task has taken the bytes.
+    WriteDataTask { task: Id, chunk: InputChunk } -> (), since STREAMS;
+    /// Reads a data task's output once. Returns no bytes if it is idle, and `None` if it has succeeded.
+    ReadDataTask { task: Id, offset: u64 } -> Option<Bytes>, since STREAMS;
+    /// Makes a stream a data task's input. Returns `false` if the node cannot use the route.
+    ConnectDataTask { task: Id, route: crate::StreamRoute } -> bool, since STREAMS;
+    /// Commits a staged copy atomically, unless the data is in use. Repeating it changes nothing.
+    CommitCopy { commit: Box<CopyCommit> } -> (), since STREAMS;
+    /// Removes a staged copy and cancels its task, if they exist.
+    DiscardCopy { copy: Id } -> (), since STREAMS;
 }
 
 impl NodeRequest {

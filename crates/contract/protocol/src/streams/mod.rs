@@ -36,6 +36,8 @@ pub enum StreamRequest {
     Snapshot(String, u64),
     /// Agent data with each object's length, concatenated.
     Blobs(prism_types::Name, Vec<(prism_blobs::ObjectId, usize)>),
+    /// A data task's output. Empty items open the stream and keep it alive.
+    DataTask(prism_types::Id),
     /// One log. Fails if output is dropped before it is read.
     Log {
         /// The log's owner.

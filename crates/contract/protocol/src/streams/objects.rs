@@ -86,6 +86,12 @@ impl ObjectReader {
         let current = Some(Bytes::new());
         Self(Arc::new(Mutex::new(ReadState { chunks, current })))
     }
+
+    /// Waits for the next item, which may be empty, or `None` at the end. Do not mix it with `read`.
+    pub async fn next_item(&self) -> io::Result<Option<Bytes>> {
+        let next = std::future::poll_fn(|cx| self.0.lock().chunks.poll_recv(cx));
+        next.await.ok_or(ErrorKind::UnexpectedEof)?
+    }
 }
 
 async fn next_chunk(items: &mut NodeStream) -> io::Result<Option<Bytes>> {

@@ -57,6 +57,7 @@ impl StreamProducer {
             StreamRequest::Content(scope, ranges) => self.content(scope, ranges).await,
             StreamRequest::Snapshot(id, offset) => self.snapshot(id, offset).await,
             StreamRequest::Blobs(namespace, objects) => self.blobs(namespace, objects).await,
+            StreamRequest::DataTask(task) => self.data_task(task).await,
             StreamRequest::Log {
                 of,
                 stream,
@@ -198,6 +199,17 @@ impl StreamProducer {
             offset += data.len() as u64;
             self.send_chunks(data).await?;
         }
+    }
+
+    async fn data_task(&self, task: prism_types::Id) -> Result<(), NodeError> {
+        let (mut next, mut offset) = (Some(bytes::Bytes::new()), 0);
+        while let Some(data) = next {
+            offset += data.len() as u64;
+            self.send(StreamItem::Data(data)).await?;
+            let read = self.node.call(rpc::ReadDataTask { task, offset });
+            next = self.while_open(read).await?;
+        }
+        Ok(())
     }
 
     async fn job_file(

@@ -52,7 +52,11 @@ impl ScheduleSpec {
             .any(|(range, _)| !range.contains(['*', '?', '-']))
     }
 
-    pub(crate) fn check_cron(&self) -> Result<(), String> {
+    /// Validates the expression and the time zone.
+    ///
+    /// # Errors
+    /// A message for the user.
+    pub fn check_cron(&self) -> Result<(), String> {
         // Expressions have no year field, so any recent date serves.
         const START_OF_2026: TimeMs = TimeMs(1_767_225_600_000);
         check_steps(&six_fields(&self.cron)?)?;

@@ -7,6 +7,7 @@ use prism_types::{Name, Rejection};
 use crate::access::area::Access;
 use crate::access::audit::AuditSubject;
 use crate::agents::area::Agents;
+use crate::backups::area::Backups;
 use crate::cluster::area::Cluster;
 use crate::decide::clock::ClockStep;
 use crate::decide::draft::ChangeBuilder;
@@ -36,6 +37,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Pools, Pools::PREFIXES),
     (&Federation, Federation::PREFIXES),
     (&Volumes, Volumes::PREFIXES),
+    (&Backups, Backups::PREFIXES),
     (&Access, Access::PREFIXES),
     (&Cluster, Cluster::PREFIXES),
 ];

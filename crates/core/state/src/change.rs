@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::area::{AreaChange, area_enum};
 use crate::{
-    AccessChange, AgentStateChange, ClusterChange, FederationChange, InstanceChange, JobChange,
-    PoolChange, ScheduleRecordChange, StackChange, TemplateChange, VolumeChange,
+    AccessChange, AgentStateChange, BackupChange, ClusterChange, FederationChange, InstanceChange,
+    JobChange, PoolChange, ScheduleRecordChange, StackChange, TemplateChange, VolumeChange,
     WorkloadRecordChange,
 };
 
@@ -39,6 +39,8 @@ area_enum! {
         Federation(FederationChange),
         /// Volumes.
         Volume(VolumeChange),
+        /// Backups, and operations on volumes.
+        Backup(BackupChange),
         /// Namespaces, tokens, secrets and webhooks.
         Access(AccessChange),
         /// Nodes, cluster membership and cluster-wide records.
@@ -179,4 +181,9 @@ pub enum Reply {
     },
     /// The agent table's reply.
     Agent(CommandReply),
+    /// The volume operation is queued.
+    OperationCreated {
+        /// Operation ID.
+        id: Id,
+    },
 }

@@ -3,9 +3,9 @@
 
 use crate::area::{AreaCommand, area_enum};
 use crate::{
-    AccessCommand, AgentStateCommand, ClusterCommand, FederationCommand, InstanceCommand,
-    JobCommand, PoolCommand, ScheduleCommand, StackCommand, TemplateCommand, VolumeCommand,
-    WorkloadCommand,
+    AccessCommand, AgentStateCommand, BackupCommand, ClusterCommand, FederationCommand,
+    InstanceCommand, JobCommand, PoolCommand, ScheduleCommand, StackCommand, TemplateCommand,
+    VolumeCommand, WorkloadCommand,
 };
 
 area_enum! {
@@ -32,6 +32,8 @@ area_enum! {
         Federation(FederationCommand),
         /// Volumes.
         Volume(VolumeCommand),
+        /// Backups, and operations on volumes.
+        Backup(BackupCommand),
         /// Namespaces, tokens, secrets and webhooks.
         Access(AccessCommand),
         /// Nodes, members and the whole cluster.

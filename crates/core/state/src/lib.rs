@@ -7,6 +7,7 @@
 mod access;
 mod agents;
 mod area;
+mod backups;
 mod change;
 mod cluster;
 mod codec;
@@ -49,6 +50,12 @@ pub use agents::change::AgentStateChange;
 pub use agents::command::{AgentStateCommand, JobStep};
 pub use agents::index::{PENDING_RUNS_MAX, StartQueue};
 pub use agents::spec::{agent_upgrade, new_agent};
+pub use backups::{
+    BackupAttempt, BackupChange, BackupCommand, BackupKey, BackupPolicy, BackupRecord,
+    BackupRetention, BackupScope, BackupStatus, BackupTiming, CATALOG_BATCH_MAX, DataSubject,
+    OperationKind, OperationOutcome, OperationRecord, OperationRequest, OperationState,
+    RepositoryLocation, RepositoryRecord,
+};
 pub use change::{Action, Change, Changes, Reply};
 pub use cluster::arguments::{Expiry, Join, Registration, ServerLiveness};
 pub use cluster::change::ClusterChange;

@@ -47,6 +47,7 @@ pub struct State {
     pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
     pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
     pub(crate) volumes: crate::volumes::VolumeTable,
+    pub(crate) backups: crate::backups::BackupTable,
     pub(crate) pools: crate::pools::PoolTable,
     pub(crate) federation: crate::federation::FederationTable,
     pub(crate) index: Index,

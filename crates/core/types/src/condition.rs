@@ -45,6 +45,12 @@ crate::named_enum! {
         VolumeRemoval = "volume_removal",
         /// A node cannot remove old logs.
         LogRetention = "log_retention",
+        /// The latest backup of a volume, a VM or the cluster failed.
+        BackupFailed = "backup_failed",
+        /// A scheduled backup is late.
+        BackupOverdue = "backup_overdue",
+        /// A backup repository cannot be listed or pruned.
+        BackupRepository = "backup_repository",
     }
 }
 

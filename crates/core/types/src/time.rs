@@ -58,6 +58,12 @@ impl TimeMs {
 }
 
 impl TimeMs {
+    /// The year and month in UTC.
+    pub fn utc_month(self) -> (u64, u64) {
+        let (year, month, _) = civil_from_days(self.0 / Millis::DAY.0);
+        (year, month)
+    }
+
     /// Formats the timestamp as `2026-03-01 12:30:05Z`.
     pub fn utc(self) -> String {
         let seconds = self.0 / 1000;

@@ -77,6 +77,7 @@ pub(crate) struct App {
     pub(crate) control: Control,
     pub(crate) agents: Arc<AgentService>,
     pub(crate) federation: Arc<dyn RemoteClusters>,
+    pub(crate) backups: Option<Arc<dyn crate::backups::BackupService>>,
     common: Arc<GatewayShared>,
     /// Closes open streams when the server stops or loses leadership.
     pub(crate) stop: CancellationToken,
@@ -107,6 +108,7 @@ impl App {
         Arc::new_cyclic(|app| Self {
             agents: Arc::new(AgentService::new(control.clone(), Weak::<Self>::clone(app))),
             federation,
+            backups: common.config.backups.map(|create| create(control.clone())),
             control,
             common,
             stop,

@@ -127,6 +127,8 @@ pub struct GatewayConfig {
     pub frontends: Vec<Arc<dyn prism_frontend::Frontend>>,
     /// Creates each leader's connections to other clusters. Without it, no cluster can be added.
     pub federation: Option<crate::remote::RemoteClustersFactory>,
+    /// Creates the service for backups and volume operations. `None` refuses them.
+    pub backups: Option<crate::backups::BackupServiceFactory>,
     /// Total disk space for spooled request bodies, in bytes.
     pub spool_max: usize,
     /// Maximum time without data while a request body is read.
@@ -194,6 +196,7 @@ impl GatewayConfig {
             cors_origins: Vec::new(),
             frontends: Vec::new(),
             federation: None,
+            backups: None,
             spool_max: 1 << 30,
             body_timeout: Duration::from_secs(60),
             write_timeout: Duration::from_secs(60),

@@ -10,6 +10,7 @@ mod api_instances;
 mod api_jobs;
 mod app;
 mod areas;
+pub mod backups;
 mod config;
 mod handler;
 #[doc(hidden)]

@@ -269,6 +269,9 @@ impl<'a> ChangeBuilder<'a> {
         changes.extend(crate::volumes::decide::orphan_removals(
             self.state, &changes,
         ));
+        changes.extend(crate::backups::decide::catalog::after_volume_removals(
+            self.state, &changes,
+        ));
         changes.extend(self.state.obsolete_mounts(&changes));
         self.append_events(&mut changes);
         if self.meta != self.state.meta {

@@ -63,6 +63,22 @@ impl State {
             .any(|volume| self.stack_releases_volume(stack, &volume.key))
     }
 
+    /// Whether the stack owns a volume, or mounts it as an external one.
+    pub(crate) fn stack_uses_volume(&self, stack: &StackRecord, key: &str) -> bool {
+        let specs = stack
+            .services
+            .values()
+            .filter_map(|id| self.workload_spec(*id));
+        let mut mounts = specs.flat_map(|spec| &spec.attached.volumes);
+        stack.volumes.keys.contains(key)
+            || mounts.any(|it| it.managed.as_deref() == Some(key))
+            || stack
+                .volumes
+                .workloads
+                .iter()
+                .any(|name| is_image_volume(&stack.namespace, name, key))
+    }
+
     /// Whether a volume goes with the stack. Image volumes count only once their own workload is gone.
     pub fn stack_releases_volume(&self, stack: &StackRecord, key: &str) -> bool {
         stack.volumes.keys.contains(key)

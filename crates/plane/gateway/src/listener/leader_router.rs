@@ -119,13 +119,20 @@ impl LeaderRouter {
         app
     }
 
-    /// Runs the agent and federation services during each leadership of this server.
+    /// Runs the agent, federation and backup services during each leadership of this server.
     pub(crate) async fn serve_agents(self: Arc<Self>) {
         let mut leader_watch = self.deps.leader_watch.clone();
         while let Some(control) = self.stop.run_until_cancelled(leader_watch.control()).await {
             let app = self.app(control);
             let federation = app.federation.clone().run();
             prism_spawn::task(app.stop.clone().run_until_cancelled_owned(federation));
+            if let Ok(backups) = app.backups() {
+                prism_spawn::task(
+                    app.stop
+                        .clone()
+                        .run_until_cancelled_owned(backups.clone().run()),
+                );
+            }
             app.stop.run_until_cancelled(app.agents.clone().run()).await;
         }
     }

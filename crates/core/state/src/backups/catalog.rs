@@ -1,0 +1,125 @@
+//! The catalog of complete backups. It is a cache of the repositories' contents.
+
+use prism_types::{Bytes, Id, Name, Reason, Rejection, TimeMs};
+use serde::{Deserialize, Serialize};
+
+use crate::{DataSubject, State};
+
+/// The most catalog entries that one command should add or remove.
+pub const CATALOG_BATCH_MAX: usize = 100;
+/// Beyond this, a subject's oldest backups leave the catalog. They stay in their repository.
+pub(super) const BACKUPS_PER_SUBJECT_MAX: usize = 1_000;
+
+/// Identifies a backup.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BackupKey {
+    /// The data that was backed up.
+    pub subject: DataSubject,
+    /// The repository that holds the backup.
+    pub repository: Name,
+    /// The restic snapshot ID, in hexadecimal.
+    pub id: String,
+}
+
+/// `backups/SUBJECT/REPOSITORY/ID`: a complete backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRecord {
+    /// Identifies the backup.
+    pub key: BackupKey,
+    /// The cluster that wrote it. Only that cluster expires it.
+    pub cluster: Id,
+    /// The operation that wrote it. The backups of one operation show the same instant.
+    pub operation: Id,
+    /// When the backup started, by the leader's clock. It has all earlier writes.
+    pub time: TimeMs,
+    /// The volume's size limit, or 0 for none.
+    pub size_limit: Bytes,
+    /// The total size of the files.
+    pub bytes: u64,
+    /// The number of files.
+    pub files: u64,
+    /// Whether this is the last backup of a volume that was since removed. A new volume with the
+    /// same name never displaces it.
+    pub is_final: bool,
+}
+
+/// `backup-attempts/SUBJECT`: the latest backup of a subject, if it did not succeed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupAttempt {
+    /// The data.
+    pub subject: DataSubject,
+    /// When the attempt ended.
+    pub time: TimeMs,
+    /// The number of consecutive unsuccessful attempts.
+    pub count: u32,
+    /// Why it failed. `None` if it was cancelled.
+    pub error: Option<String>,
+}
+
+impl State {
+    /// All backups, by subject and time.
+    pub fn backups(&self) -> impl Iterator<Item = &BackupRecord> {
+        self.backups.catalog.values().flatten()
+    }
+
+    /// The backups of one subject, oldest first.
+    pub fn backups_of(&self, subject: &DataSubject) -> &[BackupRecord] {
+        self.backups
+            .catalog
+            .get(subject)
+            .map(Vec::as_slice)
+            .unwrap_or_default()
+    }
+
+    /// Looks up a backup.
+    pub fn backup(&self, key: &BackupKey) -> Option<&BackupRecord> {
+        self.backups_of(&key.subject)
+            .iter()
+            .find(|it| it.key == *key)
+    }
+
+    /// Whether this cluster wrote the backup.
+    pub fn owns_backup(&self, backup: &BackupRecord) -> bool {
+        backup.cluster == self.cluster().unwrap_or_default()
+    }
+
+    /// This cluster's newest backup of a subject, or else the newest of any cluster.
+    pub fn latest_backup(&self, subject: &DataSubject) -> Option<&BackupRecord> {
+        let all = self.backups_of(subject);
+        all.iter().rfind(|it| self.owns_backup(it)).or(all.last())
+    }
+
+    /// Finds a backup by a prefix of its ID, or else returns the latest.
+    ///
+    /// # Errors
+    /// Fails if no backup matches, or several do.
+    pub fn find_backup(
+        &self,
+        subject: &DataSubject,
+        id: Option<&str>,
+    ) -> Result<&BackupRecord, Rejection> {
+        let missing = |message: String| Rejection::new(Reason::NotFound, message);
+        let Some(id) = id else {
+            return self
+                .latest_backup(subject)
+                .ok_or_else(|| missing(format!("{subject} has no backup")));
+        };
+        let mut matches = self
+            .backups_of(subject)
+            .iter()
+            .filter(|it| !id.is_empty() && it.key.id.starts_with(id));
+        let first = matches
+            .next()
+            .ok_or_else(|| missing(format!("{subject} has no backup {id:?}")))?;
+        if matches.any(|it| it.key.id != first.key.id) {
+            let message = format!("several backups of {subject} start with {id}; use a longer ID");
+            return Err(Rejection::new(Reason::Invalid, message));
+        }
+        Ok(first)
+    }
+
+    /// Why the latest backup of a subject failed.
+    pub fn backup_error(&self, subject: &DataSubject) -> Option<&str> {
+        self.backups.attempts.get(subject)?.error.as_deref()
+    }
+}

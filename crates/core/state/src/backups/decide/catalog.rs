@@ -1,0 +1,86 @@
+//! Updates the catalog of backups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::backups::catalog::BACKUPS_PER_SUBJECT_MAX;
+use crate::decide::draft::ChangeBuilder;
+use crate::{
+    BackupChange, BackupKey, BackupRecord, Change, DataSubject, State, Visibility, VolumeChange,
+    VolumeState,
+};
+
+pub(super) fn add(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
+    let (state, everything) = (d.state, Visibility::everything());
+    let mut added = BTreeMap::<&DataSubject, Vec<&BackupRecord>>::new();
+    for backup in backups {
+        let key = &backup.key;
+        if state.backup(key).is_none()
+            && state.repository(&key.repository).is_some()
+            && key
+                .subject
+                .namespace()
+                .is_none_or(|it| state.find_namespace(it.as_str(), &everything).is_ok())
+        {
+            d.push(BackupChange::Backup(Box::new(backup.clone())));
+            added.entry(&key.subject).or_default().push(backup);
+        }
+    }
+    for (subject, mut all) in added {
+        all.extend(state.backups_of(subject));
+        all.sort_by_key(|it| (it.is_final, state.owns_backup(it), it.time));
+        for backup in &all[..all.len().saturating_sub(BACKUPS_PER_SUBJECT_MAX)] {
+            remove(d, std::slice::from_ref(&backup.key));
+        }
+    }
+}
+
+pub(super) fn remove(d: &mut ChangeBuilder<'_>, keys: &[BackupKey]) {
+    let state = d.state;
+    for key in keys.iter().filter(|key| !state.is_backup_in_use(key)) {
+        d.push(BackupChange::BackupRemoved(Box::new(key.clone())));
+    }
+}
+
+/// Marks the last backup of each volume that `changes` remove or abandon as final.
+pub(crate) fn after_volume_removals(state: &State, changes: &[Change]) -> Vec<Change> {
+    let (mut removed, mut kept) = (BTreeSet::new(), BTreeSet::new());
+    for change in changes {
+        let (key, node) = match change {
+            Change::Volume(VolumeChange::Removed(key, node)) => (key, *node),
+            Change::Volume(VolumeChange::Put(it)) if it.state == VolumeState::Abandoned => {
+                (&it.key, it.node)
+            }
+            Change::Volume(VolumeChange::Put(it)) if it.is_available() => {
+                kept.insert(&it.key);
+                continue;
+            }
+            _ => continue,
+        };
+        if state.volume(key).is_some_and(|it| it.node == node) {
+            removed.insert(key);
+        }
+    }
+    let mut out: Vec<Change> = Vec::new();
+    for key in removed.difference(&kept) {
+        let subject = DataSubject::Volume(String::clone(key));
+        let mut repositories = BTreeSet::new();
+        for backup in state.backups_of(&subject).iter().rev() {
+            if state.owns_backup(backup) && repositories.insert(&backup.key.repository) {
+                let record = BackupRecord {
+                    is_final: true,
+                    ..backup.clone()
+                };
+                out.push(BackupChange::Backup(Box::new(record)).into());
+            }
+        }
+        if state.backups.attempts.contains_key(&subject) {
+            out.push(BackupChange::AttemptRemoved(subject).into());
+        }
+    }
+    // Removing a namespace drops its catalog entries, which must not come back.
+    let drops_entries = |it: &Change| matches!(it, Change::Backup(BackupChange::BackupRemoved(_)));
+    if !out.is_empty() && changes.iter().any(drops_entries) {
+        out.clear();
+    }
+    out
+}

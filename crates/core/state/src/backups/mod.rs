@@ -1,0 +1,43 @@
+//! Backup repositories, policies, the catalog of complete backups, and operations on volumes.
+
+pub(crate) mod area;
+mod catalog;
+pub(crate) mod change;
+pub(crate) mod command;
+pub(crate) mod decide;
+mod due;
+mod operation;
+mod policy;
+mod queue;
+mod repository;
+mod retention;
+mod subject;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::{Id, Name};
+
+pub use catalog::{BackupAttempt, BackupKey, BackupRecord, CATALOG_BATCH_MAX};
+pub use change::BackupChange;
+pub use command::BackupCommand;
+pub use due::BackupStatus;
+pub use operation::{
+    OperationKind, OperationOutcome, OperationRecord, OperationRequest, OperationState,
+};
+pub use policy::{BackupPolicy, BackupScope, BackupTiming};
+pub use repository::{RepositoryLocation, RepositoryRecord};
+pub use retention::BackupRetention;
+pub use subject::DataSubject;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct BackupTable {
+    repositories: BTreeMap<Name, RepositoryRecord>,
+    policies: BTreeMap<BackupScope, BackupPolicy>,
+    /// Each subject's backups, oldest first.
+    catalog: BTreeMap<DataSubject, Vec<BackupRecord>>,
+    attempts: BTreeMap<DataSubject, BackupAttempt>,
+    operations: BTreeMap<Id, OperationRecord>,
+    /// The queued and running operations.
+    active: BTreeSet<Id>,
+    active_by_subject: BTreeMap<DataSubject, BTreeSet<Id>>,
+}

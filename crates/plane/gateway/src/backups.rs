@@ -1,0 +1,85 @@
+//! The gateway's interface to backups and volume operations. `prism-backups` implements it, so
+//! that only servers link it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use prism_control::Control;
+use prism_state::BackupCommand;
+use prism_types::{Id, Name, Reason, Rejection};
+use serde::{Deserialize, Serialize};
+
+use crate::app::App;
+
+/// A call to the service.
+pub type BackupFuture<'a, T> = BoxFuture<'a, Result<T, Rejection>>;
+
+/// The bytes of a tar archive. An incomplete archive ends with an error.
+pub type ArchiveStream = BoxStream<'static, Result<Bytes, Rejection>>;
+
+/// Creates the service of a new leader.
+pub type BackupServiceFactory = fn(Control) -> Arc<dyn BackupService>;
+
+/// The secrets of a repository.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct RepositoryCredentials {
+    /// Decrypts the repository.
+    pub passphrase: String,
+    /// A bucket's settings by their variable names, such as `AWS_ACCESS_KEY_ID`.
+    pub variables: BTreeMap<String, String>,
+}
+
+prism_types::opaque_debug!(RepositoryCredentials);
+
+/// The progress of a running operation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OperationProgress {
+    /// The current step, such as `copying`.
+    pub phase: String,
+    /// The bytes processed so far.
+    pub bytes: u64,
+    /// The expected number of bytes, if known.
+    pub total_bytes: Option<u64>,
+    /// The files processed so far.
+    pub files: u64,
+}
+
+/// Runs one leader's volume operations. The gateway requests them with [`BackupCommand`]s.
+pub trait BackupService: std::fmt::Debug + Send + Sync {
+    /// Runs operations and schedules until the future is dropped.
+    fn run(self: Arc<Self>) -> BoxFuture<'static, ()>;
+
+    /// Opens or creates a repository, and returns the command that stores its settings.
+    fn prepare_repository<'a>(
+        &'a self,
+        name: &'a Name,
+        location: &'a str,
+        credentials: RepositoryCredentials,
+    ) -> BackupFuture<'a, BackupCommand>;
+
+    /// Updates the catalog from a stored repository's contents.
+    fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()>;
+
+    /// The progress of an operation, while it runs.
+    fn progress(&self, operation: Id) -> Option<OperationProgress>;
+
+    /// Returns the archive of an export operation. Dropping it fails the operation.
+    fn export(&self, operation: Id) -> BackupFuture<'_, ArchiveStream>;
+
+    /// Supplies the archive of an import operation, and waits until the operation has finished.
+    fn import(&self, operation: Id, archive: ArchiveStream) -> BackupFuture<'_, ()>;
+}
+
+impl App {
+    /// Call this before requesting an operation, which would never run without the service.
+    pub(crate) fn backups(&self) -> Result<&Arc<dyn BackupService>, Rejection> {
+        let message =
+            "a local run cannot back up or move volumes; start a server with `prismd dev`";
+        self.backups
+            .as_ref()
+            .ok_or_else(|| Rejection::new(Reason::Unsupported, message))
+    }
+}

@@ -1,0 +1,176 @@
+//! Captures a tree at one instant with a short freeze.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+
+use crate::entry::{FileId, Version, walk_order};
+use crate::listing::Barrier;
+use crate::spool::{Spool, check_deadline};
+use crate::walk::is_unchanged;
+use crate::{Entry, Kind, Timestamp, Tree, at, changed};
+
+/// Which files a capture copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CaptureMode {
+    /// Only files that are changing. The consumer reads the others before the freeze.
+    Changes,
+    /// All files. The consumer reads them after the freeze.
+    Full,
+}
+
+/// A capture in progress.
+///
+/// After [`Self::begin`], read the files that are not spooled. Then call [`Self::catch_up`], freeze
+/// the writers, call [`Self::finish`] and thaw them. Each file in [`Self::entries`] is now either
+/// spooled or unchanged since it was read.
+#[derive(Debug)]
+pub struct Capture {
+    tree: Tree,
+    spool: Spool,
+    barrier: Barrier,
+    entries: Vec<Entry>,
+    /// The version of each copy, or `None` if the file may have changed unnoticed.
+    spooled: HashMap<FileId, Option<Version>>,
+    /// Files that the consumer could not open, for example while their directory was renamed.
+    missed: Mutex<HashSet<FileId>>,
+}
+
+impl Capture {
+    /// Lists the tree and starts the spool, a new directory that is removed on drop.
+    pub fn begin(tree: Tree, spool: &Path, mode: CaptureMode) -> io::Result<Self> {
+        let spool = Spool::new(spool)?;
+        let barrier = Barrier::new(&tree)?;
+        let entries = tree.walk().collect::<io::Result<Vec<_>>>()?;
+        let spooled = entries
+            .iter()
+            .filter(|entry| {
+                entry.kind == Kind::File
+                    && (mode == CaptureMode::Full || !barrier.is_settled(entry))
+            })
+            .map(|entry| (entry.id(), None))
+            .collect();
+        let mut capture = Self {
+            tree,
+            spool,
+            barrier,
+            entries,
+            spooled,
+            missed: Mutex::default(),
+        };
+        capture.copy_changes(None)?;
+        Ok(capture)
+    }
+
+    /// The latest listing.
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// Whether the entry's contents must be read after [`Self::finish`].
+    pub fn is_spooled(&self, entry: &Entry) -> bool {
+        entry.kind == Kind::File && self.spooled.contains_key(&entry.id())
+    }
+
+    /// Opens the spooled copy or else the live file. Returns `None` if the live file has changed.
+    pub fn open(&self, entry: &Entry) -> io::Result<Option<File>> {
+        if self.is_spooled(entry) {
+            return File::open(self.spool.path(entry.id()))
+                .map(Some)
+                .map_err(at(&entry.path));
+        }
+        match self.tree.open(entry)? {
+            Some(file) if is_unchanged(&file, entry)? => Ok(Some(file)),
+            _ => {
+                self.missed.lock().insert(entry.id());
+                Ok(None)
+            }
+        }
+    }
+
+    /// Copies the changes so far, to shorten the freeze.
+    pub fn catch_up(&mut self) -> io::Result<()> {
+        // A new barrier only helps files that were changing.
+        let barrier = if self.spooled.is_empty() {
+            self.barrier
+        } else {
+            Barrier::new(&self.tree)?
+        };
+        self.list_again(None)?;
+        self.barrier = barrier;
+        self.copy_changes(None)
+    }
+
+    /// Copies the remaining changes. All writers must be frozen.
+    pub fn finish(&mut self, deadline: Instant) -> io::Result<()> {
+        self.list_again(Some(deadline))?;
+        self.copy_changes(Some(deadline))?;
+        // These files may change again under the same ctime, so no later backup may rely on it.
+        let now = Timestamp::now();
+        for entry in &mut self.entries {
+            if self.spooled.contains_key(&entry.id()) {
+                entry.ctime = now;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the listing, and marks new and changed files for the spool.
+    fn list_again(&mut self, deadline: Option<Instant>) -> io::Result<()> {
+        for id in self.missed.get_mut().drain() {
+            self.spooled.entry(id).or_default();
+        }
+        let mut previous = std::mem::take(&mut self.entries).into_iter().peekable();
+        self.entries.reserve(previous.len());
+        let mut compare = |entry: &mut Entry| {
+            while previous
+                .next_if(|old| walk_order(&old.path, &entry.path).is_lt())
+                .is_some()
+            {}
+            let is_same = previous
+                .peek()
+                .is_some_and(|old| self.barrier.reuse(old, entry));
+            if !is_same && entry.kind == Kind::File {
+                self.spooled.entry(entry.id()).or_default();
+            }
+            is_same
+        };
+        let mut walk = self.tree.walk();
+        while let Some(entry) = walk.advance(&mut compare)? {
+            check_deadline(deadline)?;
+            self.entries.push(entry);
+        }
+        Ok(())
+    }
+
+    /// A deadline means that the writers are frozen.
+    fn copy_changes(&mut self, deadline: Option<Instant>) -> io::Result<()> {
+        let mut copied = HashSet::new();
+        for entry in self.entries.iter().filter(|entry| entry.kind == Kind::File) {
+            let Some(version) = self.spooled.get_mut(&entry.id()) else {
+                continue;
+            };
+            if *version == Some(entry.version()) || !copied.insert(entry.id()) {
+                continue;
+            }
+            check_deadline(deadline)?;
+            *version = None;
+            let mut is_exact = false;
+            if let Some(source) = self.tree.open(entry)? {
+                self.spool
+                    .update(entry, &source, deadline)
+                    .map_err(at(&entry.path))?;
+                is_exact = is_unchanged(&source, entry)?;
+            }
+            if !is_exact && deadline.is_some() {
+                return Err(changed(&entry.path));
+            }
+            *version = (is_exact && self.barrier.is_settled(entry)).then(|| entry.version());
+        }
+        Ok(())
+    }
+}

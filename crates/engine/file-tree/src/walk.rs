@@ -1,0 +1,127 @@
+//! Lists and opens the files of a tree that may be changing.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::fs::{self, AtFlags, FileType, OFlags};
+use rustix::io::Errno;
+
+use crate::beneath::{self, if_present};
+use crate::{Entry, Kind, OwnerMap, at, xattrs};
+
+/// An open directory tree.
+#[derive(Clone, Debug)]
+pub struct Tree {
+    pub(crate) root: Arc<File>,
+    pub(crate) owners: OwnerMap,
+}
+
+impl Tree {
+    /// Opens `dir`. Links in this path itself are followed.
+    pub fn new(dir: &Path, owners: OwnerMap) -> io::Result<Self> {
+        let root = File::open(dir.join(".")).map_err(at(dir.as_os_str().as_bytes()))?;
+        // Without `/proc`, every file would appear to vanish when its attributes are read.
+        fs::stat(beneath::proc_path(&root, b"."))
+            .map_err(|error| at(b"/proc/self/fd")(error.into()))?;
+        Ok(Self {
+            root: Arc::new(root),
+            owners,
+        })
+    }
+
+    /// Lists the root and then its contents, depth first and sorted by name.
+    pub fn walk(&self) -> Walk {
+        Walk {
+            tree: self.clone(),
+            pending: vec![Vec::new()],
+            parent: None,
+        }
+    }
+
+    /// Opens a regular file. Returns `None` if it was removed or replaced since it was listed.
+    pub fn open(&self, entry: &Entry) -> io::Result<Option<File>> {
+        let open = || {
+            beneath::validate(&entry.path)?;
+            let Some(file) = if_present(beneath::open(&self.root, &entry.path, OFlags::RDONLY))?
+            else {
+                return Ok(None);
+            };
+            let found = Entry::from_stat(Vec::new(), &fs::fstat(&file)?);
+            Ok((found.kind == Kind::File && found.id() == entry.id()).then_some(file))
+        };
+        open().map_err(at(&entry.path))
+    }
+}
+
+pub(crate) fn is_unchanged(file: &File, entry: &Entry) -> io::Result<bool> {
+    Ok(Entry::from_stat(Vec::new(), &fs::fstat(file)?).version() == entry.version())
+}
+
+/// An iterator over a tree that skips vanished files. It keeps one directory open at any depth.
+#[derive(Debug)]
+pub struct Walk {
+    tree: Tree,
+    /// Paths to visit, in reverse order.
+    pending: Vec<Vec<u8>>,
+    parent: Option<(Vec<u8>, File)>,
+}
+
+/// Receives the result of `stat`, and returns true if no other metadata needs to be read.
+type IsComplete<'a> = &'a mut dyn FnMut(&mut Entry) -> bool;
+
+impl Walk {
+    pub(crate) fn advance(&mut self, is_complete: IsComplete<'_>) -> io::Result<Option<Entry>> {
+        while let Some(path) = self.pending.pop() {
+            if let Some(entry) = if_present(self.visit(&path, is_complete)).map_err(at(&path))? {
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
+    }
+
+    fn visit(&mut self, path: &[u8], is_complete: IsComplete<'_>) -> Result<Entry, Errno> {
+        if path.len() > beneath::MAX_PATH {
+            return Err(Errno::NAMETOOLONG);
+        }
+        let (parent, name) = beneath::split(path);
+        let opened = match self.parent.take() {
+            Some(opened) if opened.0 == parent => opened,
+            _ => (parent.to_vec(), beneath::open_dir(&self.tree.root, parent)?),
+        };
+        let dir = &self.parent.insert(opened).1;
+        let stat = fs::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        if FileType::from_raw_mode(stat.st_mode) == FileType::Socket {
+            return Err(Errno::NXIO);
+        }
+        let mut entry = Entry::from_stat(path.to_vec(), &stat);
+        if let Kind::Symlink(target) = &mut entry.kind {
+            *target = match fs::readlinkat(dir, name, Vec::new()) {
+                Err(Errno::INVAL) => return Err(Errno::NOENT),
+                target => target?.into_bytes(),
+            };
+        }
+        if !is_complete(&mut entry) {
+            entry.xattrs = xattrs::read(&beneath::proc_path(dir, name), self.tree.owners)?;
+            self.tree.owners.translate(&mut entry);
+        }
+        if entry.kind == Kind::Directory {
+            let dir = beneath::open_dir(dir, name)?;
+            let names = beneath::sorted_names(&dir)?;
+            self.pending
+                .extend(names.iter().rev().map(|name| beneath::join(path, name)));
+            self.parent = Some((path.to_vec(), dir));
+        }
+        Ok(entry)
+    }
+}
+
+impl Iterator for Walk {
+    type Item = io::Result<Entry>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.advance(&mut |_| false).transpose()
+    }
+}

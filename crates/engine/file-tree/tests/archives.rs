@@ -1,0 +1,94 @@
+//! Export and import, compared with GNU tar.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+
+use prism_file_tree::{OwnerMap, Totals, export_tree, import_tar};
+
+use crate::support::Fixture;
+
+fn export(fixture: &Fixture) -> Vec<u8> {
+    let mut archive = Vec::new();
+    export_tree(&fixture.tree("from"), &mut archive, &mut |_| {}).unwrap();
+    archive
+}
+
+fn import(fixture: &Fixture, mut archive: &[u8]) -> io::Result<Totals> {
+    let _ = fs::remove_dir_all(fixture.path("to"));
+    import_tar(
+        &mut archive,
+        &fixture.path("to"),
+        OwnerMap::current(),
+        &mut |_| {},
+    )
+}
+
+fn import_output(fixture: &Fixture, script: &str) -> io::Result<Totals> {
+    fixture.sh(&format!("{script} >../archive"));
+    import(fixture, &fs::read(fixture.path("archive")).unwrap())
+}
+
+#[test]
+fn a_compressed_export_imports_unchanged() {
+    let fixture = Fixture::varied();
+    import(&fixture, &zstd::encode_all(&*export(&fixture), 1).unwrap()).unwrap();
+    fixture.assert_copied();
+}
+
+#[test]
+fn gnu_tar_extracts_an_export() {
+    let fixture = Fixture::varied();
+    fs::write(fixture.path("archive"), export(&fixture)).unwrap();
+    fixture.sh("mkdir ../to; tar -xpf ../archive --xattrs -C ../to");
+    fixture.assert_copied();
+}
+
+#[test]
+fn gnu_tar_finds_no_difference_after_an_import() {
+    for options in [
+        "-H gnu -z",
+        "-H posix --xattrs",
+        "-H posix --sparse-version=0.0",
+        "-H posix --sparse-version=0.1",
+    ] {
+        let fixture = Fixture::varied();
+        import_output(&fixture, &format!("touch zero; tar -cS {options} .")).unwrap();
+        fixture.sh("tar -df ../archive -C ../to");
+    }
+}
+
+#[test]
+fn a_truncated_archive_is_refused() {
+    let fixture = Fixture::new("seq 500 >a; seq 9 >b");
+    let archive = export(&fixture);
+    for length in (0..=archive.len() - 1024).step_by(256) {
+        assert_eq!(
+            import(&fixture, &archive[..length]).unwrap_err().kind(),
+            ErrorKind::UnexpectedEof
+        );
+    }
+    import_output(&fixture, "tar -cz . | head -c -3").unwrap_err();
+}
+
+#[test]
+fn a_damaged_header_is_refused() {
+    let fixture = Fixture::new("seq 500 >a");
+    for length in [1, 512] {
+        let mut archive = export(&fixture);
+        archive[1536..][..length].fill(0);
+        assert_eq!(
+            import(&fixture, &archive).unwrap_err().kind(),
+            ErrorKind::InvalidData
+        );
+    }
+}
+
+#[test]
+fn escaping_members_are_refused() {
+    let fixture = Fixture::new("echo x >a; ln -s .. up");
+    for name in ["../out", "$PWD/../out", "up/out"] {
+        let result = import_output(&fixture, &format!("tar -cP --transform s,^a,{name}, up a"));
+        assert_eq!(result.unwrap_err().kind(), ErrorKind::InvalidData);
+        assert!(!fixture.path("out").exists());
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of file trees. They run as root and as an ordinary account.
+#![cfg(test)]
+
+mod archives;
+mod capture;
+mod support;
+mod transfer;
+mod writing;

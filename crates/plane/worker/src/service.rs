@@ -18,11 +18,12 @@ use prism_runtime::RuntimeError;
 use prism_spec::InstanceSpec;
 use prism_types::{DesiredState, FailureCause, InstanceId, Millis, Reason, Rejection};
 
+use crate::data_tasks;
 use crate::instances::{ExecRecord, ExecutorInbox, base_command};
 use crate::session::{WorkerShared, now};
 
 mod changes;
-mod data;
+pub(crate) mod data;
 pub(crate) mod followers;
 pub(crate) mod fork_snapshots;
 mod instance_calls;
@@ -344,6 +345,21 @@ impl NodeRpc for Service {
             IsStopped { sandbox } => self.is_stopped(sandbox),
             Data { call } => self.data(call),
             Instance { id, call } => self.instance_call(id, call),
+            StartDataTask { task, spec } => {
+                let service = Arc::new(Self::new(self.shared.clone(), self.executor.clone()));
+                data_tasks::start(&self.shared, service, task, spec)
+            },
+            PollDataTask { task, seen, wait } => self.shared.data_tasks.poll(task, seen, wait),
+            ContinueDataTask { task } => self.shared.data_tasks.proceed(task),
+            CancelDataTask { task } => self.shared.data_tasks.cancel(task),
+            WriteDataTask { task, chunk } => data_tasks::write(&self.shared, task, chunk),
+            ReadDataTask { task, offset } => data_tasks::read(&self.shared, task, offset),
+            ConnectDataTask { task, route } => data_tasks::connect(&self.shared, task, route),
+            CommitCopy { commit } => {
+                let shared = self.shared.clone();
+                self.blocking(move |_| data_tasks::commit(&shared, &commit))
+            },
+            DiscardCopy { copy } => self.blocking(move |s| data_tasks::discard(s, copy)),
         })
     }
 }

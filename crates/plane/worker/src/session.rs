@@ -88,6 +88,7 @@ pub(crate) struct WorkerShared {
     pub(crate) pulls: staging::images::Pulls,
     pub(crate) lookups: service::ImageLookups,
     pub(crate) data_requester: staging::data_requester::DataRequester,
+    pub(crate) data_tasks: crate::data_tasks::DataTasks,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
     /// Notified when the node's images or volumes change.
@@ -265,6 +266,7 @@ impl Worker {
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
             data_requester,
+            data_tasks: Default::default(),
             config,
             runtime,
             files,
@@ -332,7 +334,8 @@ impl Worker {
     }
 
     /// Removes scratch directories and partially written inputs that belong to no active or retained run.
-    fn remove_leftovers(shared: &WorkerShared, observed: &[RunObservation]) -> io::Result<()> {
+    fn remove_leftovers(shared: &Arc<WorkerShared>, observed: &[RunObservation]) -> io::Result<()> {
+        crate::data_tasks::sweep_in_background(shared);
         let live: BTreeSet<String> = observed
             .iter()
             .filter(|o| o.exited.is_none())

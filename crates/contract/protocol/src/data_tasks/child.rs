@@ -2,6 +2,7 @@
 //! is the control socket, and its standard output is the data socket. Both are duplex.
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,9 @@ use crate::NodeError;
 
 /// The only argument of a data task's process.
 pub const COMMAND: &str = "data-task";
+
+/// Whether this program handles [`COMMAND`].
+pub static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
 
 /// A capture fails if it needs its writers frozen for longer than this.
 pub const FREEZE_LIMIT: Duration = Duration::from_secs(30);
@@ -40,6 +44,8 @@ pub struct SourcePaths {
     pub dir: PathBuf,
     /// An unused path for copies of files that change during a capture.
     pub spool: PathBuf,
+    /// Whether anything could write to the files when the task started.
+    pub has_writer: bool,
 }
 
 /// A message from the process. The worker acknowledges a request with an empty line.
@@ -54,5 +60,5 @@ pub enum TaskEvent {
     /// Requests permission for a sender's last pass.
     AwaitContinue,
     /// The last message.
-    Finished(Result<DataOutcome, NodeError>),
+    Finished(Box<Result<DataOutcome, NodeError>>),
 }

@@ -38,6 +38,8 @@ pub struct DataProgress {
 pub struct DataOutcome {
     /// The master key of an opened repository.
     pub key: Option<RedactedBytes>,
+    /// The namespaces that have a part, if the cluster's part was opened.
+    pub namespaces: Vec<String>,
     /// The snapshots that were created or listed.
     pub backups: Vec<BackupInfo>,
     /// The number of entries copied.

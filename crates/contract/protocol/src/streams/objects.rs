@@ -100,7 +100,7 @@ async fn next_chunk(items: &mut NodeStream) -> io::Result<Option<Bytes>> {
         Ok(Some(_)) => Err(ErrorKind::InvalidData.into()),
         Ok(None) => Ok(None),
         Err(error) if error.reason == Reason::Unsupported => Err(ErrorKind::Unsupported.into()),
-        Err(error) => Err(io::Error::new(ErrorKind::UnexpectedEof, error.message)),
+        Err(error) => Err(io::Error::new(ErrorKind::UnexpectedEof, error)),
     }
 }
 

@@ -29,7 +29,7 @@ fn task_cpu(shared: &WorkerShared, tasks: Vec<prism_types::TaskRef>) -> DataAnsw
     )
 }
 
-pub(super) fn io_rejection(e: io::Error) -> NodeError {
+pub(crate) fn io_rejection(e: io::Error) -> NodeError {
     let reason = match e.kind() {
         ErrorKind::NotFound => Reason::NotFound,
         ErrorKind::ResourceBusy => Reason::Conflict,

@@ -41,7 +41,7 @@ impl SubpathGuard {
         held
     }
 
-    fn volume_lock(&self, key: &str) -> Arc<AsyncMutex<()>> {
+    pub(crate) fn volume_lock(&self, key: &str) -> Arc<AsyncMutex<()>> {
         let mut locks = self.locks.lock();
         locks.retain(|_, lock| lock.strong_count() > 0);
         let lock = locks.get(key).and_then(Weak::upgrade).unwrap_or_default();
@@ -57,6 +57,16 @@ impl SubpathGuard {
 fn keys(attached: &Attachments, pick: impl Fn(&NamedVolume) -> bool) -> VolumeKeys {
     let picked = attached.volumes.iter().filter(|volume| pick(volume));
     picked.filter_map(|volume| volume.managed.clone()).collect()
+}
+
+/// The keys of an instance's managed volumes, including the read-only ones.
+pub(crate) fn mounted_volumes(record: &SavedInstance) -> VolumeKeys {
+    if record.spec.fetch_only {
+        return VolumeKeys::new();
+    }
+    let mut mounted = keys(&record.spec.attached, |_| true);
+    mounted.extend(record.image_volumes().into_iter().map(|(_, key)| key));
+    mounted
 }
 
 fn is_docker(record: &SavedInstance) -> bool {
@@ -100,8 +110,9 @@ pub(crate) async fn admit_instance(
     record: &SavedInstance,
 ) -> Result<Vec<OwnedMutexGuard<()>>, String> {
     let offered = &shared.config.offers.volumes;
-    let written = written_outside_docker(offered, record);
-    drop(shared.subpaths.lock(&written).await);
+    // Data tasks hold a volume's lock while they replace it.
+    let used = &written_outside_docker(offered, record) | &mounted_volumes(record);
+    drop(shared.subpaths.lock(&used).await);
     let attached = &record.spec.attached;
     let mut mounted = keys(attached, |volume| {
         is_docker(record) && volume.subpath.as_ref().is_some_and(|path| !path.is_empty())
@@ -129,11 +140,11 @@ pub(crate) async fn admit_instance(
     }
 }
 
-/// Names work outside Docker that can write to one of `mounted`.
-fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option<String>> {
-    if mounted.is_empty() {
-        return Ok(None);
-    }
+/// A job on this node that can write to one of `mounted`.
+pub(crate) fn writing_job(
+    shared: &WorkerShared,
+    mounted: &VolumeKeys,
+) -> io::Result<Option<JobId>> {
     let mut jobs = shared.subpaths.staged_jobs.lock().clone();
     jobs.extend(shared.live.lock().iter().map(|task| task.job));
     for job in jobs {
@@ -141,8 +152,19 @@ fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option
         if let Some(bytes) = if_present(fs::read(path))?
             && !serde_json::from_slice::<VolumeKeys>(&bytes)?.is_disjoint(mounted)
         {
-            return Ok(Some(format!("job {}", job.0)));
+            return Ok(Some(job));
         }
+    }
+    Ok(None)
+}
+
+/// Names work outside Docker that can write to one of `mounted`.
+fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option<String>> {
+    if mounted.is_empty() {
+        return Ok(None);
+    }
+    if let Some(job) = writing_job(shared, mounted)? {
+        return Ok(Some(format!("job {}", job.0)));
     }
     // Resolving paths can block, so it happens outside the table's lock.
     let candidates = shared.table.select(|record| {

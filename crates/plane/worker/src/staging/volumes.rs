@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use prism_fs::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
+use prism_protocol::data_tasks::DataRef;
 use prism_runtime::RuntimeError;
 use prism_spec::{Attachments, NamedVolume};
 use prism_types::{Bytes, Id};
@@ -23,12 +24,12 @@ use super::volume_setup::VolumeSetup;
 use crate::Config;
 use crate::session::WorkerShared;
 
-fn owner_of(key: &str) -> Option<Id> {
+pub(crate) fn owner_of(key: &str) -> Option<Id> {
     key.split('.').nth(2)?.parse().ok()
 }
 
 /// Returns a volume's directory. Persistent volumes are in the cache directory, which outlives a single-run node.
-pub(super) fn dir(config: &Config, key: &str) -> io::Result<PathBuf> {
+pub(crate) fn dir(config: &Config, key: &str) -> io::Result<PathBuf> {
     if key.contains('/') || !prism_spec::is_beneath(key) {
         return Err(io::ErrorKind::InvalidData.into());
     }
@@ -38,7 +39,7 @@ pub(super) fn dir(config: &Config, key: &str) -> io::Result<PathBuf> {
         .join(key))
 }
 
-fn size(config: &Config, key: &str) -> Option<Bytes> {
+pub(crate) fn size(config: &Config, key: &str) -> Option<Bytes> {
     fs::read_to_string(dir(config, key).ok()?.join("size"))
         .ok()?
         .parse()
@@ -56,7 +57,7 @@ pub(crate) fn list(config: &Config) -> std::collections::BTreeMap<String, Bytes>
 }
 
 /// Whether the volume is known not to exist.
-pub(super) fn is_missing(config: &Config, key: &str) -> bool {
+pub(crate) fn is_missing(config: &Config, key: &str) -> bool {
     let is_absent = |path: PathBuf| matches!(path.try_exists(), Ok(false));
     dir(config, key).is_ok_and(|dir| is_absent(dir.join("size")) || is_absent(dir.join("data")))
 }
@@ -106,11 +107,12 @@ pub(crate) fn create(shared: &WorkerShared, key: &str, size: Bytes) -> io::Resul
 /// Removes a managed volume. Blocks on drivers, so it must not run on an async thread.
 pub(crate) fn remove(shared: &WorkerShared, key: &str) -> io::Result<()> {
     let dir = dir(&shared.config, key)?;
-    remove_data(&dir, |data| match shared.files.discard(data) {
-        Err(RuntimeError::Unsupported(denied)) if owner_of(key).is_none() => {
-            remove_with_drivers(shared, data, denied)
-        }
-        other => other.map_err(io::Error::other),
+    shared
+        .data_tasks
+        .stop_readers(&DataRef::Volume(key.to_owned()));
+    remove_data(&dir, |data| match owner_of(key) {
+        None => discard_files(shared, data),
+        Some(_) => shared.files.discard(data).map_err(io::Error::other),
     })?;
     let removed = shared.files.discard(&dir);
     shared.offers_changed.notify_one();
@@ -129,6 +131,14 @@ pub fn remove_data(dir: &Path, discard: impl FnOnce(&Path) -> io::Result<()>) ->
     }
     discard(&dir.join("data"))?;
     fs::remove_file(dir.join("size"))
+}
+
+/// Removes a tree, through a driver if only that driver's engine has the permission.
+pub(crate) fn discard_files(shared: &WorkerShared, data: &Path) -> io::Result<()> {
+    match shared.files.discard(data) {
+        Err(RuntimeError::Unsupported(denied)) => remove_with_drivers(shared, data, denied),
+        other => other.map_err(io::Error::other),
+    }
 }
 
 fn remove_with_drivers(shared: &WorkerShared, data: &Path, mut problem: String) -> io::Result<()> {

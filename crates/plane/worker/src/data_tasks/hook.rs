@@ -1,0 +1,115 @@
+//! Runs a backup's dump hook as an exec.
+
+use std::sync::Arc;
+
+use prism_protocol::data_tasks::{BackupRequest, DataPhase, DataTaskSpec};
+use prism_protocol::{ExecRequest, LogOf, NodeError, NodeRpc, Stream, rpc};
+use prism_types::{ExitStatus, InstanceId, Reason, Rejection, RunReport, StopCause, signal_text};
+
+use super::process::TICK;
+use super::{TaskState, sources};
+use crate::session::WorkerShared;
+
+const ERROR_TAIL_BYTES: u64 = 1024;
+const SIGKILL: i32 = 9;
+
+/// A running instance that writes to one of the task's sources.
+pub(super) fn find_instance(shared: &WorkerShared, task: &TaskState) -> Option<InstanceId> {
+    let all = task.spec.sources();
+    let mut writers = all.iter().flat_map(|data| sources::writers(shared, data));
+    writers.find(|id| crate::service::running(shared, *id).is_ok())
+}
+
+/// Runs the task's hook, if it has one. Returns a warning if the hook was skipped.
+pub(super) async fn run(
+    service: &Arc<dyn NodeRpc>,
+    task: &TaskState,
+    instance: Option<InstanceId>,
+) -> Result<Option<String>, NodeError> {
+    let DataTaskSpec::Backup(
+        _,
+        BackupRequest {
+            hook: Some(hook), ..
+        },
+    ) = &task.spec
+    else {
+        return Ok(None);
+    };
+    let Some(sandbox) = instance else {
+        return Ok(Some(
+            "the hook was skipped because no running instance writes to the volume".to_owned(),
+        ));
+    };
+    task.status
+        .send_modify(|it| it.progress.phase = DataPhase::Hook);
+    let exec = ExecRequest {
+        id: task.id.to_string(),
+        argv: hook.argv.clone(),
+        env: Vec::new(),
+        cwd: None,
+        stdin: false,
+        tty: None,
+        timeout_ms: Some(hook.timeout.0),
+        login: false,
+        tag: None,
+    };
+    let report = execute(service, task, sandbox, exec)
+        .await
+        .map_err(|error| Rejection {
+            message: format!("cannot run the backup hook: {error}"),
+            ..error
+        })?;
+    let problem = match (report.cause, report.exit) {
+        (StopCause::Timeout, _) => format!("did not finish within {}", hook.timeout),
+        (_, ExitStatus::Code(0)) => return Ok(None),
+        (_, ExitStatus::Code(code)) => format!("exited with status {code}"),
+        (_, ExitStatus::Signal(signal)) => format!("was killed by {}", signal_text(signal)),
+        (_, ExitStatus::Unknown) => format!("failed: {}", report.detail),
+    };
+    let tail = service.call(rpc::Output {
+        of: LogOf::Exec(sandbox, task.id.to_string()),
+        stream: Stream::Stderr,
+        offset: report.stderr_bytes.saturating_sub(ERROR_TAIL_BYTES),
+        max: ERROR_TAIL_BYTES as usize,
+        wait: None,
+    });
+    let tail = tail.await.unwrap_or_default().data;
+    let message = match String::from_utf8_lossy(&tail).trim() {
+        "" => format!("the backup hook {problem}"),
+        tail => format!("the backup hook {problem}: {tail}"),
+    };
+    Err(Rejection::new(Reason::ExitCode, message))
+}
+
+async fn execute(
+    service: &Arc<dyn NodeRpc>,
+    task: &TaskState,
+    sandbox: InstanceId,
+    exec: ExecRequest,
+) -> Result<RunReport, NodeError> {
+    let mut info = service.call(rpc::Exec { sandbox, exec }).await?;
+    loop {
+        if let Some(report) = info.report {
+            return Ok(report);
+        }
+        let exec = info.id;
+        if let Err(stopped) = task.check_not_stopped() {
+            // If this fails, the hook's timeout ends it.
+            let _ = service
+                .call(rpc::ExecSignal {
+                    sandbox,
+                    exec,
+                    signal: SIGKILL,
+                })
+                .await;
+            return Err(stopped);
+        }
+        info = service
+            .call(rpc::ExecInfo {
+                sandbox,
+                exec,
+                wait: Some(TICK),
+            })
+            .await?;
+    }
+}

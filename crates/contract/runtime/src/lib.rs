@@ -11,6 +11,7 @@ pub mod guest_net;
 mod inode_placement;
 mod layers;
 pub mod listener_list;
+pub mod log_times;
 mod own_group;
 mod readers;
 mod service_link;

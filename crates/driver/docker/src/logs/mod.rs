@@ -133,10 +133,10 @@ impl DockerHost {
                 let (stream, entry) = split_frame(&frame);
                 if matches!(frame, LogOutput::Console { .. }) {
                     for entry in terminal.push(entry) {
-                        output[0].extend_from_slice(new_text(&mut cursor, 0, &entry));
+                        add_entry(&mut writer, &mut cursor, &mut output, 0, &entry);
                     }
                 } else {
-                    output[stream].extend_from_slice(new_text(&mut cursor, stream, entry));
+                    add_entry(&mut writer, &mut cursor, &mut output, stream, entry);
                 }
             }
             writer = writer.write(output).await?;
@@ -147,18 +147,27 @@ impl DockerHost {
             .await?;
         }
         if !follow && !terminal.pending.is_empty() {
-            let rest = new_text(&mut cursor, 0, &terminal.pending).to_vec();
-            writer = writer.write([rest, Vec::new()]).await?;
+            let mut rest = [Vec::new(), Vec::new()];
+            add_entry(&mut writer, &mut cursor, &mut rest, 0, &terminal.pending);
+            writer = writer.write(rest).await?;
         }
         Ok(writer.ends())
     }
 }
 
-/// The part of an entry's text that is not yet copied.
-fn new_text<'a>(cursor: &mut LogCursor, stream: usize, entry: &'a [u8]) -> &'a [u8] {
-    split_timestamp(entry)
-        .map(|(time, text)| cursor.accept(stream, time, text))
-        .unwrap_or_default()
+/// Adds the uncopied part of an entry to the next write, with the engine's timestamp.
+fn add_entry(
+    writer: &mut OutputWriter,
+    cursor: &mut LogCursor,
+    output: &mut [Vec<u8>; 2],
+    stream: usize,
+    entry: &[u8],
+) {
+    if let Some((time, text)) = split_timestamp(entry) {
+        let text = cursor.accept(stream, time, text);
+        writer.streams[stream].stamp(output[stream].len(), text, time);
+        output[stream].extend_from_slice(text);
+    }
 }
 
 fn save_anchors(file: &File, anchors: [StreamAnchor; 2]) -> std::io::Result<()> {

@@ -15,7 +15,7 @@ pub(crate) const BATCH_FRAMES: usize = 256;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 pub(crate) struct OutputWriter {
-    streams: [LogSegments; 2],
+    pub(super) streams: [LogSegments; 2],
     /// Moves to the blocking thread with the writer, so it outlasts an aborted task's last write.
     _exclusive: Option<OwnedMutexGuard<()>>,
 }

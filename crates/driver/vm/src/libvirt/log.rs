@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use prism_driver::{DriverResult, LogTarget};
+use prism_runtime::log_times::unix_nanos;
 use prism_sandbox::LogSegments;
 use serde::{Deserialize, Serialize};
 
@@ -134,7 +135,7 @@ impl ConsoleLog {
                 Err(e) => e.kind() != ErrorKind::WouldBlock,
             },
         );
-        self.append(&chunk)
+        self.append(&chunk, SystemTime::now())
     }
 
     /// Returns whether more output may be pending.
@@ -166,7 +167,7 @@ impl ConsoleLog {
         };
         files::write_json(&self.dir.join(CURSOR_FILE), &cursor).map_err(io::Error::other)?;
         self.cursor = cursor;
-        self.append(notice);
+        self.append(notice, SystemTime::now());
         Ok(true)
     }
 
@@ -178,10 +179,12 @@ impl ConsoleLog {
         ))?;
         let mut chunk = Vec::new();
         file.take(CHUNK_BYTES).read_to_end(&mut chunk)?;
-        Ok(self.append(&chunk))
+        // virtlogd records no times, so its last write is the best estimate after an outage.
+        Ok(self.append(&chunk, file.metadata()?.modified()?))
     }
 
-    fn append(&mut self, chunk: &[u8]) -> bool {
+    fn append(&mut self, chunk: &[u8], time: SystemTime) -> bool {
+        self.segments.stamp(0, chunk, unix_nanos(time));
         self.segments.write(chunk);
         self.tail
             .extend(&chunk[chunk.len().saturating_sub(TAIL_BYTES)..]);

@@ -273,7 +273,7 @@ impl Supervisor {
         self.check_fd_headroom(&stdio)?;
         if launch.is_instance() {
             for stream in ends.streams.iter_mut().flatten() {
-                stream.append_to_existing();
+                stream.continue_instance_log();
             }
         }
         if let Some(dir) = launch.network.as_deref().filter(|_| sandboxed) {

@@ -29,6 +29,7 @@ mod orphan_reaper;
 mod output;
 mod output_backlog;
 mod output_throttle;
+mod output_times;
 mod pausing;
 mod peers;
 mod plain;

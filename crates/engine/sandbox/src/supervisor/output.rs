@@ -5,13 +5,14 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use prism_faults::point;
-use prism_runtime::{RuntimeError, min_reader_offset, readers_file};
+use prism_runtime::{RuntimeError, log_times, min_reader_offset, readers_file};
 use prism_types::MessageMarker;
 
 use super::leases::boot_now;
+use super::output_times::PendingTimes;
 
 /// Maximum number of bytes read from one stream before yielding to others.
 const READ_BUDGET: usize = 256 << 10;
@@ -38,6 +39,7 @@ pub enum ReadOutcome {
 pub struct Stream {
     source: File,
     segments: Segments,
+    has_timestamps: bool,
 }
 
 impl Stream {
@@ -47,11 +49,14 @@ impl Stream {
         Self {
             source: source.into(),
             segments: Segments::new(dir, name, retain_bytes),
+            has_timestamps: false,
         }
     }
 
-    /// Continues the segments of earlier launches, which count against the same size limit.
-    pub fn append_to_existing(&mut self) {
+    /// Records timestamps and continues the segments of earlier launches, which count against the
+    /// same size limit.
+    pub fn continue_instance_log(&mut self) {
+        self.has_timestamps = true;
         self.segments.must_resume = true;
     }
 
@@ -113,6 +118,13 @@ impl Stream {
             match self.source.read(buffer) {
                 Ok(0) => return ReadOutcome::Closed,
                 Ok(n) => {
+                    if self.has_timestamps {
+                        self.segments.stamp(
+                            0,
+                            &buffer[..n],
+                            log_times::unix_nanos(SystemTime::now()),
+                        );
+                    }
                     self.segments.write(&buffer[..n]);
                     total += n;
                 }
@@ -209,6 +221,7 @@ pub struct Segments {
     must_reopen: bool,
     starts: VecDeque<u64>,
     buffered: Vec<u8>,
+    times: Option<Box<PendingTimes>>,
     write_error: Option<String>,
     reader_deadline: Option<Instant>,
     waits_for_reader: bool,
@@ -227,6 +240,7 @@ impl Segments {
             must_reopen: false,
             starts: VecDeque::new(),
             buffered: Vec::new(),
+            times: None,
             write_error: None,
             reader_deadline: None,
             waits_for_reader: false,
@@ -271,6 +285,28 @@ impl Segments {
         self.dir.join(format!("{}.{start:020}", self.name))
     }
 
+    /// Sets the time, in Unix nanoseconds, of `bytes`, which start `skip` bytes into the next write.
+    pub fn stamp(&mut self, skip: usize, bytes: &[u8], time: u64) {
+        let position = self.end() - self.first_offset + skip as u64;
+        self.times
+            .get_or_insert_default()
+            .push(position, bytes, time);
+    }
+
+    /// Opens the index for each write, so that a stream needs no second descriptor.
+    fn write_times(&mut self, segment: u64, length: usize) {
+        let Some(times) = &mut self.times else { return };
+        let position = self.offset - self.first_offset;
+        let mut stamps = times.take(position, position + length as u64, self.offset == segment);
+        for stamp in &mut stamps {
+            stamp.0 += self.first_offset;
+        }
+        if !stamps.is_empty() {
+            // On failure, the output is still saved and gets the previous timestamp.
+            let _ = log_times::append(&self.path(segment), &stamps);
+        }
+    }
+
     /// Appends output, buffering it while the disk is full. On other errors, the output is dropped
     /// but still advances the offset.
     pub fn write(&mut self, bytes: &[u8]) {
@@ -305,11 +341,15 @@ impl Segments {
                     Err(e) => {
                         self.record_error(&e);
                         self.offset += (bytes.len() - done) as u64;
+                        if let Some(times) = &mut self.times {
+                            times.clear();
+                        }
                         return bytes.len();
                     }
                 }
             }
             let chunk_len = (bytes.len() - done).min(usize::try_from(space).unwrap_or(usize::MAX));
+            self.write_times(start, chunk_len);
             let written = match self.write_chunk(&bytes[done..done + chunk_len]) {
                 Ok(written) => written,
                 Err(e) if is_transient(&e) => return done,
@@ -356,6 +396,7 @@ impl Segments {
             let file = File::options().append(true).open(self.path(newest))?;
             self.offset = newest + file.metadata()?.len();
             self.first_offset = self.offset;
+            let _may_have_no_index = log_times::truncate(&self.path(newest), self.offset);
             self.file = Some(file);
         }
         self.starts = starts.into();
@@ -391,6 +432,9 @@ impl Segments {
             point!("sup.output.before_remove")?;
             if let Some(oldest) = self.starts.pop_front() {
                 let _ = fs::remove_file(self.path(oldest));
+                if self.times.is_some() {
+                    let _ = fs::remove_file(log_times::index_path(&self.path(oldest)));
+                }
             }
         }
         Ok(())
@@ -569,6 +613,21 @@ mod tests {
         register_reader(65_536, BootMs(1));
         s.write(&vec![1; 100_000]);
         assert!(!s.waits_for_reader() && s.starts[0] > 65_536);
+    }
+
+    #[test]
+    fn timestamps_continue_across_launches_and_segments() {
+        let dir = tempfile::tempdir().unwrap();
+        for time in [7, 8] {
+            let (mut s, bytes) = (segments(dir.path(), 256 << 10), vec![b'\n'; 40_000]);
+            s.must_resume = true;
+            s.stamp(0, &bytes, time);
+            s.write(&bytes);
+        }
+        let stamps =
+            |start| log_times::read(&segments(dir.path(), 0).path(start), 0, u64::MAX).unwrap();
+        assert_eq!(stamps(0), [(0, 7), (40_000, 8)]);
+        assert_eq!(stamps(65_536), [(65_536, 8)]);
     }
 
     #[test]

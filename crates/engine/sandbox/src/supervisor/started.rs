@@ -166,7 +166,7 @@ impl Supervisor {
         if let ((Ok(reader), Ok(writer)), true) = (copies, nonblocking) {
             let mut stream = Stream::new(reader, &run.logs, "stdout", run.log_bytes);
             if run.is_instance() {
-                stream.append_to_existing();
+                stream.continue_instance_log();
             } else {
                 stream.expect_reader(run.launched_at + super::inside::READER_WAIT);
             }

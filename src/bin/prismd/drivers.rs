@@ -9,14 +9,17 @@ use prism_types::Millis;
 
 use crate::{help, timeouts};
 
-pub(crate) const FILE_KEYS: [&str; 5] = [
+pub(crate) const FILE_KEYS: [&str; 7] = [
     "native_driver",
     "docker_driver",
     "docker_host",
     "allow_privileged",
     "reconcile_interval",
+    "keep_logs",
+    "keep_logs_size",
 ];
 
+const KEEP_LOGS: RangeInclusive<Millis> = Millis(60_000)..=Millis(365 * 86_400_000);
 const RECONCILE_INTERVAL: RangeInclusive<Millis> = Millis(1_000)..=Millis(3_600_000);
 
 // Both the flags and the keys of the configuration file.
@@ -56,6 +59,14 @@ pub(crate) struct DriverArgs {
     )]
     #[arg(help_heading = help::WORKLOADS)]
     reconcile_interval: Option<String>,
+    /// Keep the output of workloads and agents this long, 1m to 365d [default: 30d]
+    #[arg(long, global = true, env = "PRISM_KEEP_LOGS", value_name = "TIME")]
+    #[arg(help_heading = help::WORKLOADS)]
+    keep_logs: Option<String>,
+    /// Keep this much output of each workload's removed instances on this node [default: 256Mi]
+    #[arg(long, global = true, env = "PRISM_KEEP_LOGS_SIZE", value_name = "SIZE")]
+    #[arg(help_heading = help::WORKLOADS)]
+    keep_logs_size: Option<String>,
 }
 
 pub(crate) fn read(flags: DriverArgs, file: DriverArgs) -> Result<DriverSettings, String> {
@@ -76,7 +87,19 @@ pub(crate) fn read(flags: DriverArgs, file: DriverArgs) -> Result<DriverSettings
     let interval = flags.reconcile_interval.or(file.reconcile_interval);
     let interval = timeouts::parse("--reconcile-interval", interval, RECONCILE_INTERVAL)?;
     let defaults = DriverSettings::default();
+    let mut log_limits = defaults.log_limits;
+    if let Some(age) =
+        timeouts::parse("--keep-logs", flags.keep_logs.or(file.keep_logs), KEEP_LOGS)?
+    {
+        log_limits.age = age;
+    }
+    if let Some(size) = flags.keep_logs_size.or(file.keep_logs_size) {
+        log_limits.size = size
+            .parse::<prism_types::Bytes>()
+            .map_err(|why| format!("--keep-logs-size: {why}"))?;
+    }
     Ok(DriverSettings {
+        log_limits,
         native: flags
             .native_driver
             .or(file.native_driver)

@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use crate::settings::Mode;
 use crate::{FatalError, help};
 
-pub(crate) const FILE_KEYS: [&str; 2] = ["metrics", "otlp_endpoint"];
+pub(crate) const FILE_KEYS: [&str; 3] = ["metrics", "otlp_endpoint", "otlp_logs"];
 
 const HEADERS_VARIABLE: &str = "OTEL_EXPORTER_OTLP_HEADERS";
 
@@ -25,12 +25,18 @@ pub(crate) struct TelemetryArgs {
     #[arg(long, global = true, env = "PRISM_OTLP_ENDPOINT", value_name = "URL")]
     #[arg(help_heading = help::MONITORING, hide_env_values = true)]
     otlp_endpoint: Option<String>,
+    /// Also send the output of workloads and agents to --otlp-endpoint [default: false]
+    #[arg(long, global = true, env = "PRISM_OTLP_LOGS", value_name = "BOOL")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), help_heading = help::MONITORING)]
+    otlp_logs: Option<bool>,
 }
 
 #[derive(Debug)]
 pub(crate) struct TelemetrySettings {
     metrics: Option<SocketAddr>,
     collector: Option<Collector>,
+    exports_logs: bool,
 }
 
 pub(crate) fn read(
@@ -40,7 +46,12 @@ pub(crate) fn read(
 ) -> Result<TelemetrySettings, String> {
     let metrics = flags.metrics.or(file.metrics);
     let endpoint = flags.otlp_endpoint.or(file.otlp_endpoint);
+    let exports_logs = flags.otlp_logs.or(file.otlp_logs) == Some(true);
+    if exports_logs && endpoint.is_none() {
+        return Err("--otlp-logs needs a collector; add --otlp-endpoint".to_owned());
+    }
     Ok(TelemetrySettings {
+        exports_logs,
         metrics: metrics
             .map(|text| metrics_address(&text, mode))
             .transpose()?,
@@ -78,6 +89,9 @@ pub(crate) async fn start(settings: &TelemetrySettings) -> Result<(), FatalError
         tokio::spawn(prism_telemetry::serve_worker_metrics(listener));
     }
     if let Some(collector) = &settings.collector {
+        if settings.exports_logs {
+            prism_telemetry::logs::enable(collector.clone());
+        }
         trace::start(collector.clone()).map_err(|e| FatalError {
             code: Reason::Internal.as_code(),
             message: format!("cannot start the trace exporter: {e}; nothing was started"),

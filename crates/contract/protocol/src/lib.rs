@@ -10,6 +10,7 @@ mod binds;
 mod calls;
 mod data;
 pub mod data_tasks;
+pub mod logs;
 mod message;
 mod node;
 mod readings;

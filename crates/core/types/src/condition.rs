@@ -35,6 +35,8 @@ crate::named_enum! {
         HistoryExport = "history_export",
         /// A node's spans are not reaching the collector.
         TraceExport = "trace_export",
+        /// A node's logs are not reaching the collector.
+        LogExport = "log_export",
         /// A node cannot copy outputs or snapshots to the bucket.
         BucketUpload = "bucket_upload",
         /// A server cannot copy the files of workloads.

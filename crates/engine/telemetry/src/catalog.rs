@@ -34,6 +34,12 @@ group! {
         "Limit on open file descriptors.");
     SPANS_EXPORTED: Counter<0> = new("prism_spans_exported_total", [],
         "Spans that the collector accepted.");
+    LOG_LINES_EXPORTED: Counter<0> = new("prism_log_lines_exported_total", [],
+        "Log lines that the collector accepted.");
+    LOG_LINES_REJECTED: Counter<0> = new("prism_log_lines_rejected_total", [],
+        "Log lines that the collector refused as invalid.");
+    LOG_BYTES_MISSED: Counter<0> = new("prism_log_export_missed_bytes_total", [],
+        "Output that was deleted before it could be exported.");
     SPANS_DROPPED: Counter<0> = new("prism_spans_dropped_total", [],
         "Spans lost to a full queue or a failed export.");
 }

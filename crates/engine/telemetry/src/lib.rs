@@ -5,6 +5,7 @@
 pub mod catalog;
 mod conditions;
 mod listener;
+pub mod logs;
 mod metric;
 mod process;
 mod registry;

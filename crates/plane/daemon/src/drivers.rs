@@ -13,6 +13,8 @@ pub struct DriverSettings {
     pub allow_privileged: bool,
     /// Time between checks for drift.
     pub reconcile_interval: Millis,
+    /// Limits for the logs of each workload or agent.
+    pub log_limits: prism_worker::LogLimits,
 }
 
 impl Default for DriverSettings {
@@ -22,6 +24,7 @@ impl Default for DriverSettings {
             docker_host: None,
             allow_privileged: false,
             reconcile_interval: Millis(30_000),
+            log_limits: prism_worker::LogLimits::default(),
         }
     }
 }

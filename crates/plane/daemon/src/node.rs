@@ -517,6 +517,7 @@ fn open_worker(
     settings.heartbeat = settings.heartbeat.min(config.timeouts.max_heartbeat());
     settings.proxy = proxy;
     settings.borrowed = config.borrowed.clone();
+    settings.log_limits = config.drivers.log_limits;
     settings.logs_total = LOGS_TOTAL;
     settings.reconcile_interval = config.drivers.reconcile_interval;
     if !config.drivers.native {

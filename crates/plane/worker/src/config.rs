@@ -70,6 +70,8 @@ pub struct Config {
     pub heartbeat: Millis,
     /// Time between comparisons of the instances with their drivers' inventories.
     pub reconcile_interval: Millis,
+    /// Limits for the logs of each workload or agent.
+    pub log_limits: prism_logs::LogLimits,
     /// Workload kinds that the node does not accept. Their drivers still manage existing instances.
     pub disabled_kinds: Vec<String>,
     /// Maximum number of instances on this node, including stopped ones.
@@ -106,6 +108,7 @@ impl Config {
             grace: prism_types::GRACE,
             heartbeat: Millis(2_000),
             reconcile_interval: Millis(30_000),
+            log_limits: prism_logs::LogLimits::default(),
             disabled_kinds: Vec::new(),
             sandboxes_max: 20_000,
             proxy: None,

@@ -22,7 +22,7 @@ mod journal;
 mod launch;
 mod lease;
 mod log_budget;
-mod logs;
+mod log_history;
 mod membership;
 mod metrics;
 mod offers;
@@ -39,6 +39,8 @@ mod staging;
 mod storage;
 mod version_files;
 
+use prism_logs::segments as logs;
+
 pub use borrowed::{BorrowedConfig, Departure, DepartureState, LeaveNotice};
 pub use config::{Config, UnsandboxedFallback};
 pub use disk::Disk;
@@ -46,6 +48,7 @@ pub use facts::{Meter, capacity, facts, memory, unsandboxable_tasks};
 pub use instances::table::saved_instances;
 pub use offers::OfferConfig;
 pub use prism_checkpoint::maybe_directory_helper;
+pub use prism_logs::LogLimits;
 pub use session::{Worker, WorkerError};
 pub use staging::volume_setup::maybe_prepare_volume;
 pub use storage::owner::other_disk_owner;

@@ -27,6 +27,7 @@ pub(crate) mod data;
 pub(crate) mod followers;
 pub(crate) mod fork_snapshots;
 mod instance_calls;
+mod log_calls;
 pub(crate) mod output;
 mod snapshot_bucket;
 mod snapshot_transfer;
@@ -332,6 +333,13 @@ impl NodeRpc for Service {
             OfferStream { stream } =>
                 std::future::ready(Ok(self.shared.data_requester.links().and_then(|it| it.offer(*stream)))),
             Conditions {} => std::future::ready(Ok(prism_telemetry::node_conditions().list())),
+            LogList { owners, seen } => self.list_logs(owners, seen),
+            LogSeek { range, filter, tail } =>
+                self.read_log(*range, filter, move |log, matcher| log.seek(matcher, tail)),
+            LogLines { range, filter, max } =>
+                self.read_log(*range, filter, move |log, matcher| log.page(matcher, max)),
+            LogCopyRead { range } => self.read_log(*range, Default::default(), |log, _| log.first_block()),
+            LogCopyWrite { range, block } => self.write_log_copy(*range, block),
             FileList { sandbox, path } => self.file_list(sandbox, path),
             FileStat { sandbox, path } => self.file_stat(sandbox, path),
             FileMkdir { sandbox, path } => self.file_mkdir(sandbox, path),

@@ -79,6 +79,7 @@ pub(crate) struct WorkerShared {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) files: Arc<dyn HostFiles>,
     pub(crate) table: InstanceTable,
+    pub(crate) log_history: crate::log_history::LogHistory,
     pub(crate) drivers: DriverSet,
     pub(crate) agents: NodeAgents,
     pub(crate) traces: TraceTable,
@@ -262,6 +263,7 @@ impl Worker {
             gpus: staging::gpus::Gpus::open(&config),
             membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
             agents: NodeAgents::new(&config.data_dir, files.clone()),
+            log_history: crate::log_history::LogHistory::open(&config),
             subpaths: Default::default(),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
@@ -285,6 +287,7 @@ impl Worker {
             live: parking_lot::Mutex::default(),
         });
         crate::offers::refresh(&shared);
+        crate::log_history::start(&shared);
         Self::remove_leftovers(&shared, &observed)
             .map_err(|e| directory_error(&shared.config.data_dir, e))?;
         Ok(Self {

@@ -12,6 +12,7 @@ use prism_types::{Id, InstanceId};
 
 use super::declare::node_calls;
 use crate::data_tasks::{CopyCommit, DataPhase, DataTaskSpec, DataTaskStatus, InputChunk};
+use crate::logs::{LinePage, LogBlock, LogFilter, LogListing, LogRange};
 use crate::versions::{NAMED, OLDEST, STAGING, STREAMS};
 use crate::{
     ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecRequest, FileEntry,
@@ -89,6 +90,17 @@ node_calls! {
     CommitCopy { commit: Box<CopyCommit> } -> (), since STREAMS;
     /// Removes a staged copy and cancels its task, if they exist.
     DiscardCopy { copy: Id } -> (), since STREAMS;
+    /// Lists the logs of some workloads and agents, or of all. Waits up to 20 s while the
+    /// listing's version is `seen`.
+    LogList { owners: Option<Vec<prism_types::Id>>, seen: Option<u64> } -> LogListing, since STREAMS;
+    /// Returns the offset from which to read a range and, with `tail`, the number of lines found.
+    LogSeek { range: Box<LogRange>, filter: LogFilter, tail: Option<u64> } -> (u64, u64), since STREAMS;
+    /// Reads about `max` bytes of matching lines.
+    LogLines { range: Box<LogRange>, filter: LogFilter, max: usize } -> LinePage, since STREAMS;
+    /// Reads the start of a range, to copy it to another node.
+    LogCopyRead { range: Box<LogRange> } -> LogBlock, since STREAMS;
+    /// Durably stores a block of another node's log.
+    LogCopyWrite { range: Box<LogRange>, block: LogBlock } -> (), since STREAMS;
 }
 
 impl NodeRequest {

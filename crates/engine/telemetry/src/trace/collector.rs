@@ -8,12 +8,12 @@ use ureq::http::{HeaderName, HeaderValue};
 use url::Url;
 
 const TRACES_PATH: &str = "/v1/traces";
-const MAX_RESPONSE: u64 = 64 << 10;
+pub(crate) const MAX_RESPONSE: u64 = 64 << 10;
 
-/// The destination of spans.
+/// The destination of spans or logs.
 #[derive(Clone)]
 pub struct Collector {
-    pub(super) url: Url,
+    pub(crate) url: Url,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -43,15 +43,30 @@ impl Collector {
         Some(self)
     }
 
-    /// Sends an encoded export request, and returns the number of rejected spans. Blocks.
-    pub(super) fn post(&self, agent: &ureq::Agent, body: &[u8]) -> io::Result<u64> {
+    /// The same collector's endpoint for logs.
+    pub(crate) fn for_logs(mut self) -> Self {
+        let path = [self.url.path().trim_end_matches(TRACES_PATH), "/v1/logs"].concat();
+        self.url.set_path(&path);
+        self
+    }
+
+    pub(crate) fn send(
+        &self,
+        agent: &ureq::Agent,
+        body: &[u8],
+    ) -> io::Result<ureq::http::Response<ureq::Body>> {
         let mut request = agent
             .post(self.url.as_str())
             .header("content-type", "application/x-protobuf");
         for (name, value) in &self.headers {
             request = request.header(name.clone(), value.clone());
         }
-        let response = request.send(body).map_err(ureq::Error::into_io)?;
+        request.send(body).map_err(ureq::Error::into_io)
+    }
+
+    /// Sends an encoded export request, and returns the number of rejected spans. Blocks.
+    pub(super) fn post(&self, agent: &ureq::Agent, body: &[u8]) -> io::Result<u64> {
+        let response = self.send(agent, body)?;
         let body = prism_http::body(prism_http::success(response)?, MAX_RESPONSE)?;
         let response = ExportTraceServiceResponse::decode(body.as_slice())
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the response is not OTLP"))?;

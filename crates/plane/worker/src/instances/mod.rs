@@ -25,11 +25,9 @@ pub(crate) use agents::NodeAgents;
 pub(crate) use drivers::{DriverSet, with_timeout};
 pub(crate) use execs::base_command;
 pub(crate) use handle::{ExecutorHandle, ExecutorInbox, InstanceStatuses};
+pub(crate) use prism_logs::MAIN_LOG;
 pub(crate) use readers::Readers;
 pub(crate) use table::{ExecRecord, InstanceTable};
-
-/// The log name of an instance's main program. No exec ID contains an underscore.
-pub(crate) const MAIN_LOG: &str = "_main";
 
 /// Where the output of an exec or of the main program is stored.
 pub(crate) fn log_target(config: &crate::Config, id: InstanceId, name: &str) -> LogTarget {

@@ -46,6 +46,7 @@ pub(super) async fn run(
     if spec.fetch_only {
         return Ok(());
     }
+    crate::log_history::before_start(&shared, &record).await;
     let mut _volume_locks = Vec::new();
     if spec.attached.needs_staging() || !spec.is_sandbox() {
         let admit = Box::pin(staging::subpath_guard::admit_instance(&shared, &record));

@@ -90,9 +90,11 @@ fn measure_and_trim(
     // Allow a larger budget on a large disk.
     let disk_share = crate::facts::disk(&logs).map_or(0, |(_, size)| size / 10);
     let total = shared.config.logs_total.max(Bytes(disk_share));
+    let expired = crate::log_history::maintain(shared);
     let trimmed = sizes
         .measure(&logs, &live)
-        .and_then(|()| owners.map_or(Ok(0), |owners| sizes.trim(&logs, total, &live, owners)));
+        .and_then(|()| owners.map_or(Ok(0), |owners| sizes.trim(&logs, total, &live, owners)))
+        .and_then(|freed| expired.map(|()| freed));
     node_conditions().report(ConditionKind::LogRetention.of(""), &trimmed);
     match trimmed {
         Ok(0) => {}
@@ -157,6 +159,10 @@ impl Worker {
             .ids()
             .chain(crate::staging::owners(&self.shared.config))
             .collect();
+        // A workload that has lost an instance may have been removed, so ask about it again.
+        for owner in self.shared.log_history.take_grown() {
+            Arc::make_mut(&mut logs.owners).remove(&owner);
+        }
         let jobs = &self.jobs;
         let is_wanted =
             |id: &Id| on_disk.contains(id) || jobs.contains_key(&prism_types::JobId(*id));
@@ -207,7 +213,10 @@ impl Worker {
             for id in removed.into_iter().filter(|id| !is_live(*id)) {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
                 // If removal fails, the directory has no owner, so the next scan queries it again.
-                if std::fs::remove_dir_all(dir).is_ok() {
+                if crate::log_history::archive(&shared, id)
+                    .and_then(|()| std::fs::remove_dir_all(dir))
+                    .is_ok()
+                {
                     global().add(&catalog::GC_REMOVED, ["logs"], 1);
                 }
                 shared.agents.host.remove_streams(AgentId(id));

@@ -1,0 +1,105 @@
+//! Sends the output of workloads and agents to an OTLP/HTTP collector.
+
+use std::io;
+use std::sync::OnceLock;
+
+use opentelemetry_proto::tonic::collector::logs::v1::{
+    ExportLogsServiceRequest, ExportLogsServiceResponse,
+};
+use opentelemetry_proto::tonic::common::v1::AnyValue;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::logs::v1::{LogRecord, ResourceLogs, ScopeLogs};
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use prost::Message;
+
+use crate::trace::{Collector, MAX_RESPONSE, attribute};
+use crate::{catalog, global};
+
+static DESTINATION: OnceLock<(Collector, ureq::Agent)> = OnceLock::new();
+
+/// Lines of one log.
+#[derive(Debug, Default)]
+pub struct LogBatch {
+    /// The resource's attributes.
+    pub resource: Vec<(&'static str, String)>,
+    /// Each line's time in Unix nanoseconds, stream and text.
+    pub lines: Vec<(u64, &'static str, String)>,
+}
+
+/// Turns the export on for the workers that this process opens later.
+pub fn enable(collector: Collector) {
+    let agent = prism_http::agent(&collector.url, Vec::new());
+    DESTINATION.get_or_init(|| (collector.for_logs(), agent));
+}
+
+/// Whether the export is on.
+pub fn is_enabled() -> bool {
+    DESTINATION.get().is_some()
+}
+
+/// Sends the batches in one request. Blocks.
+///
+/// # Errors
+/// Fails if the caller should send them again later.
+pub fn export(batches: Vec<LogBatch>) -> io::Result<()> {
+    let count: u64 = batches.iter().map(|it| it.lines.len() as u64).sum();
+    let Some((collector, agent)) = DESTINATION.get().filter(|_| count > 0) else {
+        return Ok(());
+    };
+    let resource_logs = batches.into_iter().map(encode).collect();
+    let response = collector.send(
+        agent,
+        &ExportLogsServiceRequest { resource_logs }.encode_to_vec(),
+    )?;
+    let status = response.status().as_u16();
+    // A retry would fail again and hold up all later lines.
+    let rejected = if matches!(status, 400 | 413) {
+        tracing::warn!(status, count, "the collector refused log lines");
+        count
+    } else {
+        let body = prism_http::body(prism_http::success(response)?, MAX_RESPONSE)?;
+        let response = ExportLogsServiceResponse::decode(body.as_slice())
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the response is not OTLP"))?;
+        let rejected = response
+            .partial_success
+            .unwrap_or_default()
+            .rejected_log_records;
+        u64::try_from(rejected).unwrap_or(0).min(count)
+    };
+    global().add(&catalog::LOG_LINES_REJECTED, [], rejected);
+    global().add(&catalog::LOG_LINES_EXPORTED, [], count - rejected);
+    Ok(())
+}
+
+fn encode(batch: LogBatch) -> ResourceLogs {
+    let attributes = batch
+        .resource
+        .into_iter()
+        .map(|(key, value)| attribute(key, Value::StringValue(value)));
+    let records = batch
+        .lines
+        .into_iter()
+        .map(|(time, stream, text)| LogRecord {
+            time_unix_nano: time,
+            observed_time_unix_nano: time,
+            body: Some(AnyValue {
+                value: Some(Value::StringValue(text)),
+            }),
+            attributes: vec![attribute(
+                "log.iostream",
+                Value::StringValue(stream.to_owned()),
+            )],
+            ..Default::default()
+        });
+    ResourceLogs {
+        resource: Some(Resource {
+            attributes: attributes.collect(),
+            ..Default::default()
+        }),
+        scope_logs: vec![ScopeLogs {
+            log_records: records.collect(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}

@@ -68,6 +68,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("prism-history", &["prism-control"]),
+    ("prism-backups", &["prism-control", "prism-gateway"]),
     ("prism-acme", &["prism-control"]),
     ("prism-providers", &["prism-fs", "prism-http"]),
     ("prism-pools", &["prism-control", "prism-pki"]),
@@ -154,6 +155,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
             "prism-control",
             // Only in tests.
             "prism-federation",
+            "prism-backups",
             "prism-pki",
         ],
     ),
@@ -182,6 +184,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
             "prism-dashboard",
             "prism-e2b",
             "prism-federation",
+            "prism-backups",
             "prism-gateway",
             "prism-grpc",
             "prism-history",

@@ -82,6 +82,12 @@ group! {
     STATE;
     CONDITIONS: Gauge<2> = new("prism_conditions", ["kind", "severity"],
         "Current problems of background work.");
+    BACKUP_SCHEDULED: Gauge<1> = new("prism_backup_scheduled", ["status"],
+        "Scheduled volumes, VMs and cluster data, by whether their backup is current, failed or overdue.");
+    BACKUP_OLDEST_AGE: Gauge<0> = new("prism_backup_oldest_age_seconds", [],
+        "Highest age among the latest scheduled backups.");
+    VOLUME_OPERATIONS: Gauge<1> = new("prism_volume_operations", ["state"],
+        "Queued and running volume operations.");
     TASKS: Gauge<1> = new("prism_tasks", ["state"],
         "Tasks by state.");
     JOBS: Gauge<1> = new("prism_jobs", ["state"],

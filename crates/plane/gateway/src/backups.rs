@@ -43,8 +43,6 @@ pub struct OperationProgress {
     pub bytes: u64,
     /// The expected number of bytes, if known.
     pub total_bytes: Option<u64>,
-    /// The files processed so far.
-    pub files: u64,
 }
 
 /// Runs one leader's volume operations. The gateway requests them with [`BackupCommand`]s.

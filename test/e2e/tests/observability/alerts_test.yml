@@ -25,6 +25,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="PrismConditionCritical",kind="route_certificate"}', value: 1}
           - {labels: '{alertname="PrismConditionWarning",kind="pool"}', value: 1}
+  - name: failed and overdue backups alert
+    interval: 1m
+    input_series:
+      - {series: 'prism_store_leader{job="prism",instance="a"}', values: 1+0x40}
+      - {series: 'prism_conditions{job="prism",instance="a",kind="backup_overdue",severity="critical"}', values: 1+0x40}
+      - {series: 'prism_conditions{job="prism",instance="a",kind="backup_failed",severity="warning"}', values: 1+0x40}
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="PrismConditionCritical",kind="backup_overdue"}', value: 1}
+          - {labels: '{alertname="PrismConditionWarning",kind="backup_failed"}', value: 1}
   - name: no server leads
     interval: 1m
     input_series:

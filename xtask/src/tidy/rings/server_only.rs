@@ -10,6 +10,7 @@ const SERVER_ONLY: &[&str] = &[
     "prism-dashboard",
     "prism-driver-docker",
     "prism-e2b",
+    "prism-backups",
     "prism-federation",
     "prism-grpc",
     "prism-history",

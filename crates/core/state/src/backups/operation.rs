@@ -88,6 +88,12 @@ impl OperationKind {
         }
     }
 
+    /// Whether the operation reads or writes a repository.
+    pub fn uses_repository(&self, name: &Name) -> bool {
+        self.target_repository() == Some(name)
+            || self.sources().iter().any(|it| it.repository == *name)
+    }
+
     /// The node that the operation writes to, if it has been chosen.
     pub fn target_node(&self) -> Option<NodeId> {
         match self {

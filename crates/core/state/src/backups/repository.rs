@@ -15,7 +15,7 @@ pub enum RepositoryLocation {
     Directory {
         /// The node's name, which a reinstalled node keeps.
         node: Name,
-        /// An absolute path. By default, a directory within the node's data directory.
+        /// An absolute path. By default, `repository` in the node's data directory.
         path: Option<String>,
     },
     /// An S3 bucket, as an `s3://` or `https://` URL.

@@ -1,5 +1,6 @@
 //! Handler for `/metrics`.
 
+mod backups;
 mod cluster;
 mod gossip;
 mod work;
@@ -20,6 +21,9 @@ pub(crate) async fn get(app: &App) -> ApiResult<Response<Body>> {
         .await;
     app.control
         .read(|state| super::conditions::collect_metrics(state, &scrape))
+        .await;
+    app.control
+        .read(|state| backups::collect(state, app.control.now(), &scrape))
         .await;
     cluster::collect(app, &scrape).await;
     gossip::collect(app, &scrape).await;

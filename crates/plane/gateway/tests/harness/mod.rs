@@ -44,6 +44,7 @@ pub fn config() -> GatewayConfig {
         start_wait: Duration::from_secs(10),
         keep_alive: Duration::from_millis(50),
         drain_timeout: Duration::from_millis(200),
+        backups: Some(prism_backups::backup_service),
         federation: Some(prism_federation::remote_clusters),
         ..GatewayConfig::new("n1", "1.2.3")
     }

@@ -62,10 +62,9 @@ pub(super) fn put_repository(
 }
 
 fn check_idle(state: &State, name: &Name) -> Result<(), Rejection> {
-    let user = state.active_operations().find(|it| {
-        it.kind.target_repository() == Some(name)
-            || it.kind.sources().iter().any(|key| key.repository == *name)
-    });
+    let user = state
+        .active_operations()
+        .find(|it| it.kind.uses_repository(name));
     user.map_or(Ok(()), |it| {
         let message = format!(
             "the {} uses repository {name}; wait, or run: prismctl volume cancel {}",

@@ -1,0 +1,101 @@
+//! The backup operation.
+
+use prism_protocol::data_tasks::{BackupRequest, BackupSource, DataTaskSpec, DumpHook};
+use prism_state::{OperationOutcome, State};
+use prism_types::{Millis, Name, NodeId, Reason, Rejection};
+
+use crate::Operation;
+use crate::data::{DataSource, locate};
+use crate::metadata::{SnapshotMetadata, catalog_entry};
+
+const HOOK_TIMEOUT: Millis = Millis(3_600_000);
+
+pub(crate) async fn run(
+    op: &Operation,
+    repository: &Name,
+    hook: Option<&str>,
+) -> Result<OperationOutcome, Rejection> {
+    let control = &op.service.control;
+    let (node, sources) = control
+        .read(|state| locate(state, &op.record.subjects))
+        .await?;
+    write(op, repository, node, sources, hook).await
+}
+
+/// Backs up `sources`, which are the operation's subjects in order.
+pub(crate) async fn write(
+    op: &Operation,
+    repository: &Name,
+    node: NodeId,
+    sources: Vec<DataSource>,
+    hook: Option<&str>,
+) -> Result<OperationOutcome, Rejection> {
+    let (service, record) = (&op.service, &op.record);
+    op.set_phase("opening the repository");
+    let access = service.access(repository, record.namespace(), true).await?;
+    let cluster = service
+        .control
+        .read(State::cluster)
+        .await
+        .unwrap_or_default();
+    let request = BackupRequest {
+        cluster: cluster.to_string(),
+        sources: sources
+            .into_iter()
+            .map(|it| with_metadata(op, it))
+            .collect(),
+        hook: hook.map(|command| DumpHook {
+            argv: ["/bin/sh", "-c", command].map(str::to_owned).to_vec(),
+            timeout: HOOK_TIMEOUT,
+        }),
+    };
+    let outcome = op
+        .run_task(node, DataTaskSpec::Backup(access, request))
+        .await?;
+    let part = (repository.clone(), record.namespace());
+    let backups = Vec::from_iter(
+        outcome
+            .backups
+            .iter()
+            .filter_map(|it| catalog_entry(&part, it)),
+    );
+    if !backups
+        .iter()
+        .map(|it| &it.key.subject)
+        .eq(&record.subjects)
+    {
+        return Err(Rejection::new(
+            Reason::Internal,
+            "the node did not report one snapshot for each volume",
+        ));
+    }
+    Ok(OperationOutcome {
+        bytes: backups
+            .iter()
+            .map(|it| it.bytes)
+            .fold(0, u64::saturating_add),
+        transferred: outcome
+            .backups
+            .iter()
+            .map(|it| it.added_bytes)
+            .fold(0, u64::saturating_add),
+        backups,
+        pause: outcome.frozen,
+        warnings: outcome.warnings,
+        ..OperationOutcome::default()
+    })
+}
+
+fn with_metadata(op: &Operation, source: DataSource) -> BackupSource {
+    let metadata = SnapshotMetadata {
+        subject: source.subject,
+        operation: op.record.id,
+        time: op.record.started.unwrap_or(op.record.created),
+        size_limit: source.size_limit.0,
+    };
+    BackupSource {
+        data: source.data,
+        volume: metadata.subject.key(),
+        metadata: serde_json::to_string(&metadata).expect("the metadata is valid JSON"),
+    }
+}

@@ -1,0 +1,120 @@
+//! Brings the catalog up to date with the contents of repositories.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_protocol::data_tasks::DataTaskSpec;
+use prism_state::{BackupCommand, BackupKey, CATALOG_BATCH_MAX, State};
+use prism_types::{ConditionKind, Name, Reason, Rejection, TimeMs};
+use tokio::time::Instant;
+
+use crate::metadata::catalog_entry;
+use crate::{Backups, RepositoryPart};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_secs(20);
+
+/// Lists the repositories of a restored cluster, and those whose first listing was interrupted.
+pub(crate) async fn watch(service: Arc<Backups>) {
+    let mut failed = BTreeMap::<Name, Instant>::new();
+    let conditions = service.control.conditions();
+    let key = |name: &Name| ConditionKind::BackupRepository.of(name.as_str());
+    loop {
+        let unlisted = |state: &State| {
+            Vec::from_iter(
+                state
+                    .repositories()
+                    .filter(|it| !it.is_listed)
+                    .map(|it| it.name.clone()),
+            )
+        };
+        let names = service.control.read(unlisted).await;
+        for name in failed.keys().filter(|it| !names.contains(it)) {
+            conditions.clear(&key(name));
+        }
+        failed.retain(|name, _| names.contains(name));
+        for name in names {
+            if failed
+                .get(&name)
+                .is_none_or(|at| at.elapsed() >= RETRY_PAUSE)
+                && let Err(error) = read_all(&service, &name).await
+            {
+                conditions.raise(key(&name).warning(&error.message));
+                failed.insert(name, Instant::now());
+            }
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// A damaged part does not keep the other parts' backups out of the catalog.
+pub(crate) async fn read_all(service: &Backups, name: &Name) -> Result<(), Rejection> {
+    let session = service.session(name).await?;
+    let _listing = session.listing.lock().await;
+    service.access(name, None, false).await?;
+    let namespaces =
+        |state: &State| Vec::from_iter(state.namespaces().map(|it| Some(it.name.clone())));
+    let mut parts = service.control.read(namespaces).await;
+    parts.push(None);
+    let mut result = Ok(());
+    for namespace in parts {
+        result = result.and(read_part(service, &(name.clone(), namespace), TimeMs(0)).await);
+    }
+    result?;
+    service
+        .propose(BackupCommand::RepositoryListed(
+            name.clone(),
+            session.record.updated,
+        ))
+        .await
+}
+
+/// The catalog entries of one part.
+pub(crate) fn keys_in(state: &State, (name, namespace): &RepositoryPart) -> BTreeSet<BackupKey> {
+    let keys = state.backups().map(|it| &it.key);
+    keys.filter(|it| it.repository == *name && it.subject.namespace() == *namespace)
+        .cloned()
+        .collect()
+}
+
+/// Removes the entries whose snapshots are gone, and adds the unknown snapshots from `since` on.
+pub(crate) async fn read_part(
+    service: &Backups,
+    part: &RepositoryPart,
+    since: TimeMs,
+) -> Result<(), Rejection> {
+    // Read first, so that a backup that completes during the listing does not look missing.
+    let mut missing = service.control.read(|state| keys_in(state, part)).await;
+    let snapshots = match service.access(&part.0, part.1.clone(), false).await {
+        Err(error) if error.reason == Reason::NotFound => Vec::new(),
+        access => {
+            let spec = DataTaskSpec::List(access?);
+            let listed = service
+                .control
+                .run_data_task(service.server_node().await?, spec)
+                .await;
+            listed
+                .inspect_err(|_| service.forget_key(&part.0, &part.1))?
+                .backups
+        }
+    };
+    let mut found = Vec::from_iter(snapshots.iter().filter_map(|it| catalog_entry(part, it)));
+    found.retain(|it| !missing.remove(&it.key) && it.time >= since);
+    remove(service, &Vec::from_iter(missing)).await?;
+    for batch in found.chunks(CATALOG_BATCH_MAX) {
+        service
+            .propose(BackupCommand::AddBackups(batch.to_vec()))
+            .await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn remove(service: &Backups, keys: &[BackupKey]) -> Result<(), Rejection> {
+    for batch in keys.chunks(CATALOG_BATCH_MAX) {
+        service
+            .propose(BackupCommand::RemoveBackups(batch.to_vec()))
+            .await?;
+    }
+    Ok(())
+}

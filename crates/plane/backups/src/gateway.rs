@@ -1,0 +1,69 @@
+//! Implements the gateway's interface to backups.
+
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use prism_control::Control;
+use prism_gateway::backups::{
+    ArchiveStream, BackupFuture, BackupService, OperationProgress, RepositoryCredentials,
+};
+use prism_spawn::boxed;
+use prism_state::BackupCommand;
+use prism_types::{Id, Name};
+use tokio_util::sync::CancellationToken;
+
+use crate::{Backups, archive, catalog, moves, pruning, repository, runner, schedule};
+
+/// Creates a leader's service, for [`prism_gateway::GatewayConfig::backups`].
+pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
+    Arc::new(Backups {
+        control,
+        stop: CancellationToken::new(),
+        repositories: Mutex::default(),
+        progress: Mutex::default(),
+        clients: Mutex::default(),
+        written: Mutex::default(),
+    })
+}
+
+impl BackupService for Backups {
+    fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let _stop = self.stop.clone().drop_guard();
+            let loops = [
+                boxed(runner::watch(self.clone())),
+                boxed(schedule::watch(self.clone())),
+                boxed(catalog::watch(self.clone())),
+                boxed(pruning::watch(self.clone())),
+                boxed(moves::watch(self.clone())),
+            ];
+            join_all(loops).await;
+        })
+    }
+
+    fn prepare_repository<'a>(
+        &'a self,
+        name: &'a Name,
+        location: &'a str,
+        credentials: RepositoryCredentials,
+    ) -> BackupFuture<'a, BackupCommand> {
+        Box::pin(repository::prepare(self, name, location, credentials))
+    }
+
+    fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()> {
+        Box::pin(catalog::read_all(self, repository))
+    }
+
+    fn progress(&self, operation: Id) -> Option<OperationProgress> {
+        self.progress.lock().get(&operation).cloned()
+    }
+
+    fn export(&self, operation: Id) -> BackupFuture<'_, ArchiveStream> {
+        Box::pin(archive::download(self, operation))
+    }
+
+    fn import(&self, operation: Id, archive: ArchiveStream) -> BackupFuture<'_, ()> {
+        Box::pin(archive::upload(self, operation, archive))
+    }
+}

@@ -1,0 +1,87 @@
+//! Runs backups and other operations on volumes.
+//!
+//! The state machine decides what is due and what may start. This crate runs on the leader, does
+//! the work through data tasks on the nodes, and proposes the results.
+
+#![forbid(unsafe_code)]
+
+mod archive;
+mod backup;
+mod catalog;
+mod cluster;
+mod data;
+mod gateway;
+mod metadata;
+mod moves;
+mod operation;
+mod pruning;
+mod repository;
+mod runner;
+mod schedule;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prism_control::Control;
+use prism_gateway::backups::OperationProgress;
+use prism_state::{BackupCommand, OperationRequest, State};
+use prism_types::{Id, Name, NodeId, NodeState, Rejection};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+pub use gateway::backup_service;
+use operation::Operation;
+
+/// How long nodes may take to connect to a new leader.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// One restic repository: the name of a repository, and a namespace or `None` for the cluster.
+type RepositoryPart = (Name, Option<Name>);
+
+/// The service of one leader.
+struct Backups {
+    control: Control,
+    /// Cancelled when the leadership ends.
+    stop: CancellationToken,
+    repositories: Mutex<BTreeMap<Name, Arc<repository::RepositorySession>>>,
+    progress: Mutex<BTreeMap<Id, OperationProgress>>,
+    clients: Mutex<BTreeMap<Id, archive::ArchiveClient>>,
+    /// The parts that have had a backup since retention was last applied.
+    written: Mutex<BTreeSet<RepositoryPart>>,
+}
+
+prism_types::opaque_debug!(Backups);
+
+impl Backups {
+    async fn propose(&self, command: BackupCommand) -> Result<(), Rejection> {
+        self.control.propose(command.into(), None).await.map(drop)
+    }
+
+    /// Queues an operation.
+    async fn request(&self, request: OperationRequest) -> Result<Id, Rejection> {
+        let (time, entropy) = self.control.new_id_parts();
+        let id = Id::new(time, entropy);
+        self.propose(BackupCommand::Request(id, Box::new(request)))
+            .await?;
+        Ok(id)
+    }
+
+    /// Waits briefly for a node's session, unless the node is offline.
+    async fn wait_for_node(&self, id: NodeId) {
+        let deadline = Instant::now() + RECONNECT_TIMEOUT;
+        let may_connect = |state: &State| {
+            state
+                .node(id)
+                .is_some_and(|it| it.record().state != NodeState::Offline)
+        };
+        while self.control.node(id).is_none()
+            && Instant::now() < deadline
+            && self.control.read(may_connect).await
+        {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -182,6 +182,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
             "prism-control",
             "prism-daemon",
             "prism-dashboard",
+            "prism-data-task",
             "prism-e2b",
             "prism-federation",
             "prism-backups",

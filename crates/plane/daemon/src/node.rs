@@ -544,6 +544,11 @@ fn open_worker(
 }
 
 impl Node {
+    /// Tracks the cluster's leader.
+    pub fn leader(&self) -> LeaderWatch {
+        self.leader_watch.clone()
+    }
+
     /// Waits until the leader task stops on its own.
     ///
     /// # Errors

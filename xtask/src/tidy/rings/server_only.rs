@@ -8,6 +8,7 @@ const CLI: &str = "prism-cli";
 const SERVER_ONLY: &[&str] = &[
     "prism-acme",
     "prism-dashboard",
+    "prism-data-task",
     "prism-driver-docker",
     "prism-e2b",
     "prism-backups",

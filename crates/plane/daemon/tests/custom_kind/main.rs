@@ -7,6 +7,8 @@
 #[path = "../../../../engine/sandbox/tests/harness.rs"]
 mod harness;
 
+mod data_cluster;
+mod data_tasks;
 mod facets;
 
 use std::io::{Read, Write};
@@ -41,8 +43,16 @@ const CASES: &[support::Case] = cases![
 
 fn main() -> std::process::ExitCode {
     prism_sandbox::maybe_supervise();
+    prism_data_task::maybe_data_task();
     prism_daemon::maybe_helper_process();
-    harness::run(&[("custom_kind", CASES), ("facets", facets::CASES)], &[])
+    harness::run(
+        &[
+            ("custom_kind", CASES),
+            ("facets", facets::CASES),
+            ("data_tasks", data_tasks::CASES),
+        ],
+        &[],
+    )
 }
 
 fn a_kind_that_no_node_offers_is_refused() {

@@ -53,17 +53,27 @@ pub(crate) fn run(
         });
     }
     let repository = Repository::open(part, &MasterKey(secret)).map_err(rejection)?;
+    run_in_repository(&repository, plan, link)
+}
+
+fn run_in_repository(
+    repository: &Repository,
+    plan: &TaskPlan,
+    link: &WorkerLink,
+) -> Result<DataOutcome, NodeError> {
     let outcome = match (&plan.spec, &plan.staging) {
         (DataTaskSpec::Backup(_, request), _) => {
             let mut freezer = link;
             let backup = repository.backup(&sources(plan, request)?, &mut freezer, &link.progress);
-            backup.map(|backup| snapshot_outcome(backup.snapshots))
+            backup.map(|backup| snapshot_outcome(backup.snapshots, Vec::new()))
         }
         (DataTaskSpec::Restore(_, id, _), Some(dir)) => {
             let restored = repository.restore(id, dir, &OwnerMap::current(), &link.progress);
-            restored.map(|snapshot| snapshot_outcome(vec![snapshot]))
+            restored.map(|(snapshot, totals)| snapshot_outcome(vec![snapshot], totals.warnings()))
         }
-        (DataTaskSpec::List(_), _) => repository.list().map(snapshot_outcome),
+        (DataTaskSpec::List(_), _) => repository
+            .list_with_damage()
+            .map(|(all, warnings)| snapshot_outcome(all, warnings)),
         (
             DataTaskSpec::Forget {
                 cluster,
@@ -157,8 +167,11 @@ fn sources(plan: &TaskPlan, request: &BackupRequest) -> Result<Vec<Source>, Node
     Ok(sources)
 }
 
-fn snapshot_outcome(snapshots: Vec<Snapshot>) -> DataOutcome {
-    let mut outcome = DataOutcome::default();
+fn snapshot_outcome(snapshots: Vec<Snapshot>, warnings: Vec<String>) -> DataOutcome {
+    let mut outcome = DataOutcome {
+        warnings,
+        ..DataOutcome::default()
+    };
     for snapshot in snapshots {
         outcome.entries = outcome.entries.saturating_add(snapshot.files);
         outcome.bytes = outcome.bytes.saturating_add(snapshot.bytes);

@@ -166,6 +166,8 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     (
         "prism-daemon",
         &[
+            // Only in tests, which `server_only` ensures.
+            "prism-data-task",
             "prism-control",
             "prism-worker",
             "prism-gateway",

@@ -167,10 +167,13 @@ fn begin(volume: &Path, marker: &Path) -> io::Result<bool> {
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => false,
         entries => entries?.next().is_none(),
     };
+    // A restore replaces the directory, and an interrupted copy must not continue over its files.
+    let inode = volume.metadata()?.ino().to_le_bytes();
     if is_empty {
-        prism_fs::replace(marker, &[])?;
+        prism_fs::replace(marker, &inode)?;
     }
-    marker.try_exists()
+    // Earlier releases wrote empty markers.
+    Ok(prism_fs::if_found(fs::read(marker))?.is_some_and(|it| it.is_empty() || it == inode))
 }
 
 fn root_header(mut file: File) -> io::Result<(Header, File)> {

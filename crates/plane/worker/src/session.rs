@@ -244,10 +244,8 @@ impl Worker {
     ) -> Result<Self, WorkerError> {
         create_directories(&config)?;
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
-        let sink: EventSink = Box::new(move |batch| {
-            // The receiver is dropped at shutdown.
-            let _ = sender.blocking_send(batch);
-        });
+        // The receiver is dropped at shutdown.
+        let sink: EventSink = Box::new(move |batch| drop(sender.blocking_send(batch)));
         let limits = facts::Limits::read();
         let (runtime, drivers) = engines(sink).map_err(WorkerError::Runtime)?;
         // List the runs first, so that their files are not mistaken for leftovers.

@@ -86,7 +86,11 @@ impl Bucket {
         Self::with_variables(text, options, &variable)
     }
 
-    pub(super) fn with_variables(
+    /// Like [`Self::new`], with the `AWS_*` variables from `variable` instead of the environment.
+    ///
+    /// # Errors
+    /// If the URL or a setting is invalid.
+    pub fn with_variables(
         text: &str,
         options: &BucketOptions,
         variable: Variables<'_>,

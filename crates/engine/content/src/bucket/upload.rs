@@ -46,24 +46,32 @@ impl Bucket {
     /// # Errors
     /// If a request fails or the file is unreadable.
     pub fn overwrite(&self, key: &str, path: &Path) -> io::Result<()> {
-        match self.upload_file(key, path) {
+        self.overwrite_from(key, &File::open(path)?)
+    }
+
+    /// Like [`Self::overwrite`], for an open file.
+    ///
+    /// # Errors
+    /// If a request fails or the file is unreadable.
+    pub fn overwrite_from(&self, key: &str, file: &File) -> io::Result<()> {
+        match self.upload_file(key, file) {
             // This is how a store reports a header that it does not implement.
             Err(e) if self.sends_checksums && http::error_status(&e) == Some(501) => {
                 let plain = Self {
                     sends_checksums: false,
                     ..self.clone()
                 };
-                plain.upload_file(key, path)
+                plain.upload_file(key, file)
             }
             other => other,
         }
     }
 
-    fn upload_file(&self, key: &str, path: &Path) -> io::Result<()> {
-        let (key, file) = (self.full_key(key)?, File::open(path)?);
+    fn upload_file(&self, key: &str, file: &File) -> io::Result<()> {
+        let key = self.full_key(key)?;
         let size = file.metadata()?.len();
         if size <= PART {
-            let sent = self.send(&file, 0, size, |signer, header| {
+            let sent = self.send(file, 0, size, |signer, header| {
                 sign_with_header(self.bucket.put_object(signer, &key), header)
             });
             return sent.map(drop);
@@ -82,7 +90,7 @@ impl Bucket {
         })?;
         let created = CreateMultipartUpload::parse_response(&created).map_err(io::Error::other)?;
         let upload = created.upload_id();
-        self.put_parts(&key, upload, &file, size).inspect_err(|_| {
+        self.put_parts(&key, upload, file, size).inspect_err(|_| {
             // If this fails too, the parts are left to the bucket's lifecycle rules.
             let _ = self.request(|signer| {
                 let abort = self.bucket.abort_multipart_upload(signer, &key, upload);

@@ -1,0 +1,8 @@
+//! Tests of repositories, checked with stock restic.
+
+#![allow(clippy::unwrap_used, reason = "test helpers")]
+
+mod backups;
+mod failures;
+mod fixture;
+mod retention;

@@ -1,5 +1,6 @@
 //! Tests stacks and the dependencies between their services.
 
+mod backups;
 mod kept_data;
 mod replaced_files;
 mod stop_order;

@@ -7,6 +7,7 @@ mod common;
 mod after;
 mod attempts;
 mod audit;
+mod backups;
 mod conditions;
 mod data_format;
 mod drain;

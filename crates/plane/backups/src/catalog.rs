@@ -54,7 +54,7 @@ pub(crate) async fn read_all(service: &Backups, name: &Name) -> Result<(), Rejec
     let _listing = session.listing.lock().await;
     service.access(name, None, false).await?;
     let namespaces =
-        |state: &State| Vec::from_iter(state.namespaces().map(|it| Some(it.name.clone())));
+        |state: &State| Vec::from_iter(state.namespaces().map(|(it, _)| Some(it.name.clone())));
     let mut parts = service.control.read(namespaces).await;
     parts.push(None);
     let mut result = Ok(());

@@ -43,7 +43,9 @@ impl BackupRetention {
         keep(self.daily, &|a, b| day(a) == day(b));
         // Day 0 was a Thursday.
         keep(self.weekly, &|a, b| (day(a) + 3) / 7 == (day(b) + 3) / 7);
-        keep(self.monthly, &|a, b| a.utc_month() == b.utc_month());
+        keep(self.monthly, &|a: TimeMs, b: TimeMs| {
+            a.utc_month() == b.utc_month()
+        });
         kept
     }
 

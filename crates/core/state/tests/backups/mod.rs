@@ -1,0 +1,128 @@
+//! Tests repositories, backup schedules, retention and volume operations.
+
+mod operations;
+mod repositories;
+mod retention;
+mod schedules;
+
+use prism_state::*;
+use prism_types::{Bytes, Id, Millis, Reason, Rejection, TimeMs};
+
+use crate::common::{World, name, node_id};
+use crate::volumes::report;
+
+const MINUTE: u64 = 60_000;
+const HOUR: u64 = 60 * MINUTE;
+const DB: &str = "default.db";
+
+fn db() -> DataSubject {
+    DataSubject::Volume(DB.to_owned())
+}
+
+fn put_repository(called: &str) -> BackupCommand {
+    BackupCommand::PutRepository {
+        name: name(called),
+        location: RepositoryLocation::Bucket(format!("s3://{called}")),
+        sealed: vec![1],
+    }
+}
+
+/// One volume and one repository.
+fn world() -> World {
+    let mut w = World::for_workloads();
+    w.ok(report(0, &[DB]));
+    w.ok(put_repository("main"));
+    w
+}
+
+/// Backs up the volume hourly, and keeps one backup.
+fn schedule(edit: impl FnOnce(&mut BackupPolicy)) -> BackupCommand {
+    let mut policy = BackupPolicy {
+        scope: BackupScope::Subject(db()),
+        repository: name("main"),
+        timing: BackupTiming::Every(Millis(HOUR)),
+        retention: BackupRetention {
+            last: 1,
+            daily: 0,
+            weekly: 0,
+            monthly: 0,
+        },
+        hook: None,
+        recover_after: None,
+        updated: TimeMs(0),
+    };
+    edit(&mut policy);
+    BackupCommand::PutPolicy(Box::new(policy))
+}
+
+fn scheduled() -> World {
+    let mut w = world();
+    w.ok(schedule(|_| {}));
+    w
+}
+
+fn queue(w: &mut World, kind: OperationKind, subject: DataSubject) -> Id {
+    let id = Id(w.state.operations().next_back().map_or(1, |it| it.id.0 + 1));
+    let request = OperationRequest {
+        kind,
+        subjects: vec![subject],
+        automatic: true,
+    };
+    w.ok(BackupCommand::Request(id, Box::new(request)));
+    id
+}
+
+fn start_backup(w: &mut World) -> Id {
+    let id = queue(
+        w,
+        OperationKind::Backup {
+            repository: name("main"),
+            hook: None,
+        },
+        db(),
+    );
+    w.ok(BackupCommand::Start(id));
+    id
+}
+
+fn entry(operation: Id, time: TimeMs) -> BackupRecord {
+    BackupRecord {
+        key: BackupKey {
+            subject: db(),
+            repository: name("main"),
+            id: format!("{:064x}", operation.0),
+        },
+        cluster: Id::default(),
+        operation,
+        time,
+        size_limit: Bytes(0),
+        bytes: 1,
+        files: 1,
+        is_final: false,
+    }
+}
+
+fn back_up(w: &mut World) -> BackupKey {
+    let id = start_backup(w);
+    let backup = entry(id, w.now);
+    let outcome = OperationOutcome {
+        backups: vec![backup.clone()],
+        ..OperationOutcome::default()
+    };
+    w.ok(BackupCommand::Finish(id, Ok(Box::new(outcome))));
+    w.check();
+    backup.key
+}
+
+fn failure(id: Id) -> BackupCommand {
+    BackupCommand::Finish(
+        id,
+        Err(Rejection::new(Reason::Pressure, "the disk is full")),
+    )
+}
+
+fn fail_backup(w: &mut World) {
+    let id = start_backup(w);
+    w.ok(failure(id));
+    w.check();
+}

@@ -1,0 +1,89 @@
+//! Tests which backups expire.
+
+use super::*;
+
+fn expired(w: &World) -> Vec<BackupKey> {
+    w.state.expired_backups(&db(), w.now)
+}
+
+#[test]
+fn each_period_keeps_its_last_backup() {
+    // Twice a day until Wednesday, 11 March 1970.
+    let times = Vec::from_iter((0..140_u64).rev().map(|it| TimeMs(it * 12 * HOUR)));
+    let kept = BackupRetention {
+        last: 0,
+        daily: 2,
+        weekly: 2,
+        monthly: 3,
+    }
+    .keeps(&times);
+    let dates = Vec::from_iter(
+        times
+            .iter()
+            .zip(kept)
+            .filter(|it| it.1)
+            .map(|it| it.0.utc()),
+    );
+    assert_eq!(
+        dates,
+        ["03-11", "03-10", "03-08", "02-28", "01-31"].map(|it| format!("1970-{it} 12:00:00Z"))
+    );
+}
+
+#[test]
+fn only_complete_backups_displace_older_ones() {
+    let mut w = scheduled();
+    let first = back_up(&mut w);
+    w.advance(1_000 * HOUR);
+    fail_backup(&mut w);
+    assert!(expired(&w).is_empty());
+    back_up(&mut w);
+    assert_eq!(expired(&w), [first]);
+}
+
+#[test]
+fn another_clusters_backups_neither_expire_nor_count() {
+    let mut w = scheduled();
+    let own = back_up(&mut w);
+    w.advance(HOUR);
+    let foreign = [Id(8), Id(9)].map(|id| BackupRecord {
+        cluster: Id(7),
+        ..entry(id, w.now)
+    });
+    w.ok(BackupCommand::AddBackups(foreign.to_vec()));
+    assert_eq!(w.state.backups().count(), 3);
+    assert!(expired(&w).is_empty());
+    assert_eq!(w.state.latest_backup(&db()).unwrap().key, own);
+}
+
+#[test]
+fn a_backup_that_is_being_restored_is_kept() {
+    let mut w = scheduled();
+    let first = back_up(&mut w);
+    back_up(&mut w);
+    queue(
+        &mut w,
+        OperationKind::Restore {
+            backup: first.clone(),
+            to: None,
+            stop: false,
+        },
+        db(),
+    );
+    w.ok(BackupCommand::RemoveBackups(vec![first.clone()]));
+    assert!(w.state.backup(&first).is_some());
+    assert!(expired(&w).is_empty());
+}
+
+#[test]
+fn an_empty_replacement_does_not_displace_a_lost_volumes_backup() {
+    let mut w = scheduled();
+    back_up(&mut w);
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
+    let lost = w.state.volume_loss(w.state.volume(DB).unwrap());
+    w.ok(VolumeCommand::Abandon(vec![lost]));
+    w.ok(report(1, &[DB]));
+    let second = back_up(&mut w);
+    back_up(&mut w);
+    assert_eq!(expired(&w), [second]);
+}

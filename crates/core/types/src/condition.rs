@@ -47,6 +47,8 @@ crate::named_enum! {
         VolumeRemoval = "volume_removal",
         /// A node cannot remove old logs.
         LogRetention = "log_retention",
+        /// A server cannot save the metrics of workloads.
+        MetricsStorage = "metrics_storage",
         /// The latest backup of a volume, a VM or the cluster failed.
         BackupFailed = "backup_failed",
         /// A scheduled backup is late.

@@ -20,6 +20,7 @@ mod fair;
 mod fault;
 pub mod file_session;
 mod grace;
+mod histogram;
 mod id;
 mod image;
 mod inside;
@@ -52,6 +53,7 @@ mod storage;
 mod time;
 mod trace;
 mod workload;
+pub mod workload_metrics;
 
 pub use attempt::AttemptCause;
 pub use backoff::Backoff;
@@ -68,6 +70,7 @@ pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, SHUTDOWN_GRACE_MAX, grace_of, grace_text};
+pub use histogram::Histogram;
 pub use id::{
     AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef,
     TokenId, WorkloadId, fence_of,

@@ -8,12 +8,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use prism_services::{EndpointState, MemberIdentity, ProxyReport, TableUpdate};
 use prism_tunnel::TunnelCredentials;
+use prism_types::workload_metrics::TrafficReport;
 use prism_types::{InstanceId, IpRange, NodeId, named};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-pub(crate) const VERSION: u32 = 1;
+pub(crate) const VERSION: u32 = 2;
+/// The first version with [`ProxyRequest::TakeTraffic`].
+pub(crate) const TRAFFIC_VERSION: u32 = 2;
 pub(crate) const MAX_FRAME: usize = 256 << 20;
 
 /// The node's configuration of its proxy.
@@ -64,7 +67,7 @@ pub enum ProxyError {
     Unavailable(String),
 }
 
-/// A message to the proxy. All requests are idempotent and apply in order.
+/// A message to the proxy. All requests are safe to repeat and apply in order.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum ProxyRequest {
     Configure {
@@ -90,6 +93,9 @@ pub(crate) enum ProxyRequest {
         instance: InstanceId,
     },
     Shutdown,
+    TakeTraffic {
+        call: u64,
+    },
 }
 
 /// A message from the proxy.
@@ -121,6 +127,7 @@ pub(crate) enum CallReply {
     },
     Drained,
     Failed(ProxyError),
+    Traffic(Vec<TrafficReport>),
 }
 
 pub(crate) fn frame(message: &impl Serialize) -> Vec<u8> {

@@ -8,6 +8,7 @@ mod load;
 mod pools;
 mod proxy_header;
 mod stream;
+mod traffic;
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,6 +26,7 @@ pub(crate) use drain::REQUEST_DRAIN;
 pub(crate) use endpoint::{EndpointHandle, StreamUse};
 pub(crate) use load::RequestGuard;
 pub(crate) use stream::{StreamTransport, UpstreamStream};
+pub(crate) use traffic::{ConnectionMeter, RequestTimer};
 
 /// The service table with the live state of its endpoints, shared by all threads.
 #[derive(Clone)]

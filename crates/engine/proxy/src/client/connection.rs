@@ -126,6 +126,7 @@ async fn read_events(client: &SharedClient, from: ReadHalf<'_>) -> io::Result<()
         let mut state = client.state();
         match event {
             ProxyEvent::Hello { version } => {
+                state.version = version;
                 tracing::debug!(version, "connected to the service proxy")
             }
             ProxyEvent::Reply { call, reply } => {

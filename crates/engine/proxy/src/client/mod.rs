@@ -13,15 +13,17 @@ use prism_runtime::ServiceLink;
 use prism_services::{EndpointState, ProxyReport, ServiceTable, TableUpdate};
 use prism_tunnel::TunnelCredentials;
 use prism_types::InstanceId;
+use prism_types::workload_metrics::TrafficReport;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 
-use crate::protocol::{CallReply, ProxyRequest, frame};
+use crate::protocol::{CallReply, ProxyRequest, TRAFFIC_VERSION, frame};
 use crate::upstream::REQUEST_DRAIN;
 use crate::{MemberRegistration, ProxyError, ProxyLauncher, ProxySettings, blocking, files};
 use state::ClientState;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Starts the proxy when it is needed, adopts a running one, and restarts it after a crash. Methods
 /// that are not async never block. Dropping the last clone leaves the proxy running.
@@ -189,6 +191,19 @@ impl ProxyClient {
                 self.with_table(|table| table.service(table.endpoint(instance)?.service)?.drain);
             let limit = limit.map_or(REQUEST_DRAIN, |limit| Duration::from_millis(limit.0));
             self.reply(call, limit + Duration::from_secs(5)).await;
+        }
+    }
+
+    /// Takes the requests counted since the previous call. Returns `None` if no proxy counts them.
+    pub async fn take_traffic(&self) -> Option<Vec<TrafficReport>> {
+        let call = self.change(|state| {
+            state.calls.retain(|_, (_, caller)| !caller.is_closed());
+            let counts = state.outbox.is_some() && state.version >= TRAFFIC_VERSION;
+            counts.then(|| state.call(|call| ProxyRequest::TakeTraffic { call }))
+        })?;
+        match self.reply(call, TRAFFIC_TIMEOUT).await? {
+            CallReply::Traffic(reports) => Some(reports),
+            _ => None,
         }
     }
 

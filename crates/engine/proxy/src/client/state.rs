@@ -25,6 +25,8 @@ pub(super) struct ClientState {
     pub local: HashMap<InstanceId, EndpointState>,
     /// Unanswered calls with their frames.
     pub calls: BTreeMap<u64, (Vec<u8>, oneshot::Sender<CallReply>)>,
+    /// The protocol version of the proxy.
+    pub version: u32,
     pub last_call: u64,
     /// Unsent frames, or `None` while disconnected.
     pub outbox: Option<Vec<u8>>,

@@ -12,6 +12,8 @@ pub(crate) use head::authenticates_connection;
 use head::{MessageHead, MessageKind};
 use message::{BodyFraming, MessageReader};
 
+use crate::upstream::ConnectionMeter;
+
 /// The position of a connection in its HTTP/1 conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TrackerState {
@@ -27,7 +29,7 @@ pub enum TrackerState {
 #[derive(Debug)]
 struct LostFraming;
 
-/// Follows both directions of one connection. Allocates only for a line that spans two reads.
+/// Follows both directions of one connection. Copies only a line that spans two reads.
 #[derive(Debug)]
 pub struct HttpTracker {
     requests: MessageReader,
@@ -40,6 +42,8 @@ pub struct HttpTracker {
     /// The connection turns opaque instead of idle.
     pinned: bool,
     opaque: bool,
+    /// Present at the node where the connection entered, while responses can be followed.
+    pub(crate) meter: Option<ConnectionMeter>,
 }
 
 impl Default for HttpTracker {
@@ -59,17 +63,24 @@ impl HttpTracker {
             answered: 0,
             pinned: false,
             opaque: false,
+            meter: None,
         }
     }
 
     /// Records the next bytes from the client.
     pub fn client_bytes(&mut self, bytes: &[u8]) {
         self.opaque = self.opaque || self.read_requests(bytes).is_err() || self.rests_pinned();
+        if self.opaque {
+            self.meter = None;
+        }
     }
 
     /// Records the next bytes from the server.
     pub fn server_bytes(&mut self, bytes: &[u8]) {
         self.opaque = self.opaque || self.read_responses(bytes).is_err() || self.rests_pinned();
+        if self.opaque {
+            self.meter = None;
+        }
     }
 
     /// Returns the state after all recorded bytes.
@@ -106,6 +117,9 @@ impl HttpTracker {
             }
             self.head_requests |= u64::from(head.is_head_request) << self.unanswered;
             self.unanswered += 1;
+            if let Some(meter) = &mut self.meter {
+                meter.request();
+            }
             self.pinned |= head.pins_connection();
             self.requests
                 .begin_body(head.body.unwrap_or(BodyFraming::Length(0)));
@@ -136,6 +150,9 @@ impl HttpTracker {
         self.head_requests >>= 1;
         self.unanswered -= 1;
         self.answered += 1;
+        if let Some(meter) = &mut self.meter {
+            meter.response(head.status);
+        }
         // After an early response, the two sides may disagree on whether the request body follows.
         let early = self.unanswered == 0 && self.requests.is_in_body();
         self.pinned |= early || head.pins_connection();

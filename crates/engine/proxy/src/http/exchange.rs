@@ -1,5 +1,7 @@
 //! One request, from its head to the head of its response.
 
+use std::time::Instant;
+
 use bytes::Bytes;
 use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Incoming};
@@ -14,6 +16,7 @@ use super::routing::{self, RouteDecision};
 use super::session::ClientSession;
 use super::upgrade::PendingUpgrade;
 use super::{IngressState, dispatch, headers};
+use crate::upstream::RequestTimer;
 
 pub(super) async fn respond(
     state: &IngressState,
@@ -22,8 +25,12 @@ pub(super) async fn respond(
 ) -> Response<ResponseBody> {
     let slot = session.open_request();
     let is_head = request.method() == Method::HEAD;
-    let outcome = forward(state, session, request).await;
+    let mut timer = None;
+    let outcome = forward(state, session, request, &mut timer).await;
     let response = outcome.unwrap_or_else(|refusal| refusal.response().map(Either::Left));
+    if let Some(timer) = timer {
+        timer.finish(response.status().is_server_error());
+    }
     response.map(|body| match body {
         Either::Left(_) if is_head => Either::Left(Full::default()),
         Either::Left(text) => Either::Left(Full::new(text)),
@@ -35,6 +42,7 @@ async fn forward(
     state: &IngressState,
     session: &ClientSession,
     request: Request<Incoming>,
+    timer: &mut Option<RequestTimer>,
 ) -> Result<Response<Either<Bytes, InstanceBody>>, RequestRefusal> {
     let (mut head, body) = request.into_parts();
     let authority = routing::authority(&head).ok_or(RequestRefusal::InvalidHost)?;
@@ -66,6 +74,7 @@ async fn forward(
     }
     let request = Request::from_parts(head, RequestBody::new(body, grpc));
     let guard = state.upstreams.begin_request(target.service);
+    *timer = Some(RequestTimer::new(guard.traffic(), Instant::now()));
     let (mut response, connection) = dispatch::send(state, session, target, request).await?;
 
     let protocol = response.headers_mut().remove(UPGRADE);

@@ -106,6 +106,11 @@ async fn read_requests(
                         .await;
                 });
             }
+            ProxyRequest::TakeTraffic { call } => {
+                let reply = CallReply::Traffic(proxy.upstreams.take_traffic());
+                let _ = replies.send(ProxyEvent::Reply { call, reply }).await;
+                continue;
+            }
             ProxyRequest::Shutdown => {
                 proxy.stopping.send_replace(true);
                 proxy.upstreams.report_due().notify_one();

@@ -4,7 +4,7 @@ mod copy;
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use crate::framing::{HttpTracker, TrackerState};
 use crate::upstream::{
-    ClientAddresses, EndpointHandle, RequestGuard, ServiceTarget, StreamTransport, StreamUse,
-    TrafficOrigin, UpstreamStream, Upstreams,
+    ClientAddresses, ConnectionMeter, EndpointHandle, RequestGuard, RequestTimer, ServiceTarget,
+    StreamTransport, StreamUse, TrafficOrigin, UpstreamStream, Upstreams,
 };
 use copy::{CopyDirection, CopyEnd};
 
@@ -30,16 +30,19 @@ pub(crate) async fn serve(
     let mut client = StreamTransport::Local(client);
     loop {
         let load = upstreams.begin_request(target.service);
+        let started = Instant::now();
         // Boxed, so that an established connection does not keep the memory of this future.
         let (upstream, endpoint) = match Box::pin(upstreams.connect_target(target, addresses)).await
         {
             Ok(connected) => connected,
             Err(error) => {
                 tracing::warn!(workload = %target.service, port = target.port, "{error}");
+                RequestTimer::new(load.traffic(), started).finish(true);
                 return client.reset();
             }
         };
         let mut relay = TcpRelay::new(&mut client, upstream);
+        relay.tracker.meter = Some(ConnectionMeter::new(load.traffic(), started.elapsed()));
         relay.load = Some(load);
         let is_balanced = !matches!(target.origin, TrafficOrigin::Direct(_));
         if relay.run(is_balanced.then_some(&endpoint)).await == RelayEnd::Finished {
@@ -148,6 +151,15 @@ impl<'a> TcpRelay<'a> {
                 self.prefix -= skipped;
                 self.tracker.client_bytes(&bytes[skipped..]);
             });
+        // The instance has closed the connection while its client is still there.
+        if matches!(
+            self.responses.end,
+            Some(CopyEnd::Closed | CopyEnd::ReadFailed)
+        ) && matches!(self.requests.end, None | Some(CopyEnd::WriteFailed))
+            && let Some(meter) = self.tracker.meter.take()
+        {
+            meter.fail_unanswered();
+        }
         match (self.requests.end, self.responses.end) {
             (Some(CopyEnd::ReadFailed), _) | (_, Some(CopyEnd::WriteFailed)) => {
                 self.upstream.transport.reset()

@@ -9,6 +9,7 @@ use prism_types::WorkloadId;
 use tokio::sync::{Notify, Semaphore};
 
 use super::Upstreams;
+use super::traffic::TrafficLog;
 
 /// The most requests that wait for one service. It exceeds one client's connection limit.
 pub(super) const MAX_HELD: usize = 10_000;
@@ -17,6 +18,7 @@ pub(super) const MAX_HELD: usize = 10_000;
 pub(super) struct ServiceActivity {
     open: AtomicU32,
     active: AtomicBool,
+    pub traffic: Arc<TrafficLog>,
     pub held: Semaphore,
     pub cursor: AtomicUsize,
     /// Signals a change of the service or its endpoints.
@@ -28,6 +30,7 @@ impl Default for ServiceActivity {
         Self {
             open: 0.into(),
             active: false.into(),
+            traffic: Arc::default(),
             held: Semaphore::new(MAX_HELD),
             cursor: 0.into(),
             changed: Notify::new(),
@@ -43,6 +46,10 @@ pub struct RequestGuard {
 }
 
 impl RequestGuard {
+    pub(crate) fn traffic(&self) -> Arc<TrafficLog> {
+        self.activity.traffic.clone()
+    }
+
     /// Lets a keep-alive connection count only during its requests.
     pub(crate) fn set_open(&mut self, open: bool) {
         match (std::mem::replace(&mut self.is_open, open), open) {

@@ -14,5 +14,5 @@ fn percentiles_of_merged_histograms_are_within_seven_percent() {
     all.merge(&slow);
     assert!((4_650..=5_000).contains(&all.percentile(50).unwrap().0));
     assert!((9_207..=9_900).contains(&all.percentile(99).unwrap().0));
-    assert!(all.0.len() < 200);
+    assert!(all.0.buckets() < 200);
 }

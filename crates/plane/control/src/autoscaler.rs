@@ -115,10 +115,18 @@ async fn read_usage(
     for run in samples.iter().flat_map(|(_, sample)| sample) {
         asked.entry(run.node).or_default().push(run.id);
     }
+    sample_usage(control, asked).await
+}
+
+/// Each node reads its instances in the given order, until its time runs out.
+pub(crate) async fn sample_usage(
+    control: &Control,
+    mut asked: BTreeMap<NodeId, Vec<InstanceId>>,
+) -> BTreeMap<InstanceId, InstanceUsage> {
     let mut calls = Vec::new();
     for (node, ids) in &mut asked {
-        ids.sort_unstable();
         calls.push((*node, rpc::SampleUsage(ids.clone())));
+        ids.sort_unstable();
     }
     let mut usage = BTreeMap::new();
     for (node, answer) in control.call_nodes(calls, USAGE_WAIT).await {

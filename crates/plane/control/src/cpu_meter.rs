@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use prism_protocol::InstanceUsage;
-use prism_state::State;
+use prism_state::{InstanceRecord, State};
 use prism_types::{InstanceId, InstanceRole, MilliCpu, NodeId, TimeMs, WorkloadId};
 
 /// Maximum number of replicas read for one workload.
@@ -23,20 +23,24 @@ pub struct SampledRun {
     pub limit: MilliCpu,
 }
 
+impl SampledRun {
+    pub(crate) fn of(instance: &InstanceRecord) -> Option<Self> {
+        Some(Self {
+            id: instance.id,
+            node: instance.node?,
+            started: instance.started?,
+            limit: instance.spec.resources.cpu,
+        })
+    }
+}
+
 /// Chooses ready replicas by hash, so that the sample is stable and favours no node or age.
 pub(crate) fn choose_sample(state: &State, id: WorkloadId) -> Vec<SampledRun> {
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let mut runs: Vec<SampledRun> = state
         .instances_of(id)
         .filter(|i| i.role == InstanceRole::Replica && i.is_ready())
-        .filter_map(|i| {
-            Some(SampledRun {
-                id: i.id,
-                node: i.node?,
-                started: i.started?,
-                limit: i.spec.resources.cpu,
-            })
-        })
+        .filter_map(SampledRun::of)
         .collect();
     runs.sort_by_cached_key(|run| hasher.hash_one(run.id.0.0));
     runs.truncate(SAMPLE_SIZE);
@@ -73,7 +77,11 @@ impl CpuMeter {
 }
 
 /// `None` if a restart or reboot has reset a counter. Without a limit, one CPU is 100%.
-fn percent(before: &InstanceUsage, after: &InstanceUsage, limit: MilliCpu) -> Option<f64> {
+pub(crate) fn percent(
+    before: &InstanceUsage,
+    after: &InstanceUsage,
+    limit: MilliCpu,
+) -> Option<f64> {
     let used_us = after.cpu_us.checked_sub(before.cpu_us)?;
     let elapsed_ms = after
         .sampled_ms

@@ -8,3 +8,4 @@ pub use crate::services::outbox::{ITEM_BYTES, MESSAGE_BYTES, TableOutbox};
 pub use crate::steps::leases::{LeaseTimer, STALL_THRESHOLD};
 pub use crate::transitions::count_tasks;
 pub use crate::waits::{WaitEntry, WaitRegistry};
+pub use crate::workload_metrics::usage::UsageMeter;

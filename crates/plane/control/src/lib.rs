@@ -46,6 +46,7 @@ mod volume_removal;
 mod waits;
 mod worker_messages;
 mod worker_requests;
+mod workload_metrics;
 
 pub use activity::{
     ActivityInterval, DurationHistogram, ResourceLevel, ResourceSamples, TaskActivity,

@@ -16,6 +16,7 @@ pub use crate::lease::Lease;
 pub use crate::log_budget::{ENTRY_BYTES_MIN, LogSizes};
 pub use crate::logs::{read, segment_name, tail};
 pub use crate::metrics::ExpectedMetrics;
+pub use crate::metrics_store::MetricsStore;
 pub use crate::outcome::digests::{files_digest, stdout_digest};
 pub use crate::outcome::{TAIL_MAX, collect, output_tail};
 pub use crate::queue::{MayStart, Queue, TARGET_MIN};

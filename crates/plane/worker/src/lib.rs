@@ -25,6 +25,7 @@ mod log_budget;
 mod log_history;
 mod membership;
 mod metrics;
+mod metrics_store;
 mod offers;
 mod outcome;
 mod outputs;

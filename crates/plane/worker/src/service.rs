@@ -28,6 +28,7 @@ pub(crate) mod followers;
 pub(crate) mod fork_snapshots;
 mod instance_calls;
 mod log_calls;
+mod metrics;
 pub(crate) mod output;
 mod snapshot_bucket;
 mod snapshot_transfer;
@@ -340,6 +341,12 @@ impl NodeRpc for Service {
                 self.read_log(*range, filter, move |log, matcher| log.page(matcher, max)),
             LogCopyRead { range } => self.read_log(*range, Default::default(), |log, _| log.first_block()),
             LogCopyWrite { range, block } => self.write_log_copy(*range, block),
+            TakeTraffic {} => self.take_traffic(),
+            AppendMetrics { at, samples } => self.write_metrics(move |it| it.append(at, &samples)),
+            RepairMetrics { at, workload, copy } =>
+                self.write_metrics(move |it| it.repair(at, workload, &copy)),
+            RetainMetrics { workloads } => self.write_metrics(move |it| it.retain(&workloads)),
+            ReadMetrics { workload, start } => self.read_metrics(workload, start),
             FileList { sandbox, path } => self.file_list(sandbox, path),
             FileStat { sandbox, path } => self.file_stat(sandbox, path),
             FileMkdir { sandbox, path } => self.file_mkdir(sandbox, path),

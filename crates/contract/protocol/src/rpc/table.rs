@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_types::{Id, InstanceId};
+use prism_types::workload_metrics::{MetricSample, TrafficReport};
+use prism_types::{Id, InstanceId, TimeMs, WorkloadId};
 
 use super::declare::node_calls;
 use crate::data_tasks::{CopyCommit, DataPhase, DataTaskSpec, DataTaskStatus, InputChunk};
@@ -101,6 +102,16 @@ node_calls! {
     LogCopyRead { range: Box<LogRange> } -> LogBlock, since STREAMS;
     /// Durably stores a block of another node's log.
     LogCopyWrite { range: Box<LogRange>, block: LogBlock } -> (), since STREAMS;
+    /// Takes the requests counted since the previous call. Returns `None` if no proxy counts them.
+    TakeTraffic -> Option<Vec<TrafficReport>>, since STREAMS;
+    /// Adds measurements to a server's metrics. `at` is the leader's time. Must not be repeated.
+    AppendMetrics { at: TimeMs, samples: Vec<(WorkloadId, MetricSample)> } -> (), since STREAMS;
+    /// Replaces the minutes that are more complete in `copy`.
+    RepairMetrics { at: TimeMs, workload: WorkloadId, copy: Vec<MetricSample> } -> (), since STREAMS;
+    /// Removes the metrics of all other workloads.
+    RetainMetrics { workloads: Vec<WorkloadId> } -> (), since STREAMS;
+    /// Returns a workload's metrics by minute, oldest first.
+    ReadMetrics { workload: WorkloadId, start: TimeMs } -> Vec<MetricSample>, since STREAMS;
 }
 
 impl NodeRequest {

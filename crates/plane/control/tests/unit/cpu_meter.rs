@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_control::internals::{CpuMeter, SampledRun};
+use prism_control::internals::{CpuMeter, SampledRun, UsageMeter};
 use prism_protocol::InstanceUsage;
 use prism_types::{Id, InstanceId, MilliCpu, NodeId, TimeMs};
 
@@ -62,4 +62,21 @@ fn use_is_unknown_while_most_replicas_are_silent() {
         meter.update(&runs, &readings(2_000, &[1_000; 3])),
         Some(100.0)
     );
+}
+
+#[test]
+fn a_workloads_cpu_use_is_the_sum_of_its_instances() {
+    let (mut meter, runs) = (UsageMeter::default(), sample(2, 0));
+    let first = meter.update(TimeMs(0), &runs, &readings(0, &[0, 0]));
+    assert_eq!(first.unwrap().cpu.mean(), None);
+    let second = meter.update(TimeMs(0), &runs, &readings(1_000, &[250, 500]));
+    assert_eq!(second.unwrap().cpu.mean(), Some(750_000));
+}
+
+#[test]
+fn a_silent_node_leaves_a_gap() {
+    let (mut meter, runs) = (UsageMeter::default(), sample(1, 0));
+    meter.update(TimeMs(0), &runs, &readings(0, &[0]));
+    let known = [(); 3].map(|()| meter.update(TimeMs(0), &runs, &BTreeMap::new()).is_some());
+    assert_eq!(known, [true, true, false]);
 }

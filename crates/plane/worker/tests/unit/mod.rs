@@ -12,6 +12,7 @@ mod journal;
 mod lease;
 mod log_budget;
 mod logs;
+mod metrics_store;
 mod outcome;
 mod outcome_digests;
 mod queue;

@@ -47,6 +47,7 @@ mod template;
 mod transport;
 mod webhook;
 mod workload;
+mod workload_metrics;
 
 pub use access::{
     AuditCheck, AuditView, CandidateView, EventPage, EventView, ExplainView, HealthView, ImageLoad,
@@ -122,6 +123,7 @@ pub use workload::{
     RevisionView, RollbackBody, RolloutFailureView, RolloutView, RouteView, ScaleBody, ScaleView,
     WorkloadApplied, WorkloadPlan, WorkloadState, WorkloadTag, WorkloadView, image_pulling,
 };
+pub use workload_metrics::{METRICS_WINDOWS, MetricsPoint, WorkloadMetrics};
 
 /// Path prefix of all versioned routes.
 pub const PREFIX: &str = "/api/v1";

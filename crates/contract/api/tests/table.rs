@@ -32,6 +32,7 @@ const EXPECTED_PERMISSIONS: &[(Op, Noun, Verb, Role, RouteScope)] = &[
     (Op::WorkloadLogs, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
     (Op::WorkloadPlan, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
     (Op::WorkloadRevisions, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
+    (Op::WorkloadMetricsGet, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
     (Op::WorkloadInstances, Noun::Workloads, Verb::Read, Role::Viewer, RouteScope::Namespaced),
     (Op::WorkloadScale, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),
     (Op::WorkloadStop, Noun::Workloads, Verb::Change, Role::Submitter, RouteScope::Namespaced),

@@ -9,8 +9,8 @@ use crate::row::{
     WITHIN, delete, get, param, post, put,
 };
 use crate::{
-    ExplainView, Page, RevisionView, RollbackBody, ScaleBody, Untyped, WorkloadApplied,
-    WorkloadPlan, WorkloadView,
+    ExplainView, METRICS_WINDOWS, Page, RevisionView, RollbackBody, ScaleBody, Untyped,
+    WorkloadApplied, WorkloadMetrics, WorkloadPlan, WorkloadView,
 };
 
 const ONE: &str = "/api/v1/workloads/{name}";
@@ -90,6 +90,14 @@ declare_routes! {
     WorkloadRevisions() -> Page<RevisionView> =
         get("/api/v1/workloads/{name}/revisions", Noun::Workloads)
         .query(&[WITHIN, LIMIT, CURSOR]);
+
+    /// Get a workload's CPU, memory, requests, errors and latency over time
+    WorkloadMetricsGet() -> WorkloadMetrics =
+        get("/api/v1/workloads/{name}/metrics", Noun::Workloads)
+        .query(&[
+            WITHIN,
+            param("window", ParamKind::Choice(METRICS_WINDOWS), "Period to cover. Default: `24h`"),
+        ]);
 
     /// Set the number of replicas
     WorkloadScale(ScaleBody) -> WorkloadApplied =

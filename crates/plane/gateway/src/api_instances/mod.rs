@@ -99,6 +99,7 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     WorkloadApply => workloads::apply(app, &request),
     WorkloadGet => workloads::get(app, &request),
     WorkloadPlan => workloads::plan(app, &request),
+    WorkloadMetricsGet => workloads::metrics::get(app, &request),
     WorkloadRevisions => workloads::revisions::list(app, &request),
     WorkloadInstances => workloads::instances::list(app, &request),
     WorkloadScale | WorkloadStop | WorkloadStart | WorkloadRestart | WorkloadRollback =>

@@ -5,6 +5,7 @@ pub(super) mod cells;
 mod history;
 mod instances;
 mod list;
+mod metrics;
 pub(super) mod network;
 mod show;
 #[cfg(test)]

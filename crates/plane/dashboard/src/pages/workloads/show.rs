@@ -3,8 +3,9 @@
 use askama::Template;
 use prism_api::{Op, WorkloadState, WorkloadView, routes};
 
-use super::{cells, history, instance_url, instances, network, workload_url};
-use crate::ui::{Action, Cell, Explain, Facts, Layout, Table};
+use super::{cells, history, instance_url, instances, metrics, network, workload_url};
+use crate::api::PageRequest;
+use crate::ui::{Action, Cell, Explain, Facts, Layout, Table, Tabs};
 use crate::{PageContext, PageResult};
 
 #[derive(Template)]
@@ -19,6 +20,10 @@ struct WorkloadPage {
     instances: Table,
     endpoints: Option<Table>,
     history: Table,
+    windows: Tabs,
+    usage: Facts,
+    /// Rendered and escaped HTML.
+    charts: Vec<String>,
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
@@ -27,6 +32,11 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     let explanation = routes::WorkloadExplain.at(id.as_str()).call(&cx).await?;
     let revisions = routes::WorkloadRevisions.at(id.as_str()).call(&cx).await?;
     let instances = instances::fetch_table(&cx, &workload).await?;
+    let measured = routes::WorkloadMetricsGet
+        .at(id.as_str())
+        .forward(&cx, &["window"])
+        .call(&cx)
+        .await?;
     let failure = workload.rollout.failure.as_ref();
     let page = WorkloadPage {
         explain: Explain::new(&explanation),
@@ -46,6 +56,9 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .number("replicas", "Replicas", workload.replicas)
         .when(!workload.per_node && workload.status != WorkloadState::Deleting),
         instances,
+        windows: metrics::windows(&cx),
+        usage: metrics::summary(&measured),
+        charts: metrics::charts(&measured, cx.time_zone()),
         endpoints: network::table(&cx, &[&workload]),
         history: history::table(&cx, &workload, &revisions.items),
     };
@@ -74,6 +87,7 @@ fn layout(cx: &PageContext, workload: &WorkloadView) -> Layout {
         .action(stop.confirm(format!("Stop every instance of {name}?")))
         .action(delete.confirm(format!("Delete {name} and its logs? Its volumes are kept.")))
         .live("workloads")
+        .asset("js/chart.js")
 }
 
 fn facts(cx: &PageContext, workload: &WorkloadView) -> Facts {

@@ -7,6 +7,7 @@ pub(crate) mod image;
 pub(crate) mod instances;
 pub(crate) mod locate;
 pub(crate) mod logs;
+pub(crate) mod metrics;
 pub(crate) mod network;
 pub(crate) mod plan;
 mod preconditions;

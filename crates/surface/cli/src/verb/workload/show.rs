@@ -1,6 +1,6 @@
 //! Tables of workloads and their instances.
 
-use prism_api::{InstanceView, WorkloadView};
+use prism_api::{InstanceView, WorkloadMetrics, WorkloadView, routes};
 use prism_types::InstanceRole;
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use super::plan::section;
 use super::{guests, network};
 use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{now, typed};
+use crate::server::{Server, now, typed};
 
 pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
     let mut table = Table::new([
@@ -44,13 +44,31 @@ pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
     table
 }
 
+/// Returns the workload's JSON, with its `metrics` if the server provides them. Older servers do not.
+pub(super) async fn fetch(server: &Server, name: &str) -> Result<Value, Failure> {
+    let mut answer = server.request(routes::WorkloadGet.at(name)).await?;
+    if let Ok(metrics) = server.request(routes::WorkloadMetricsGet.at(name)).await
+        && let Some(fields) = answer.as_object_mut()
+    {
+        fields.insert("metrics".to_owned(), metrics);
+    }
+    Ok(answer)
+}
+
 /// Renders one workload in the selected format.
 pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure> {
     if out.format != Format::Table {
         return Ok(out.format_doc(answer, Table::fields));
     }
     let view: WorkloadView = typed(answer)?;
-    let mut text = out.rendered(&fields(&view));
+    let mut table = fields(&view);
+    if let Some(metrics) = answer.get("metrics") {
+        let metrics: WorkloadMetrics = typed(metrics)?;
+        for (label, text) in metrics.describe(human::size) {
+            table.row([format!("{} (24h)", label.to_lowercase()), text]);
+        }
+    }
+    let mut text = out.rendered(&table);
     if !view.instances.is_empty() {
         text.push('\n');
         text.push_str(&out.rendered(&instances(&view.instances)));

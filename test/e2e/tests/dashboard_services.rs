@@ -26,6 +26,7 @@ fn forms_scale_and_delete_a_workload() {
     assert_eq!(api.get("/api/v1/workloads/web?wait=30").json()["ready"], 1);
     let page = visitor.get("/ui/workloads/web").expect(200).text();
     assert!(page.contains("Replica 0"), "{page}");
+    assert!(page.contains("chart-latency"), "{page}");
     visitor.post("/ui/workloads/web/delete", "").expect(303);
     prism_e2e::until("the workload is removed", || {
         (api.get("/api/v1/workloads/web").status == 404).then_some(())

@@ -1,6 +1,7 @@
 //! Tests the service network, published ports and routes. Each test has its own network namespace. Needs root.
 
 mod https;
+mod metrics;
 mod names;
 mod readiness;
 mod stop_order;

@@ -10,4 +10,5 @@ mod previews;
 mod requests;
 mod submissions;
 mod table;
+mod workload_metrics;
 mod workloads;

@@ -216,7 +216,7 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
             workload, watch, ..
         } => {
             let render = async || {
-                let answer = show::fetch(server, &workload).await?;
+                let answer = show::fetch(server, &workload, out).await?;
                 show::details(&answer, out)
             };
             listing::print_or_watch(out, watch, render).await?;

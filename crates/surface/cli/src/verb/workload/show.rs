@@ -45,9 +45,11 @@ pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
 }
 
 /// Returns the workload's JSON, with its `metrics` if the server provides them. Older servers do not.
-pub(super) async fn fetch(server: &Server, name: &str) -> Result<Value, Failure> {
+pub(super) async fn fetch(server: &Server, name: &str, out: &CliOutput) -> Result<Value, Failure> {
     let mut answer = server.request(routes::WorkloadGet.at(name)).await?;
-    if let Ok(metrics) = server.request(routes::WorkloadMetricsGet.at(name)).await
+    // A series does not fit into a CSV row.
+    if out.format != Format::Csv
+        && let Ok(metrics) = server.request(routes::WorkloadMetricsGet.at(name)).await
         && let Some(fields) = answer.as_object_mut()
     {
         fields.insert("metrics".to_owned(), metrics);

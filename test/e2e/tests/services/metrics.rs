@@ -1,0 +1,31 @@
+//! Tests the history of a service's resource use and requests.
+
+use super::{AS_ROOT, run_as};
+
+/// Sends a good and a failing request to the route and to the published port.
+const REQUESTS: &str = r#"send() {
+    for port in 8080 8880; do
+        fetch -H 'Host: web.test' 127.0.0.1:$port; ends 22 fetch -X PUT -H 'Host: web.test' 127.0.0.1:$port
+    done
+}
+counted() { soon has metrics.summary.requests "$1"; soon has metrics.summary.errors $(($1 / 2)); }
+start_server; web v1 "$exposed"; send; counted 4
+"#;
+
+#[test]
+fn metrics_outlive_a_crash_and_an_update() {
+    let lines = r#"soon says 'cpu use .* mean' wl get web
+crash s1; send; serve s1; healthy s1 s1; web v2 "$exposed"; counted 8
+says 'latency .* p99' wl get web; says '^[1-9]' get metrics.summary.memory_bytes"#;
+    run_as(AS_ROOT, &[REQUESTS, lines].concat());
+}
+
+#[test]
+fn a_new_leader_has_the_metrics_from_before_it_joined() {
+    let lines = r#"workers=(s2 s3); servers s1 s2 s3; file=data/worker/metrics/$(get id)
+soon test -s s2/$file
+# The next round's write follows the repair.
+copied=$(stat -c %Y s2/$file); soon says . find s2/$file -newermt "@$((copied + 1))"
+crash s1; XDG_CONFIG_HOME=$PWD/s2 counted 4; serve s1"#;
+    run_as(AS_ROOT, &[REQUESTS, lines].concat());
+}

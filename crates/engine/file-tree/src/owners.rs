@@ -47,12 +47,13 @@ impl OwnerMap {
     }
 
     /// The mapping for an existing tree. Without ID-mapped mounts, a sandbox's files are chowned
-    /// to its range, which the owner of `dir` identifies.
+    /// to its range, and the range's first ID owns `dir`. Volumes are never chowned in this way.
     pub fn for_tree(dir: &Path) -> io::Result<Self> {
         let stat = rustix::fs::stat(dir)?;
         let base = stat.st_uid / RANGE * RANGE;
         let mut map = Self::current();
-        if map.has_all_ids && base >= FIRST_SANDBOX_ID && stat.st_gid / RANGE * RANGE == base {
+        if map.has_all_ids && base >= FIRST_SANDBOX_ID && (stat.st_uid, stat.st_gid) == (base, base)
+        {
             map.base = base;
         }
         Ok(map)

@@ -104,7 +104,7 @@ impl Member {
         }
         self.entry.size = self.sparse_size.unwrap_or(self.stored);
         let (mut extents, mut end, mut total) = (Vec::new(), 0, 0);
-        for &[offset, length] in self.map.as_chunks().0 {
+        for &[offset, length] in self.map.as_chunks::<2>().0 {
             end = offset
                 .checked_add(length)
                 .filter(|next| offset >= end && *next <= self.entry.size)

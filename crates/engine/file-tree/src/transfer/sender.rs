@@ -59,11 +59,12 @@ impl TreeSender {
             Pass::Live => Barrier::new(&self.tree)?,
             Pass::Last => Barrier::default(),
         };
+        let output: &mut dyn Duplex = stream;
         let totals = PassWriter {
             remaining: self.sent.len(),
             sender: self,
             pass,
-            output: BufWriter::with_capacity(BUFFER, stream),
+            output: BufWriter::with_capacity(BUFFER, output),
             frames: Frames::default(),
             progress,
             totals: Totals::default(),

@@ -71,6 +71,13 @@ fn a_pasted_workload_receives_its_attachment() {
         let log = visitor.get("/ui/logs/download?workload=greeter").text();
         (log == "greetings\n").then_some(())
     });
+    let search = |filters: &str| {
+        visitor
+            .get(&format!("/ui/logs/download?workload=greeter&{filters}"))
+            .text()
+    };
+    assert!(search("grep=greet&since=1h&timestamps=true").ends_with("Z greetings\n"));
+    assert_eq!(search("grep=farewell"), "");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests `prismctl workload` against real nodes. Tests that need images are in `docker`.
 
 mod inputs;
+mod logs;
 mod rollouts;
 mod scaling;
 
@@ -51,7 +52,8 @@ fn a_workload_is_applied_updated_and_removed_without_leftovers() {
 says 'created \(revision 1\)' version 1; before=$(naps)
 says 'unchanged \(revision 1\)' version 1; same "$(naps)" "$before"
 says '^web +RUNNING +1/1' wl ls; same "$(logs)" $'out 1\nerr 1'
-says 'updated \(revision 2\)' version 2; lacks "^$before$" naps; same "$(logs)" $'out 2\nerr 2'
+says 'updated \(revision 2\)' version 2; lacks "^$before$" naps
+same "$(logs)" $'[0 revision 1] out 1\n[0 revision 1] err 1\nout 2\nerr 2'
 says RUNNING prismctl explain web; says workload.updated prismctl events --subject web"#,
     ));
     let mut leftovers = Leftovers::default();
@@ -69,7 +71,7 @@ fn followed_logs_cover_replicas_restarts_and_replacements() {
 wl logs web -f > followed & follower=$!
 soon says '^2$' grep -c one followed; kill $(naps); soon says '^4$' grep -c one followed
 apply "replicas: 2, command: 'echo two; exec $nap'"; soon says '^2$' grep -c two followed
-same "$(logs --slot 1)" two; wl rm web; wait $follower
+same "$(logs --slot 1 --tail 1)" two; wl rm web; wait $follower
 same "$(sort followed | xargs)" '[0] one [0] one [0] two [1] one [1] one [1] two'"#,
     );
 }

@@ -28,6 +28,7 @@ mod job_progress;
 mod join;
 mod lenient;
 mod login;
+mod logs;
 mod namespace;
 mod node_work;
 mod openapi;
@@ -85,6 +86,7 @@ pub use join::{
     JoinTokenCreated, JoinTokenView, JoinedView, MemberRole, RotationView,
 };
 pub use login::{CallerView, LOGIN_PATH, LoginLink, SandboxKey, SessionCreated};
+pub use logs::{LogEvent, LogLine, log_time};
 pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView};
 pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;

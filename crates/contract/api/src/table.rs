@@ -17,6 +17,7 @@ mod events;
 mod impact;
 mod jobs;
 mod logins;
+mod logs;
 mod nodes;
 mod overview;
 mod pools;
@@ -59,6 +60,7 @@ parts! {
     agent_program,
     access,
     logins,
+    logs,
     events,
     data,
     impact,

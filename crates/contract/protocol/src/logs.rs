@@ -19,6 +19,8 @@ pub struct LogOrigin {
     pub namespace: String,
     /// The slot and revision of a workload's instance.
     pub replica: Option<(u32, u64)>,
+    /// Whether the instance ran the `update.before` hook.
+    pub is_hook: bool,
 }
 
 /// Selects lines.

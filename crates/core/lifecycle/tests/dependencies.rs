@@ -22,6 +22,7 @@ fn replica(id: InstanceId) -> Option<ReplicaIdentity> {
         slot: 0,
         revision: 1,
         address: None,
+        is_hook: false,
     })
 }
 

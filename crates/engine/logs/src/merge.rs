@@ -66,7 +66,10 @@ impl MergeInput {
         let origin = &self.range.origin;
         (
             origin.owner,
-            origin.replica.map(|(slot, _)| slot),
+            origin
+                .replica
+                .filter(|_| !origin.is_hook)
+                .map(|(slot, _)| slot),
             self.range.stream,
         )
     }

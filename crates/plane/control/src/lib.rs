@@ -28,6 +28,7 @@ mod handle;
 pub mod internals;
 mod leader;
 mod leader_state;
+mod log_handover;
 mod object_sources;
 mod program_backup;
 mod replication;
@@ -68,6 +69,7 @@ pub use leader::{
     open_without_state,
 };
 pub use leader_state::{LeaderState, LeaderWatch};
+pub use log_handover::log_handover_service;
 pub use restore::{RestoreOutcome, Source};
 pub use results::{results_page, sweep_rows};
 pub use retention::{JobHold, RetentionSweeper, finished_job_budget};

@@ -83,6 +83,7 @@ impl NodeExtension for ServerExtension {
         if let Some(settings) = self.history.clone() {
             services.push(prism_history::run(leaders.clone(), settings));
         }
+        services.push(prism_control::log_handover_service(leaders.clone()));
         services
     }
 

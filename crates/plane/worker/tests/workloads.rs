@@ -95,6 +95,7 @@ impl TestWorker {
                 slot: 3,
                 revision: 7,
                 address: None,
+                is_hook: false,
             }),
             pause: false,
             ports: None,

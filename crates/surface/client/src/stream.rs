@@ -138,7 +138,8 @@ pub struct Lines<T> {
 }
 
 impl<T: DeserializeOwned> Lines<T> {
-    pub(crate) fn new(bytes: ByteStream) -> Self {
+    /// Reads a response as JSON lines.
+    pub fn new(bytes: ByteStream) -> Self {
         Self {
             splitter: LineSplitter::new(bytes),
             item: PhantomData,

@@ -44,4 +44,7 @@ pub struct ReplicaIdentity {
     /// The instance's address, if it is a member of the service network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
+    /// Whether the instance runs the `update.before` hook.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub is_hook: bool,
 }

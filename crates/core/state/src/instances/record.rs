@@ -74,6 +74,7 @@ impl Parent {
                 slot,
                 revision,
                 address: None,
+                is_hook: false,
             }),
         }
     }
@@ -207,6 +208,7 @@ impl InstanceRecord {
     pub fn replica(&self) -> Option<ReplicaIdentity> {
         Some(ReplicaIdentity {
             address: self.address,
+            is_hook: self.role == InstanceRole::Hook,
             ..self.parent.replica()?
         })
     }

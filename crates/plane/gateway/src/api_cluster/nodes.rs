@@ -321,6 +321,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         ));
     }
     if is_node {
+        save_logs(app, id).await?;
         let command = Command::Cluster(ClusterCommand::RemoveNode { id });
         app.propose(&request, command).await?;
     }
@@ -330,6 +331,13 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         app.control.propose_for(command, member_key, origin).await?;
     }
     Ok(response::no_content())
+}
+
+async fn save_logs(app: &App, id: prism_types::NodeId) -> ApiResult<()> {
+    app.control.hand_over_logs(id).await.map_err(|error| {
+        let message = format!("cannot copy the node's logs to another node: {}; try again, or stop the node to remove it without them", error.message);
+        ApiError::new(Reason::WrongState, message)
+    })
 }
 
 /// Whether a request with this idempotency key was already applied.

@@ -7,6 +7,7 @@ pub(crate) mod files;
 pub(crate) mod forks;
 pub(crate) mod impact;
 pub(crate) mod log_events;
+pub(crate) mod log_lines;
 pub(crate) mod log_source;
 pub(crate) mod logs;
 pub(crate) mod sandbox_start;
@@ -64,6 +65,7 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     SandboxFork => run_to_completion(forks::fork(app.clone(), request)),
     JobLogs | SandboxLogs | ExecOutput | WorkloadLogs | AgentLogs =>
         log_events::serve(app, request),
+    WorkloadLogLines | StackLogLines | AgentLogLines => log_lines::serve(app, &request),
     SandboxCreate => sandbox_start::sandbox(app, request),
     SandboxList => sandboxes::list(app, &request),
     SandboxGet => sandboxes::get(app, &request),

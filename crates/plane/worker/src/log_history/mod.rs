@@ -70,6 +70,7 @@ impl LogHistory {
             id,
             name,
             namespace: spec.namespace.to_string(),
+            is_hook: record.replica.is_some_and(|it| it.is_hook),
             replica: record.replica.map(|it| (it.slot, it.revision)),
         })
     }

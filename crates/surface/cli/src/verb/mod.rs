@@ -16,6 +16,7 @@ pub mod issue;
 pub mod job;
 pub mod key;
 pub mod mcp;
+mod merged_log;
 pub mod namespace;
 pub mod node;
 pub mod open;

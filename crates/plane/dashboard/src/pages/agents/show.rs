@@ -104,12 +104,8 @@ fn layout(cx: &PageContext, agent: &AgentView) -> Layout {
         .asset(STYLE)
         .asset("js/approvals.js")
         .live("agents");
-    if agent.node.is_some() && cx.can(Op::AgentLogs) {
-        let stream = match agent.state {
-            AgentState::Parked | AgentState::Failed => "stderr",
-            _ => "stdout",
-        };
-        layout = layout.link("Logs", agent_url(cx, agent, "/logs", &[("stream", stream)]));
+    if agent.fence > 0 && !agent.external && cx.can(Op::AgentLogLines) {
+        layout = layout.link("Logs", agent_url(cx, agent, "/logs", &[]));
     }
     if cx.can(Op::EventList) {
         layout = layout.link(
@@ -158,21 +154,12 @@ fn facts(cx: &PageContext, agent: &AgentView) -> Facts {
 pub(super) async fn logs(cx: PageContext) -> PageResult {
     let agent = fetch_agent(&cx).await?;
     let id = agent.id.to_string();
-    let node = agent.node.map(|id| id.to_string()).unwrap_or_default();
-    let source = LogSource::Agent {
-        agent: &id,
-        node: &node,
-    };
+    let source = LogSource::Agent(&id);
     let page = LogsPage {
         viewer: viewer(&cx, &source, false)?,
-        is_active: !agent.state.is_finished(),
+        is_active: !agent.state.is_finished() && cx.query("until").is_none(),
     };
-    let runs = agent
-        .node_name
-        .as_ref()
-        .map(|node| format!("Runs on {node}"));
     subpage(&cx, &agent, "Logs")
-        .subtitle(runs.unwrap_or_default())
         .badge(Badge::state(agent.state))
         .live("agents")
         .render(&cx, &page)

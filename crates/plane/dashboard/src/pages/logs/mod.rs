@@ -1,4 +1,6 @@
-//! The log viewer for tasks, workload instances and agents, with its event stream and download.
+//! The log viewer for tasks, workloads, stacks and agents, with its event stream and download.
+
+mod merged;
 
 use askama::Template;
 use axum::Router;
@@ -10,7 +12,7 @@ use prism_api::{ApiRequest, routes};
 use serde_json::json;
 
 use crate::api::{PageRequest, attachment};
-use crate::ui::Tabs;
+use crate::ui::{Filters, Tabs};
 use crate::{PageContext, PageError, PageResult};
 
 /// How much earlier output the viewer loads when it connects.
@@ -31,12 +33,10 @@ pub(crate) enum LogSource<'a> {
         index: u32,
         attempt: Option<u32>,
     },
-    Instance {
-        workload: &'a str,
-        instance: &'a str,
-    },
-    /// All runs of an agent on one node.
-    Agent { agent: &'a str, node: &'a str },
+    /// The page's `instance` parameter selects one instance.
+    Workload(&'a str),
+    Stack(&'a str),
+    Agent(&'a str),
 }
 
 #[derive(Template)]
@@ -44,65 +44,86 @@ pub(crate) enum LogSource<'a> {
 struct LogViewer {
     id: String,
     streams: Tabs,
+    filters: Option<Filters>,
     events_url: String,
     download_url: String,
     style_url: String,
     script_url: String,
 }
 
-/// Renders the viewer. The page's `stream` parameter overrides `stderr_first`.
+/// Renders the viewer. The page's `stream` parameter overrides `stderr_first`, which only
+/// applies to tasks.
 pub(crate) fn viewer(
     cx: &PageContext,
     source: &LogSource<'_>,
     stderr_first: bool,
 ) -> Result<String, PageError> {
-    let is_stderr = cx
-        .query("stream")
-        .map_or(stderr_first, |name| name == "stderr");
-    let stream = ("stream", if is_stderr { "stderr" } else { "stdout" });
-    let url = |path: &str| match *source {
+    let is_task = matches!(source, LogSource::Task { .. });
+    let default = is_task.then_some(if stderr_first { "stderr" } else { "stdout" });
+    let stream = cx.query("stream").or(default).unwrap_or_default();
+    let given = |name: &'static str| (name, cx.query(name).unwrap_or_default().to_owned());
+    let mut query = match *source {
         LogSource::Task {
             job,
             index,
             attempt,
-        } => {
-            let (task, attempt) = (
-                index.to_string(),
+        } => vec![
+            ("job", job.to_owned()),
+            ("task", index.to_string()),
+            (
+                "attempt",
                 attempt.map(|n| n.to_string()).unwrap_or_default(),
-            );
-            cx.url_with(
-                path,
-                &[
-                    ("job", job),
-                    ("task", task.as_str()),
-                    ("attempt", attempt.as_str()),
-                    stream,
-                ],
-            )
-        }
-        LogSource::Agent { agent, node } => {
-            cx.url_with(path, &[("agent", agent), ("node", node), stream])
-        }
-        LogSource::Instance { workload, instance } => cx.url_with(
-            path,
-            &[("workload", workload), ("instance", instance), stream],
-        ),
+            ),
+        ],
+        LogSource::Workload(id) => vec![("workload", id.to_owned()), given("instance")],
+        LogSource::Stack(name) => vec![("stack", name.to_owned())],
+        LogSource::Agent(id) => vec![("agent", id.to_owned())],
     };
+    query.push(("stream", stream.to_owned()));
+    let mut streams = Tabs::new("Output stream");
+    if !is_task {
+        query.extend(merged::FILTERS.map(given));
+        streams = streams.choice(cx, "Both", "stream", "");
+    }
+    let query = Vec::from_iter(query.iter().map(|(name, value)| (*name, value.as_str())));
+    let url = |path: &str| cx.url_with(path, &query);
     let viewer = LogViewer {
         id: match source {
             LogSource::Task { job, index, .. } => format!("log-{job}-{index}"),
-            LogSource::Agent { agent, node } => format!("log-{agent}-{node}"),
-            LogSource::Instance { instance, .. } => format!("log-{instance}"),
+            LogSource::Workload(name) | LogSource::Stack(name) | LogSource::Agent(name) => {
+                format!("log-{name}")
+            }
         },
-        streams: Tabs::new("Output stream")
-            .tab("stdout", cx.here(&[("stream", "stdout")]), !is_stderr)
-            .tab("stderr", cx.here(&[("stream", "stderr")]), is_stderr),
+        streams: streams
+            .tab(
+                "stdout",
+                cx.here(&[("stream", "stdout")]),
+                stream == "stdout",
+            )
+            .tab(
+                "stderr",
+                cx.here(&[("stream", "stderr")]),
+                stream == "stderr",
+            ),
+        filters: (!is_task).then(|| filters(cx)),
         events_url: url("/ui/logs/events"),
         download_url: url("/ui/logs/download"),
         style_url: cx.asset("css/logs.css"),
         script_url: cx.asset("js/logs.js"),
     };
     Ok(viewer.render()?)
+}
+
+fn filters(cx: &PageContext) -> Filters {
+    let times = Tabs::new("Timestamps")
+        .choice(cx, "Text only", "timestamps", "")
+        .choice(cx, "Timestamps", "timestamps", "true");
+    Filters::new(cx)
+        .tabs(times)
+        .search("grep", "Regular expression")
+        .search("since", "Since, such as 1h")
+        .search("until", "Until")
+        .search("tail", "Last lines")
 }
 
 fn output(cx: &PageContext) -> Result<ApiRequest<()>, PageError> {
@@ -123,12 +144,25 @@ fn output(cx: &PageContext) -> Result<ApiRequest<()>, PageError> {
 }
 
 async fn events(cx: PageContext) -> PageResult {
-    let request = output(&cx)?
-        .query("follow", true)
-        .query("tail_bytes", TAIL_BYTES)
-        .forward(&cx, &["last_event_id"]);
+    let opened = match Box::pin(merged::open(&cx, true)).await {
+        Ok(Some(body)) => {
+            let headers = [
+                ("content-type", "text/event-stream"),
+                ("x-accel-buffering", "no"),
+            ];
+            Ok((headers, body).into_response())
+        }
+        Ok(None) => {
+            let request = output(&cx)?
+                .query("follow", true)
+                .query("tail_bytes", TAIL_BYTES)
+                .forward(&cx, &["last_event_id"]);
+            request.events(&cx).await
+        }
+        Err(error) => Err(error),
+    };
     // An `EventSource` cannot read a status or an error body, so both become events.
-    let (name, data) = match request.events(&cx).await {
+    let (name, data) = match opened {
         Ok(response) if response.status() == StatusCode::NO_CONTENT => ("end", json!({})),
         Ok(response) => return Ok(response),
         Err(error) => {
@@ -144,11 +178,16 @@ async fn events(cx: PageContext) -> PageResult {
 }
 
 async fn download(cx: PageContext) -> PageResult {
-    let parts: Vec<&str> = ["job", "task", "attempt", "instance", "agent", "stream"]
-        .into_iter()
-        .filter_map(|name| cx.query(name))
-        .collect();
+    let parts: Vec<&str> = [
+        "job", "task", "attempt", "stack", "workload", "instance", "agent", "stream",
+    ]
+    .into_iter()
+    .filter_map(|name| cx.query(name))
+    .collect();
     let name = format!("{}.log", parts.join("-"));
+    if let Some(body) = Box::pin(merged::open(&cx, false)).await? {
+        return Ok(attachment(&name, body));
+    }
     let request = output(&cx)?.query("format", "raw").untyped();
     Ok(attachment(&name, cx.open_log(request).await?))
 }

@@ -7,6 +7,7 @@ use axum::routing::{get, post};
 use prism_api::{Page, StackApplied, StackView, routes};
 
 use super::impact::{ACCEPT, ask_consent};
+use super::logs::{LogSource, viewer};
 use super::workloads::{cells, finish_change};
 use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table, Tone};
@@ -16,6 +17,7 @@ pub(crate) fn routes() -> Router {
     Router::new()
         .route("/ui/stacks", get(list))
         .route("/ui/stacks/{name}", get(show::show))
+        .route("/ui/stacks/{name}/logs", get(logs))
         .route("/ui/stacks/{name}/redeploy", post(redeploy))
         .route("/ui/stacks/{name}/delete", post(delete))
 }
@@ -30,6 +32,16 @@ fn stack_url(cx: &PageContext, stack: &StackView, suffix: &str) -> String {
 fn readiness(stack: &StackView) -> Cell {
     let (ready, total) = (u64::from(stack.services_ready), stack.services.len() as u64);
     Cell::progress(&[(Tone::Good, ready)], total, format!("{ready} / {total}"))
+}
+
+async fn logs(cx: PageContext) -> PageResult {
+    let stack = routes::StackGet.at(cx.param("name")).call(&cx).await?;
+    Layout::new("Logs")
+        .crumb(&stack.name, stack_url(&cx, &stack, ""))
+        .render(
+            &cx,
+            &viewer(&cx, &LogSource::Stack(cx.param("name")), false)?,
+        )
 }
 
 async fn list(cx: PageContext) -> PageResult {

@@ -57,6 +57,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     .when(is_active);
     Layout::new(&stack.name)
         .badge(Badge::state(stack.status))
+        .link("All logs", stack_url(&cx, &stack, "/logs"))
         .action(redeploy)
         .action(delete)
         .live("stacks workloads")

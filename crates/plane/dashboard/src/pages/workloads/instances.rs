@@ -1,4 +1,4 @@
-//! The table of a workload's instances, and the log page of one instance.
+//! The table of a workload's instances, and its log page.
 
 use prism_api::{InstanceView, Op, Page, ReplicaState, WorkloadView, routes};
 use prism_types::{Health, InstanceId, InstanceRole};
@@ -144,26 +144,17 @@ pub(crate) fn selected_instance(
 
 pub(super) async fn logs(cx: PageContext) -> PageResult {
     let workload = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
-    let id = selected_instance(&cx, &workload, |instance| instance.node_id.is_some())?;
-    let instance = workload.instances.iter().find(|instance| instance.id == id);
-    let failure = workload.rollout.failure.as_ref();
-    let has_failed = failure.is_some_and(|failure| failure.instance == Some(id))
-        || instance.is_some_and(|instance| {
-            matches!(
-                instance.status,
-                ReplicaState::Restarting | ReplicaState::Failed
-            )
-        });
-    let (workload_id, instance_id) = (workload.id.to_string(), id.to_string());
-    let source = LogSource::Instance {
-        workload: &workload_id,
-        instance: &instance_id,
-    };
+    let selected = cx.query("instance").unwrap_or_default();
+    let instance = workload
+        .instances
+        .iter()
+        .find(|instance| instance.id.to_string() == selected);
+    let id = workload.id.to_string();
     Layout::new(instance.map_or_else(
         || "Logs".to_owned(),
         |instance| format!("{} logs", title(instance)),
     ))
     .crumb(&workload.name, workload_url(&cx, &workload, ""))
-    .subtitle(id)
-    .render(&cx, &viewer(&cx, &source, has_failed)?)
+    .subtitle(selected)
+    .render(&cx, &viewer(&cx, &LogSource::Workload(&id), false)?)
 }

@@ -81,6 +81,7 @@ fn layout(cx: &PageContext, workload: &WorkloadView) -> Layout {
     let delete = action(Op::WorkloadDelete, "Delete", "/delete", true).with_impact(cx, workload.id);
     Layout::new(name)
         .subtitle(workload.id)
+        .link("All logs", workload_url(cx, workload, "/logs"))
         .badge(cells::state(workload))
         .action(action(Op::WorkloadStart, "Start", "/start", workload.stopped).primary())
         .action(restart.confirm(format!("Replace every instance of {name}?")))

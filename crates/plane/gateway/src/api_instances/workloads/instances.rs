@@ -57,14 +57,14 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
 
 /// The `instance` query parameter.
 #[derive(Clone, Copy)]
-pub(super) enum InstanceSelector {
+pub(crate) enum InstanceSelector {
     Id(InstanceId),
     Slot(u32),
     LowestSlot,
 }
 
 impl InstanceSelector {
-    pub(super) fn of(request: &ApiRequest) -> ApiResult<Self> {
+    pub(crate) fn of(request: &ApiRequest) -> ApiResult<Self> {
         let Some(text) = request.query.text("instance") else {
             return Ok(Self::LowestSlot);
         };

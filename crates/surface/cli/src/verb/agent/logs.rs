@@ -10,11 +10,12 @@ use prism_client::LogsQuery;
 use prism_types::{NodeId, Reason};
 
 use super::{follow, get, stream};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::output::CliOutput;
 use crate::output::screen::TerminalFilter;
 use crate::server::Server;
 use crate::verb::job::copy_to;
+use crate::verb::merged_log::{LogFilterArgs, MergedLog};
 use crate::verb::workload::logs::is_unavailable;
 use crate::verb::workload::tail;
 
@@ -32,8 +33,10 @@ pub struct LogsArgs {
     /// Start with the last N lines of standard output and standard error [default: all]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     tail: Option<u32>,
+    #[command(flatten)]
+    filter: LogFilterArgs,
     /// Print the text that this step's latest attempt has streamed instead
-    #[arg(long, value_name = "NAME", conflicts_with = "tail")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["tail", "since", "until", "grep", "timestamps"])]
     step: Option<String>,
 }
 
@@ -43,6 +46,20 @@ pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Re
         return stream::print(&agent, step, args.follow, server, out).await;
     }
     let mut logs = LogReader::new(args.tail, false, server, out);
+    let request =
+        get::request(routes::AgentLogLines, &agent).flag("partial", args.filter.is_unset());
+    if (args.follow || agent.fence > 0 && !agent.external)
+        && let Some(log) = MergedLog::open(
+            request.untyped(),
+            &args.filter,
+            args.tail,
+            args.follow,
+            server,
+        )
+        .await?
+    {
+        return Box::pin(print_merged(log, &agent, args.follow, logs)).await;
+    }
     match agent.node {
         _ if args.follow => {
             if follow::until(AgentState::is_finished, &agent, logs)
@@ -61,6 +78,39 @@ pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Re
     Ok(())
 }
 
+/// Prints the log beside the agent's warnings and requests for approval.
+async fn print_merged(
+    log: MergedLog,
+    agent: &AgentView,
+    follows: bool,
+    mut notices: LogReader<'_>,
+) -> Result<(), Failure> {
+    let (server, out) = (notices.server, notices.out);
+    let mut output = std::pin::pin!(log.print(server, out));
+    if !follows {
+        let exit = output.await?;
+        notices.print_warnings(agent);
+        return match exit {
+            Exit::Ok => Ok(()),
+            _ => Err(Failure::internal("the log is incomplete")
+                .with_reason(Reason::Lost, "")
+                .with_exit(exit)),
+        };
+    }
+    notices.skips_output = true;
+    tokio::select! {
+        printed = &mut output => _ = printed?,
+        ended = follow::until(AgentState::is_finished, agent, notices) => {
+            ended?;
+            output.await?;
+        }
+    }
+    if follow::refresh(agent, server).await?.is_none() {
+        out.note(&format!("agent {} was removed", agent.name));
+    }
+    Ok(())
+}
+
 /// Prints the output that it has not printed before.
 pub(super) struct LogReader<'a> {
     pub(super) server: &'a Server,
@@ -72,6 +122,7 @@ pub(super) struct LogReader<'a> {
     /// The fence of a run that has ended and was printed in full.
     drained: Option<u64>,
     has_warned: bool,
+    skips_output: bool,
     shown_warnings: Vec<String>,
 }
 
@@ -91,6 +142,7 @@ impl<'a> LogReader<'a> {
             last_node: None,
             drained: None,
             has_warned: false,
+            skips_output: false,
             shown_warnings: Vec::new(),
         }
     }
@@ -98,7 +150,7 @@ impl<'a> LogReader<'a> {
     /// Reads the agent's node, and the rest from its previous node after a move.
     pub(super) async fn catch_up(&mut self, agent: &AgentView) -> Result<(), Failure> {
         let previous = std::mem::replace(&mut self.last_node, agent.node);
-        if self.drained == Some(agent.fence) {
+        if self.skips_output || self.drained == Some(agent.fence) {
             return Ok(());
         }
         for node in previous

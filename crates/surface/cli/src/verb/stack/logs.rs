@@ -11,6 +11,7 @@ use super::project::{selected_name, typed_name};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::CliOutput;
 use crate::server::Server;
+use crate::verb::merged_log::{LogFilterArgs, MergedLog};
 use crate::verb::workload::logs::{is_unavailable, print_service};
 use crate::verb::workload::select::workload_name;
 
@@ -33,9 +34,11 @@ pub(super) struct StackLogsArgs {
     /// Same as --follow; with a .yaml, .yml or .json file, same as --file
     #[arg(short = 'f', action = ArgAction::Count)]
     follow_or_file: u8,
-    /// Start with the last N lines of each instance's standard output and standard error [default: all]
+    /// Start with the last N lines of each replica's standard output and standard error [default: all]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     tail: Option<u32>,
+    #[command(flatten)]
+    filter: LogFilterArgs,
     #[command(flatten)]
     pub(super) project: ProjectArgs,
 }
@@ -76,6 +79,16 @@ pub(super) async fn run(
             known.join(", ")
         )));
     }
+    let request = routes::StackLogLines.at(stack.name.to_string()).untyped();
+    let request = wanted
+        .iter()
+        .fold(request, |request, name| request.query("service", name));
+    if let Some(log) =
+        MergedLog::open(request, &args.filter, args.tail, args.follow, server).await?
+    {
+        return Box::pin(log.print(server, out)).await;
+    }
+    // Older servers and workers cannot merge logs.
     let services: Vec<_> = stack
         .services
         .iter()

@@ -84,11 +84,7 @@ pub(super) async fn run(
     while let Ok(Some(result)) = timeout(DRAIN_WAIT, streams.next()).await {
         result?;
     }
-    let select = &printer.args.select;
-    printer.out.note(&match select.is_by_id() {
-        true => "the instance was removed".to_owned(),
-        false => format!("workload {} was removed", select.workload),
-    });
+    printer.out.note(&printer.args.select.removal_note());
     Ok(Exit::Ok)
 }
 

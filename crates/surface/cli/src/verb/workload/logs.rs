@@ -1,4 +1,5 @@
-//! `workload logs`: print both output streams of a workload's instances.
+//! `workload logs`: print both output streams of a workload's instances. The printer in this file
+//! reads each instance separately, for servers and workers that cannot merge logs.
 
 use std::cell::Cell;
 
@@ -15,15 +16,17 @@ use crate::output::CliOutput;
 use crate::output::screen::TerminalFilter;
 use crate::server::Server;
 use crate::verb::job::copy_to;
+use crate::verb::merged_log::{LogFilterArgs, MergedLog};
 
 pub(super) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
-/// Print the output of a workload's instances.
+/// Print the output of a workload's current and earlier instances.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl workload logs web
-  prismctl workload logs web --follow --tail 10 2>&1 | grep ERROR
+  prismctl workload logs web --follow --tail 10
+  prismctl workload logs web --since 1h --grep ERROR --timestamps
   prismctl workload logs web --slot 2
 
 The program's standard error goes to standard error. With several replicas,
@@ -36,12 +39,33 @@ pub struct LogsArgs {
     /// Keep printing, across restarts and replacements, until the workload is removed
     #[arg(short, long)]
     pub follow: bool,
-    /// Start with the last N lines of each instance's standard output and standard error [default: all]
+    /// Start with the last N lines of each replica's standard output and standard error [default: all]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     pub(super) tail: Option<u32>,
+    #[command(flatten)]
+    filter: LogFilterArgs,
 }
 
 pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
+    let select = &args.select;
+    let request = routes::WorkloadLogLines
+        .at(&select.workload)
+        .maybe("instance", select.parameter());
+    if let Some(log) = MergedLog::open(
+        request.untyped(),
+        &args.filter,
+        args.tail,
+        args.follow,
+        server,
+    )
+    .await?
+    {
+        let exit = Box::pin(log.print(server, out)).await?;
+        if args.follow && args.filter.is_unset() {
+            out.note(&select.removal_note());
+        }
+        return Ok(exit);
+    }
     let (view, instances) = args.select.find(server).await?;
     print(args, view, instances, None, server, out).await
 }
@@ -61,6 +85,7 @@ pub(crate) async fn print_service(
         select,
         follow,
         tail,
+        filter: LogFilterArgs::default(),
     };
     print(&args, view, instances, Some(&service.name), server, out).await
 }

@@ -54,8 +54,19 @@ impl InstanceArgs {
                 "workload {name} has {count} replicas; choose one with --slot"
             )));
         }
+        Ok(self.parameter())
+    }
+
+    pub(super) fn parameter(&self) -> Option<String> {
         let slot = self.slot.map(|slot| slot.to_string());
-        Ok(self.instance.map(|id| id.to_string()).or(slot))
+        self.instance.map(|id| id.to_string()).or(slot)
+    }
+
+    pub(super) fn removal_note(&self) -> String {
+        match self.is_by_id() {
+            true => "the instance was removed".to_owned(),
+            false => format!("workload {} was removed", self.workload),
+        }
     }
 
     /// Returns the workload and the selected instances. Refuses an unknown slot or instance.

@@ -1,0 +1,140 @@
+//! Copies the logs of workloads and agents from a drained node to one that stays.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use prism_logs::{call_node, copy_logs};
+use prism_protocol::{NodeError, rpc};
+use prism_state::State;
+use prism_types::{AgentId, NodeId, Reason, TimeMs, WorkloadId};
+
+use crate::{Control, LeaderWatch};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+const TARGETS_MAX: usize = 3;
+
+impl Control {
+    /// Copies an idle, connected node's logs to another node, preferably a server. Does nothing for
+    /// other nodes, or if no node can take them.
+    ///
+    /// # Errors
+    /// Fails if the logs cannot be read or stored. Another call continues the copy.
+    pub async fn hand_over_logs(&self, id: NodeId) -> Result<(), NodeError> {
+        let applies = self
+            .read(|s| {
+                s.node(id)
+                    .is_some_and(|it| it.is_idle() && it.record().pool.is_none())
+            })
+            .await;
+        let Some(source) = self.node(id).filter(|_| applies) else {
+            return Ok(());
+        };
+        let mut ranges = match call_node(
+            &source,
+            rpc::LogList {
+                owners: None,
+                seen: None,
+            },
+        )
+        .await
+        {
+            Err(error)
+                if matches!(
+                    error.reason,
+                    Reason::Unsupported | Reason::Lost | Reason::Timeout
+                ) =>
+            {
+                return Ok(());
+            }
+            listing => listing?.ranges,
+        };
+        let choose = |s: &State| {
+            ranges.retain(|it| {
+                s.workload(WorkloadId(it.origin.owner)).is_some()
+                    || s.agents().agent(AgentId(it.origin.owner)).is_some()
+            });
+            let others = s
+                .nodes()
+                .map(|node| node.record())
+                .filter(|it| it.id != id && it.pool.is_none());
+            BTreeSet::from_iter(
+                others.map(|it| (it.drain.is_some(), s.server(it.id).is_none(), it.id)),
+            )
+        };
+        let targets = self.read(choose).await;
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        let targets = Vec::from_iter(
+            targets
+                .into_iter()
+                .filter_map(|it| self.node(it.2))
+                .take(TARGETS_MAX),
+        );
+        let mut result = Ok(());
+        for target in targets {
+            match Box::pin(copy_logs(&source, &target, ranges.clone())).await {
+                Ok(()) => return Ok(()),
+                Err(error) if error.reason == Reason::Unsupported => {}
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+}
+
+/// The drained nodes, each with the start of its drain.
+fn drained(state: &State) -> BTreeSet<(NodeId, TimeMs)> {
+    let idle = state
+        .nodes()
+        .filter(|node| node.is_idle())
+        .map(|node| node.record());
+    idle.filter_map(|node| Some((node.id, node.drain?.since)))
+        .collect()
+}
+
+async fn copy_after_drains(control: Control) {
+    let (mut copied, mut commits) = (BTreeSet::new(), control.changed());
+    loop {
+        commits.mark_unchanged();
+        let nodes = control.read(drained).await;
+        copied.retain(|drain| nodes.contains(drain));
+        let mut has_failed = false;
+        for drain in nodes {
+            if control.node(drain.0).is_none() {
+                copied.remove(&drain);
+            } else if copied.insert(drain)
+                && let Err(error) = control.hand_over_logs(drain.0).await
+            {
+                tracing::warn!(node = %drain.0, error = %error.message, "could not copy a drained node's logs; trying again later");
+                copied.remove(&drain);
+                has_failed = true;
+            }
+        }
+        tokio::time::sleep(if has_failed {
+            RETRY_DELAY
+        } else {
+            CHECK_INTERVAL
+        })
+        .await;
+        if !has_failed && commits.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Creates the leader service that copies logs after each drain, because a drained node may be
+/// switched off before it is removed.
+pub fn log_handover_service(mut leaders: LeaderWatch) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let control = leaders.control().await;
+            tokio::select! {
+                () = copy_after_drains(control) => {}
+                () = leaders.changed() => {}
+            }
+        }
+    })
+}

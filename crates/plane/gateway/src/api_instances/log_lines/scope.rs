@@ -1,0 +1,177 @@
+//! The workloads or agent that a log request selects, and the nodes that run them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_api::Op;
+use prism_protocol::Stream;
+use prism_protocol::logs::{LogOrigin, LogRange};
+use prism_state::State;
+use prism_types::{AgentId, Id, InstanceRole, NodeId, WorkloadId};
+
+use crate::api_instances::stacks::request::StackKey;
+use crate::api_instances::workloads::instances::InstanceSelector;
+use crate::api_instances::{agents, workloads};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+#[derive(Default)]
+struct LogOwner {
+    service: Option<String>,
+    revision: u64,
+    /// The highest count seen, so that labels stay during a scale-down.
+    replicas: u32,
+}
+
+pub(super) struct LogScope {
+    owners: BTreeMap<Id, LogOwner>,
+    /// `LowestSlot`, the default, selects all instances here.
+    selector: InstanceSelector,
+    stream: Option<Stream>,
+    /// The nodes of the current instances.
+    pub(super) nodes: BTreeSet<NodeId>,
+    /// Whether more output can follow.
+    pub(super) is_active: bool,
+}
+
+async fn services(app: &App, request: &ApiRequest) -> ApiResult<BTreeMap<Id, LogOwner>> {
+    let key = StackKey::of(app, request).await?;
+    let mut all = app
+        .control
+        .read(|s| key.find(s).map(|stack| stack.services.clone()))
+        .await?;
+    let wanted = Vec::from_iter(request.query.values("service"));
+    if let Some(name) = wanted.iter().find(|name| !all.contains_key(**name)) {
+        return Err(ApiError::not_found(format!(
+            "stack {} has no service {name}",
+            key.name
+        )));
+    }
+    all.retain(|name, _| wanted.is_empty() || wanted.contains(&name.as_str()));
+    Ok(all
+        .into_iter()
+        .map(|(name, id)| {
+            (
+                id.0,
+                LogOwner {
+                    service: Some(name),
+                    ..LogOwner::default()
+                },
+            )
+        })
+        .collect())
+}
+
+impl LogScope {
+    pub(super) async fn of(app: &App, request: &ApiRequest) -> ApiResult<Self> {
+        let only = |id: Id| BTreeMap::from([(id, LogOwner::default())]);
+        let owners = match request.route.op {
+            Op::StackLogLines => services(app, request).await?,
+            Op::AgentLogLines => only(agents::find(app, request).await?.id.0),
+            _ => only(workloads::id_of(app, request).await?.0),
+        };
+        let mut scope = Self {
+            owners,
+            selector: InstanceSelector::of(request)?,
+            stream: request.query.text("stream").map(|name| match name {
+                "stderr" => Stream::Stderr,
+                _ => Stream::Stdout,
+            }),
+            nodes: BTreeSet::new(),
+            is_active: false,
+        };
+        app.control.read(|s| scope.refresh(s)).await;
+        Ok(scope)
+    }
+
+    pub(super) fn owners(&self) -> Vec<Id> {
+        self.owners.keys().copied().collect()
+    }
+
+    pub(super) fn refresh(&mut self, state: &State) {
+        self.nodes.clear();
+        self.is_active = false;
+        for (id, owner) in &mut self.owners {
+            if let Some(agent) = state.agents().agent(AgentId(*id)) {
+                self.is_active |= !agent.is_finished() || agent.run.is_some();
+                self.nodes
+                    .extend(agent.last_node.and_then(|no| state.node_id(no)));
+            }
+            let Some(workload) = state.workload(WorkloadId(*id)) else {
+                continue;
+            };
+            owner.revision = workload.revision;
+            owner.replicas = owner.replicas.max(state.desired_replicas(workload));
+            self.is_active |= !matches!(self.selector, InstanceSelector::Id(_));
+            for instance in state.instances_of(workload.id) {
+                let slot = instance
+                    .replica()
+                    .filter(|it| !it.is_hook)
+                    .map(|it| it.slot);
+                if instance.role != InstanceRole::Prefetch
+                    && selects(self.selector, instance.id.0, slot)
+                {
+                    self.is_active = true;
+                    self.nodes.extend(instance.node);
+                }
+            }
+        }
+    }
+
+    /// Refuses a slot or an instance that does not exist. For requests that found no output.
+    pub(super) fn check_selector(&self) -> ApiResult<()> {
+        let missing = match self.selector {
+            InstanceSelector::Id(id) if !self.is_active => format!("instance {id}"),
+            InstanceSelector::Slot(slot)
+                if self.nodes.is_empty() && self.owners.values().all(|it| slot >= it.replicas) =>
+            {
+                format!("slot {slot}")
+            }
+            _ => return Ok(()),
+        };
+        Err(ApiError::not_found(format!(
+            "the workload has no {missing}"
+        )))
+    }
+
+    pub(super) fn includes(&self, range: &LogRange) -> bool {
+        let origin = &range.origin;
+        let slot = origin
+            .replica
+            .filter(|_| !origin.is_hook)
+            .map(|(slot, _)| slot);
+        self.owners.contains_key(&origin.owner)
+            && self.stream.is_none_or(|it| it == range.stream)
+            && selects(self.selector, origin.id, slot)
+    }
+
+    pub(super) fn label(&self, origin: &LogOrigin) -> Option<String> {
+        let (owner, (slot, revision)) = (self.owners.get(&origin.owner)?, origin.replica?);
+        let is_old = revision < owner.revision;
+        let names_instance = match self.selector {
+            InstanceSelector::Id(_) => false,
+            InstanceSelector::Slot(_) => is_old,
+            InstanceSelector::LowestSlot => {
+                is_old || origin.is_hook || owner.replicas > 1 || slot > 0
+            }
+        };
+        let mut words = Vec::from_iter(owner.service.clone());
+        if names_instance {
+            words.push(if origin.is_hook {
+                "hook".to_owned()
+            } else {
+                slot.to_string()
+            });
+            words.extend(is_old.then(|| format!("revision {revision}")));
+        }
+        (!words.is_empty()).then(|| words.join(" "))
+    }
+}
+
+fn selects(selector: InstanceSelector, instance: Id, slot: Option<u32>) -> bool {
+    match selector {
+        InstanceSelector::Id(id) => id.0 == instance,
+        InstanceSelector::Slot(wanted) => slot == Some(wanted),
+        InstanceSelector::LowestSlot => true,
+    }
+}

@@ -1,0 +1,40 @@
+//! Tests logs that outlive their instances.
+
+use prism_e2e::TestEnv;
+
+use super::{in_cluster, script};
+
+#[test]
+fn logs_outlive_an_update_and_the_removal_of_their_node() {
+    in_cluster(
+        r#"worker s1 w1; prismctl node cordon s1
+apply "command: 'echo one; exec $nap'"; apply "command: 'echo two; exec $nap'"
+prismctl node uncordon s1; prismctl node drain w1; soon prismctl node rm w1
+is_complete() { same "$(logs | xargs)" '[0 revision 1] one two two'; }; soon is_complete
+says '^20[-0-9]+T[:0-9]+\.[0-9]{9}Z \[0 revision 1\] one$' logs --timestamps --since 1h --grep '^o'
+same "$(logs --until 1h --follow)" ''
+if logs --grep '(' > error; then false; fi; says 'invalid grep pattern' cat error; wl rm web"#,
+    );
+}
+
+#[test]
+fn lines_are_stamped_while_the_daemon_is_down() {
+    in_cluster(
+        r#"apply "command: 'echo before; $nap; echo during; exec $nap'"
+crash s1; from=$(date +%s%3N); kill $(naps); soon grep -rq during s1/data/worker/logs
+to=$(($(date +%s%3N) + 1)); serve s1; soon logs
+same "$(logs --since $from --until $to --grep 'before|during')" during; wl rm web"#,
+    );
+}
+
+#[test]
+fn a_stalled_collector_blocks_no_program_and_gets_the_lines_later() {
+    TestEnv::new().bash(&script(
+        r#"python3 -u "$repo/test/e2e/tests/workloads/log_collector.py" > port & collector=$!
+soon test -s port; first --otlp-logs --otlp-endpoint="http://127.0.0.1:$(cat port)"
+export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1
+apply "command: 'echo first-line; seq 20000; echo last-line; exec $nap'"
+soon says last-line logs --tail 1; touch accept
+soon grep -q last-line received; grep -q first-line received; wl rm web; kill $collector"#,
+    ));
+}

@@ -96,7 +96,7 @@ fn drained(state: &State) -> BTreeSet<(NodeId, TimeMs)> {
 }
 
 async fn copy_after_drains(control: Control) {
-    let (mut copied, mut commits) = (BTreeSet::new(), control.changed());
+    let (mut copied, mut commits) = (BTreeSet::<(NodeId, TimeMs)>::new(), control.changed());
     loop {
         commits.mark_unchanged();
         let nodes = control.read(drained).await;

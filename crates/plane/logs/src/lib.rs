@@ -1,10 +1,6 @@
 //! Stores, searches, merges and copies the logs of workloads and agents.
 
 #![forbid(unsafe_code)]
-#![allow(
-    clippy::missing_errors_doc,
-    reason = "errors are those of the disk or the node"
-)]
 
 mod copy;
 mod lines;

@@ -142,7 +142,7 @@ impl LogMerge {
     /// Starts a merge. `tail` selects the last matching lines of each slot's two streams.
     pub async fn start(mut inputs: Vec<MergeInput>, filter: LogFilter, tail: Option<u64>) -> Self {
         let page_bytes = (BUFFER_BYTES / inputs.len().max(1)).clamp(8 << 10, 512 << 10);
-        let mut counts = Vec::new();
+        let mut counts: Vec<u64> = Vec::new();
         for batch in inputs.chunks_mut(CONCURRENT_CALLS) {
             let mut calls = Vec::new();
             for input in batch {

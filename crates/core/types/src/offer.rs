@@ -8,6 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Bytes, MilliGpu, Name, NodeStorage, is_default};
 
+/// The data that the cluster could recover on another node, by subject key. After the node's daemon
+/// restarts, users of this data start only once a leader has confirmed them. With a delay, they
+/// are also killed that long after the node's lease has expired.
+pub type DataGuards = BTreeMap<String, Option<crate::Millis>>;
+
 /// The resources and instance kinds that a node's worker advertises.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,6 +32,12 @@ pub struct NodeOffers {
     /// The keys of old copies that the leader has taken out of `managed_volumes`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub replaced_volumes: BTreeSet<String>,
+    /// The generation of each managed volume that was moved, restored or imported.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_generations: BTreeMap<String, u64>,
+    /// The guards that the node has stored and enforces.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub data_guards: DataGuards,
     /// Whether the volumes are in the cache of local runs, where users remove them by hand.
     #[serde(skip_serializing_if = "is_default")]
     pub volumes_in_cache: bool,
@@ -80,6 +91,8 @@ impl Default for NodeOffers {
             volumes: BTreeMap::new(),
             managed_volumes: BTreeMap::new(),
             replaced_volumes: BTreeSet::new(),
+            volume_generations: BTreeMap::new(),
+            data_guards: DataGuards::new(),
             volumes_in_cache: false,
             devices: BTreeMap::new(),
             kinds: BTreeSet::from([Self::DEFAULT_KIND.to_owned()]),

@@ -77,6 +77,7 @@ impl<'a> WorkloadReconciler<'a> {
             match instance.role {
                 InstanceRole::Replica => self.classify_replica(&mut survey, number, instance),
                 InstanceRole::Hook => self.classify_hook(&mut survey, instance),
+                InstanceRole::Prefetch if state.is_transfer_prefetch(instance.id) => {}
                 InstanceRole::Prefetch => self.classify_prefetch(&mut survey, instance),
             }
         }

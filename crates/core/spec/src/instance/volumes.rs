@@ -83,6 +83,14 @@ impl InstanceSpec {
             .map(|volume| format!("volume {}", volume.name))
     }
 
+    /// Whether the runtime can kill the instance when a lease expires, even if the daemon is dead.
+    pub fn supports_lease(&self) -> bool {
+        matches!(
+            self.kind,
+            crate::KindSpec::Process(_) | crate::KindSpec::Container(_)
+        )
+    }
+
     /// Whether the instance writes data that its replacement needs, and that stays on the node.
     pub fn has_node_data(&self) -> bool {
         self.has_shared_writable_volume()

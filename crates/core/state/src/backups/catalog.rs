@@ -62,6 +62,10 @@ impl State {
         self.backups.catalog.values().flatten()
     }
 
+    pub(crate) fn backed_up_subjects(&self) -> impl Iterator<Item = &DataSubject> {
+        self.backups.catalog.keys()
+    }
+
     /// The backups of one subject, oldest first.
     pub fn backups_of(&self, subject: &DataSubject) -> &[BackupRecord] {
         self.backups

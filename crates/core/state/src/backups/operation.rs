@@ -179,6 +179,9 @@ pub struct OperationRecord {
     pub cancelling: bool,
     /// Whether it has begun to replace data, and so can no longer be cancelled.
     pub committed: bool,
+    /// Set once a move, restore, import or recovery has chosen its node.
+    #[serde(default)]
+    pub transfer: Option<crate::Transfer>,
     /// When it was requested.
     pub created: TimeMs,
     /// When the latest attempt started.

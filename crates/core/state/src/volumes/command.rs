@@ -1,6 +1,6 @@
 //! Commands on volumes.
 
-use prism_types::{Name, NodeId, Rejection};
+use prism_types::{Id, Millis, Name, NodeId, Rejection};
 
 use super::lost::LostData;
 use crate::access::audit::AuditSubject;
@@ -13,6 +13,17 @@ use crate::{Reply, State, Subject};
 pub enum VolumeCommand {
     /// Abandons lost data, so that empty data can take its place. Skips data that has come back.
     Abandon(Vec<LostData>),
+    /// Takes a step of an operation's transfer.
+    Advance(Id, crate::TransferStep),
+    /// Drains a node, and queues the moves from [`State::plan_drain`].
+    DrainAndMove {
+        /// The node.
+        id: NodeId,
+        /// How long running work may continue.
+        limit: Option<Millis>,
+        /// The moves, each with a new ID.
+        moves: Vec<(Id, crate::OperationRequest)>,
+    },
     /// Sets [`VolumeRecord::removing`] before a node is asked to delete its copy.
     SetRemoving {
         /// The key and node of each copy.
@@ -30,7 +41,8 @@ impl AreaCommand for VolumeCommand {
     fn audit_subject(&self, state: &State) -> AuditSubject {
         match self {
             Self::Abandon(lost) => lost_data_subject(state, lost),
-            Self::SetRemoving { .. } => (Subject::Cluster, None),
+            Self::DrainAndMove { id, .. } => (Subject::Node(*id), None),
+            Self::SetRemoving { .. } | Self::Advance(..) => (Subject::Cluster, None),
         }
     }
 }

@@ -13,7 +13,7 @@ pub enum VolumeState {
     Available,
     /// The node was removed, or no longer has the volume.
     Lost,
-    /// The copy reappeared after another copy had replaced it. It is never mounted.
+    /// Another copy is the current one. It is never mounted.
     Replaced,
     /// A user accepted the loss of the copy. The record is hidden, and marks the copy as outdated if it reappears.
     Abandoned,
@@ -37,6 +37,9 @@ pub struct VolumeRecord {
     /// Whether the node was asked to delete the copy, so that its disappearance is not a loss.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removing: bool,
+    /// Raised by each move, restore and import. The node stores it with the files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub generation: u64,
 }
 
 impl VolumeRecord {
@@ -49,6 +52,12 @@ impl VolumeRecord {
             state: VolumeState::Available,
             since,
             removing: false,
+            generation: node
+                .offers
+                .volume_generations
+                .get(key)
+                .copied()
+                .unwrap_or(0),
         }
     }
 

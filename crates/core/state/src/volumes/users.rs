@@ -94,7 +94,7 @@ impl State {
         keys
     }
 
-    pub(super) fn slot_numbers(&self, per_node: bool, replicas: u32) -> Vec<u32> {
+    pub(crate) fn slot_numbers(&self, per_node: bool, replicas: u32) -> Vec<u32> {
         match per_node {
             true => self.nodes().map(|node| node.record().no.0).collect(),
             false => (0..replicas).collect(),

@@ -26,6 +26,7 @@ pub(crate) fn request(
     }
     check_request(d.state, request)?;
     check_capacity(d.state, request)?;
+    crate::transfers::decide::check_request(d.state, request)?;
     let record = OperationRecord {
         id,
         kind: request.kind.clone(),
@@ -35,6 +36,7 @@ pub(crate) fn request(
         attempts: 0,
         cancelling: false,
         committed: false,
+        transfer: None,
         created: d.now,
         started: None,
         finished: None,
@@ -234,6 +236,7 @@ fn close(
     if is_backup {
         record_attempt(d, &record);
     }
+    crate::transfers::decide::operation_closed(d, &record);
     record.finished = Some(d.now);
     put(d, record);
     trim_history(d);

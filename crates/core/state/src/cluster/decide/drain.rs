@@ -55,6 +55,7 @@ pub(crate) fn next_due<'a>(state: &State, nodes: impl Iterator<Item = &'a Node>)
 fn due(state: &State, node: &Node) -> Option<TimeMs> {
     let drain = node.record.drain.filter(|d| d.phase != DrainStage::Done)?;
     match drain.phase {
+        DrainStage::Waiting if state.is_moving_from(node.record.id) => drain.deadline,
         _ if node.is_idle() => Some(TimeMs(0)),
         DrainStage::Waiting if only_bound_replicas_run(state, node) => Some(TimeMs(0)),
         DrainStage::Waiting => drain.deadline,
@@ -121,7 +122,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
             .record
             .drain
             .is_some_and(|drain| drain.phase == DrainStage::Stopping)
-            || only_bound_replicas_run(state, node)
+            || (only_bound_replicas_run(state, node) && !state.is_moving_from(node.record.id))
         {
             stop_instances(d, node);
         } else {

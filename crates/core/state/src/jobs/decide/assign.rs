@@ -72,6 +72,7 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
     if d.state
         .workload_port(p.node, &spec.attached.publish)
         .is_some()
+        || d.state.mounts_held_volume(&spec.attached)
     {
         return 0;
     }
@@ -170,6 +171,12 @@ pub(crate) fn start_instance(
     let node = schedulable_node(d, node_id).ok_or("is unavailable, cordoned or drained")?;
     if let Some(why) = instance_mismatch(&node.record, spec) {
         return Err(why.message);
+    }
+    if let Some(operation) = d.state.holding_operation(instance) {
+        return Err(format!(
+            "cannot start it during the {}",
+            operation.describe()
+        ));
     }
     let workload_port = d.state.workload_port(node_id, &spec.attached.publish);
     if let Some(port) = d.taken_port(node, &spec.attached.publish).or(workload_port) {

@@ -23,6 +23,10 @@ pub(crate) fn decide(
     let state = d.state;
     match command {
         VolumeCommand::Abandon(lost) => abandon(d, lost)?,
+        VolumeCommand::Advance(id, step) => crate::transfers::decide::advance(d, *id, *step)?,
+        VolumeCommand::DrainAndMove { id, limit, moves } => {
+            crate::transfers::decide::drain_and_move(d, *id, *limit, moves)?
+        }
         VolumeCommand::SetRemoving { copies, removing } => {
             for (key, node) in copies {
                 if let Some(old) = state.volume_on(key, *node)
@@ -136,7 +140,7 @@ fn mark_lost(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, cause: &str) {
     set_state(d, volume, VolumeState::Lost);
 }
 
-fn set_state(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, state: VolumeState) {
+pub(crate) fn set_state(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, state: VolumeState) {
     let record = VolumeRecord {
         state,
         since: d.now,

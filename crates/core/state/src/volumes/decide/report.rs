@@ -97,7 +97,9 @@ fn record_new_copy(
         Some(previous) => is_lost(previous).then_some(previous),
         None => latest_loss.filter(|_| !has_available_copy),
     };
-    if let Some(lost) = recovered {
+    if let Some(lost) =
+        recovered.filter(|it| it.node == new.node || it.generation <= new.generation)
+    {
         if lost.node != new.node {
             delete_record(d, lost);
         }
@@ -109,7 +111,9 @@ fn record_new_copy(
     {
         new.state = VolumeState::Replaced;
         let description = "was replaced while it was away; this old copy is kept but not used";
-        emit(d, new, "volume.replaced", description);
+        if !state.is_installing(new) {
+            emit(d, new, "volume.replaced", description);
+        }
     }
     None
 }
@@ -118,6 +122,7 @@ fn record_new_copy(
 /// left a copy on another node.
 fn belongs_to_moved_slot(state: &State, new: &VolumeRecord, had_copy: bool) -> bool {
     image_volume_slot(new.name()).is_some()
+        && new.generation == 0
         && state.node(new.node).is_some()
         && (!had_copy || !image_volume_users(state, &new.key, new.node).is_empty())
 }

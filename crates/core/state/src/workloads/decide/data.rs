@@ -44,7 +44,10 @@ pub(super) fn rebind(
         // A revision that never completed may have started on an empty volume elsewhere.
         let overrides = revision.number == target.number && !left.completed;
         for (slot, node) in &revision.released_data_nodes {
-            if allows(state, &target.spec, *node) && (overrides || !bound.contains_key(slot)) {
+            if allows(state, &target.spec, *node)
+                && !state.has_moved_from(workload, &target.spec, *slot, *node)
+                && (overrides || !bound.contains_key(slot))
+            {
                 bound.insert(*slot, *node);
             }
         }

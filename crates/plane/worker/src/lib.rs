@@ -10,6 +10,7 @@ mod borrowed;
 mod channels;
 mod config;
 mod cpu_time;
+mod data_guards;
 mod data_tasks;
 mod disk;
 mod facts;

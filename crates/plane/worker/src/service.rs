@@ -374,6 +374,9 @@ impl NodeRpc for Service {
                 let shared = self.shared.clone();
                 self.blocking(move |_| data_tasks::commit(&shared, &commit))
             },
+            SetDataGuards { guards } => {
+                self.blocking(move |s| crate::data_guards::set(s, guards).map_err(data::io_rejection))
+            },
             DiscardCopy { copy } => self.blocking(move |s| data_tasks::discard(s, copy)),
         })
     }

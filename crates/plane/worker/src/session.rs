@@ -97,6 +97,7 @@ pub(crate) struct WorkerShared {
     pub(crate) offers_changed: tokio::sync::Notify,
     /// Notified when a start creates a volume. A burst of these shares one hello message.
     pub(crate) volume_created: tokio::sync::Notify,
+    pub(crate) data_guards: crate::data_guards::GuardStore,
     pub(crate) volume_inventory:
         parking_lot::Mutex<crate::staging::volume_inventory::VolumeInventory>,
     /// Limits the threads that remove the staged files of instances.
@@ -264,6 +265,7 @@ impl Worker {
             agents: NodeAgents::new(&config.data_dir, files.clone()),
             log_history: crate::log_history::LogHistory::open(&config),
             metrics_store: crate::metrics_store::MetricsStore::new(&config.data_dir),
+            data_guards: crate::data_guards::GuardStore::open(&config.data_dir),
             subpaths: Default::default(),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
@@ -457,7 +459,7 @@ impl Worker {
                         self.on_heartbeat();
                     }
                     () = shared.offers_changed.notified() => self.resend_hello(),
-                    () = shared.agents.lease.wanted.notified() => self.request_lease_renewal(),
+                    () = shared.agents.lease.wanted.notified() => self.reports.renew(boot_now()),
                     _ = progress.tick(), if busy => {
                         self.queue.update_rate(last_measured.elapsed().as_secs_f64());
                         last_measured = Instant::now();
@@ -524,9 +526,10 @@ impl Worker {
         self.shared.channels.sweep();
     }
 
-    /// Requests a lease renewal if the node has agents or single-instance tasks.
+    /// Requests a lease renewal if the node has agents, guarded data or single-instance tasks.
     fn request_lease_renewal(&mut self) {
         if self.shared.table.has_agents()
+            || !self.shared.data_guards.current.lock().is_empty()
             || self.queue.any(|job| is_single_instance(&self.jobs, job))
         {
             self.reports.renew(boot_now());

@@ -44,6 +44,8 @@ pub struct CopyCommit {
     pub size: Option<Bytes>,
     /// Whether existing data may be replaced.
     pub replace: bool,
+    /// Stored with a volume, and reported in the node's offers.
+    pub generation: u64,
 }
 
 /// The work of a data task.

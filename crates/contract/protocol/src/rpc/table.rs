@@ -91,6 +91,8 @@ node_calls! {
     CommitCopy { commit: Box<CopyCommit> } -> (), since STREAMS;
     /// Removes a staged copy and cancels its task, if they exist.
     DiscardCopy { copy: Id } -> (), since STREAMS;
+    /// Replaces the node's data guards. Its offers list them once they are in effect.
+    SetDataGuards { guards: prism_types::offer::DataGuards } -> (), since STREAMS;
     /// Lists the logs of some workloads and agents, or of all. Waits up to 20 s while the
     /// listing's version is `seen`.
     LogList { owners: Option<Vec<prism_types::Id>>, seen: Option<u64> } -> LogListing, since STREAMS;

@@ -93,6 +93,10 @@ fn install(
         &staged.join("size"),
         size.map_or(0, |it| it.0).to_string().as_bytes(),
     )?;
+    replace(
+        &staged.join("generation"),
+        commit.generation.to_string().as_bytes(),
+    )?;
     // Without these records, the next start would add uploaded files to the restored data again.
     for name in ["synced", "modes"] {
         if !staged.join(name).exists()

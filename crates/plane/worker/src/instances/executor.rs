@@ -110,6 +110,7 @@ impl InstanceExecutor {
         // Also keeps a pool thread alive. Without one, `spawn_blocking` panics at the process limit.
         prism_spawn::blocking(move || crate::service::sweep_forks(&shared));
         self.shared.table.maintain();
+        self.enforce_data_guards();
         if self.manager.has_unknown() {
             for id in unknown::take_expired(&self.shared.config.data_dir) {
                 self.step(Input::UnknownExpired(id));
@@ -149,7 +150,10 @@ impl InstanceExecutor {
                 drop(reply.send(self.manager.holdings()));
             }
             ExecutorMessage::SetPaused(id, paused, reply) => self.request_pause(id, paused, reply),
-            ExecutorMessage::Renewed(until) => self.renew_agents(until),
+            ExecutorMessage::Renewed(until) => {
+                self.renew_agents(until);
+                self.enforce_data_guards();
+            }
             ExecutorMessage::VolumeFull(id, why) => self.stop_for_volume(id, why),
             ExecutorMessage::Recovered(index, runs) => self.on_recovered(index, runs),
             ExecutorMessage::Inventory(index, runs, reply) => {
@@ -163,6 +167,13 @@ impl InstanceExecutor {
     fn share_spec(&mut self, spec: Arc<InstanceSpec>) -> Arc<InstanceSpec> {
         self.last_spec.take_if(|last| *last != spec);
         self.last_spec.get_or_insert(spec).clone()
+    }
+
+    /// A supervisor from an older version ignores a lease that begins during a run.
+    fn enforce_data_guards(&mut self) {
+        for record in crate::data_guards::renew(&self.shared) {
+            self.force_stop(record, Millis(0));
+        }
     }
 
     fn stop_for_volume(&mut self, id: InstanceId, why: String) {

@@ -6,7 +6,7 @@ use prism_driver::{DiskSource, StagedInstance};
 use prism_lifecycle::{Input, SavedInstance, StartRequest};
 use prism_spec::ImageRef;
 use prism_telemetry::trace::Span;
-use prism_types::{Env, InstanceId};
+use prism_types::{BootMs, Env, InstanceId};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -47,13 +47,14 @@ pub(super) async fn run(
         return Ok(());
     }
     crate::log_history::before_start(&shared, &record).await;
+    let lease = await_lease(&shared, &record, &cancel).await?;
     let mut _volume_locks = Vec::new();
     if spec.attached.needs_staging() || !spec.is_sandbox() {
         let admit = Box::pin(staging::subpath_guard::admit_instance(&shared, &record));
         let admitted = cancel.run_until_cancelled(admit).await;
         _volume_locks = admitted.ok_or_else(cancelled)??;
     }
-    let mut staged = without_attachments(&shared, &request);
+    let mut staged = without_attachments(&shared, &request, lease);
     if spec.is_service_member() {
         let joined = cancel.run_until_cancelled(Box::pin(members::join(&shared, &record)));
         staged.service = joined.await.ok_or_else(cancelled)??;
@@ -96,6 +97,23 @@ pub(super) async fn run(
         inbox.input(Input::LinkLost(id));
     }
     started.map_err(|e| OperationError::Other(e.to_string()))
+}
+
+async fn await_lease(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+    cancel: &CancellationToken,
+) -> Result<Option<BootMs>, String> {
+    if !crate::data_guards::applies_to(shared, record) {
+        return Ok(None);
+    }
+    let admitted = cancel
+        .run_until_cancelled(Box::pin(crate::data_guards::admit(shared, record)))
+        .await;
+    // The cancellation and the new session's lease can arrive together.
+    admitted
+        .filter(|_| !cancel.is_cancelled())
+        .ok_or_else(|| "the instance was stopped before it started".to_owned())
 }
 
 async fn stage_agent(
@@ -163,7 +181,11 @@ pub(super) fn add_replica_variables(record: &SavedInstance, env: &mut Env) {
     }
 }
 
-fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedInstance {
+fn without_attachments(
+    shared: &WorkerShared,
+    request: &StartRequest,
+    lease: Option<BootMs>,
+) -> StagedInstance {
     let disk = match request.fresh {
         true => DiskSource::Empty,
         false => DiskSource::Existing,
@@ -178,6 +200,7 @@ fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedI
         logs.max_bytes = bytes.min(shared.config.logs_total).0;
     }
     StagedInstance {
+        lease,
         image: request.pinned_image.clone(),
         relations: shared.membership.with_view(shared.config.node, |view| {
             view.table.relations(&request.spec).map(Box::new)

@@ -1,6 +1,6 @@
-//! Gives the node's lease to the agents that are starting.
+//! Gives the node's lease to starting agents and users of guarded data.
 
-use prism_types::{BootMs, LEASE_KILL};
+use prism_types::{BootMs, LEASE_KILL, Millis};
 use tokio::sync::{Notify, watch};
 
 use crate::lease::boot_now;
@@ -18,11 +18,12 @@ fn usable(until: Option<BootMs>) -> Option<BootMs> {
 }
 
 impl StartLease {
-    pub(super) async fn acquire(&self) -> BootMs {
+    /// Waits for a lease, which is extended by `extra`.
+    pub(crate) async fn acquire(&self, extra: Millis) -> BootMs {
         let mut changes = self.until.subscribe();
         loop {
             let current = *changes.borrow_and_update();
-            if let Some(until) = usable(current) {
+            if let Some(until) = usable(current.map(|until| until.after(extra))) {
                 return until;
             }
             self.wanted.notify_one();

@@ -71,7 +71,7 @@ pub(crate) async fn prepare(
         });
     }
     add_variables(&record.spec, &mut staged.env);
-    staged.lease = Some(shared.agents.lease.acquire().await);
+    staged.lease = Some(shared.agents.lease.acquire(prism_types::Millis(0)).await);
     Ok(())
 }
 

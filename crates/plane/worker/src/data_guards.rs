@@ -1,0 +1,122 @@
+//! Keeps instances off data that the cluster may have recovered on another node.
+
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use parking_lot::Mutex;
+use prism_lifecycle::SavedInstance;
+use prism_types::offer::DataGuards;
+use prism_types::{BootMs, Millis};
+
+use crate::session::WorkerShared;
+use crate::staging::subpath_guard::mounted_volumes;
+
+const FILE: &str = "data-guards.json";
+const RENEWAL_WAIT: Duration = Duration::from_secs(5);
+/// A century, which lifts an earlier lease.
+const UNLIMITED: Millis = Millis(100 * 365 * 86_400_000);
+
+#[derive(Debug)]
+pub(crate) struct GuardStore {
+    pub(crate) current: Mutex<DataGuards>,
+    writing: Mutex<()>,
+}
+
+impl GuardStore {
+    /// The leader sends missing guards again, because the node's offers list them.
+    pub(crate) fn open(data_dir: &Path) -> Self {
+        let bytes = fs::read(data_dir.join(FILE)).unwrap_or_default();
+        Self {
+            current: Mutex::new(serde_json::from_slice(&bytes).unwrap_or_default()),
+            writing: Mutex::new(()),
+        }
+    }
+}
+
+/// How long an instance may outlast the node's lease. `None` if it has no guarded data, or is an
+/// agent, which has a shorter lease of its own.
+fn allowance(guards: &DataGuards, record: &SavedInstance) -> Option<Millis> {
+    let spec = &record.spec;
+    if guards.is_empty() || spec.agent.is_some() || spec.fetch_only {
+        return None;
+    }
+    let volumes = mounted_volumes(record)
+        .into_iter()
+        .map(|key| format!("volume.{key}"));
+    let disks = spec
+        .name
+        .as_ref()
+        .zip(record.replica)
+        .map(|(name, it)| format!("replica.{}.{name}.{}", spec.namespace, it.slot));
+    let delays = volumes
+        .chain(disks)
+        .filter_map(|key| guards.get(&key).copied());
+    delays
+        .map(|it| {
+            it.filter(|_| spec.supports_lease())
+                .unwrap_or(UNLIMITED)
+                .min(UNLIMITED)
+        })
+        .min()
+}
+
+pub(crate) fn applies_to(shared: &WorkerShared, record: &SavedInstance) -> bool {
+    allowance(&shared.data_guards.current.lock(), record).is_some()
+}
+
+/// Waits until the instance may start, and returns its lease if it needs one. A session's first
+/// renewal follows its handshake, which cancels the starts on outdated data.
+pub(crate) async fn admit(shared: &WorkerShared, record: &SavedInstance) -> Option<BootMs> {
+    let extra = allowance(&shared.data_guards.current.lock(), record)?;
+    let until = shared.agents.lease.acquire(extra).await;
+    (extra < UNLIMITED).then_some(until)
+}
+
+/// Stores and enforces new guards, then reports them. Blocking.
+pub(crate) fn set(shared: &WorkerShared, guards: DataGuards) -> io::Result<()> {
+    let renewal =
+        async { tokio::time::timeout(RENEWAL_WAIT, shared.agents.lease.acquire(Millis(0))).await };
+    tokio::runtime::Handle::current().block_on(renewal)?;
+    let _writing = shared.data_guards.writing.lock();
+    prism_fs::replace(
+        &shared.config.data_dir.join(FILE),
+        &serde_json::to_vec(&guards)?,
+    )?;
+    let mut current = shared.data_guards.current.lock();
+    let mut affected = DataGuards::from_iter(current.keys().map(|key| (key.clone(), None)));
+    affected.extend(guards.clone());
+    set_deadlines(shared, &affected);
+    *current = guards;
+    shared.offers_changed.notify_one();
+    Ok(())
+}
+
+/// Passes the latest lease to the runtime. Returns the instances that still run after their deadline.
+pub(crate) fn renew(shared: &WorkerShared) -> Vec<SavedInstance> {
+    set_deadlines(shared, &shared.data_guards.current.lock())
+}
+
+fn set_deadlines(shared: &WorkerShared, guards: &DataGuards) -> Vec<SavedInstance> {
+    let lease = *shared.agents.lease.until.borrow();
+    let Some(lease) = lease.filter(|_| !guards.is_empty()) else {
+        return Vec::new();
+    };
+    let guarded = shared.table.select(|record| {
+        let extra = record.is_running().then(|| allowance(guards, record))??;
+        Some((record.clone(), lease.after(extra)))
+    });
+    let mut expired = Vec::new();
+    for (record, until) in guarded {
+        if let Ok(registered) = shared.drivers.find(&record.spec)
+            && let Some(facet) = registered.driver.agents()
+            && let Err(error) = facet.renew(&[record.id], until)
+        {
+            tracing::warn!(instance = %record.id, %error, "could not renew a lease; trying again at the next heartbeat");
+        }
+        if until <= crate::lease::boot_now() {
+            expired.push(record);
+        }
+    }
+    expired
+}

@@ -67,6 +67,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
             "prism-tunnel",
         ],
     ),
+    ("prism-control", &["prism-logs"]),
     ("prism-history", &["prism-control"]),
     ("prism-backups", &["prism-control", "prism-gateway"]),
     ("prism-acme", &["prism-control"]),
@@ -80,7 +81,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
         "prism-protocol",
         &["prism-api", "prism-blobs", "prism-spawn"],
     ),
-    ("prism-worker", &["prism-agent-host"]),
+    ("prism-worker", &["prism-logs", "prism-agent-host"]),
     ("prism-frontend", &["prism-api"]),
     ("prism-charts", &["prism-api"]),
     ("prism-runtime-kit", &["prism-runtime"]),
@@ -151,6 +152,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     (
         "prism-gateway",
         &[
+            "prism-logs",
             "prism-agent-service",
             "prism-control",
             // Only in tests.

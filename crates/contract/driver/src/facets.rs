@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use prism_runtime::{Entry, OpenedChannel, SnapshotSize};
 use prism_spec::{ImageRef, InstanceSpec};
@@ -170,6 +171,19 @@ pub trait PauseFacet: Send + Sync {
 
     /// Returns once the run continues with the right time. Idempotent; `NotFound` as for `pause`.
     fn resume(&self, id: InstanceId) -> DriverResult<()>;
+}
+
+/// Stops a run's writes for a moment, so that its data can be captured at one instant.
+pub trait FreezeFacet: Send + Sync {
+    /// Calls `work`, which returns within `limit`, while the run and its commands are frozen.
+    /// Returns whether they stayed frozen, or `NotFound` without calling `work` if there is no run.
+    /// The run continues even if the daemon dies meanwhile. A paused run stays paused.
+    fn while_frozen(
+        &self,
+        id: InstanceId,
+        limit: Duration,
+        work: &mut dyn FnMut(),
+    ) -> DriverResult<bool>;
 }
 
 /// Runs agents. A driver with this facet enforces [`crate::StagedInstance::lease`].

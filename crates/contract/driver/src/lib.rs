@@ -25,8 +25,8 @@ use prism_types::{DriverOffer, InstanceId, Millis, ResolvedImage};
 
 pub use event::{DriverEvent, EventSink};
 pub use facets::{
-    AgentFacet, ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, PauseFacet,
-    SnapshotFacet,
+    AgentFacet, ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, FreezeFacet,
+    PauseFacet, SnapshotFacet,
 };
 pub use listeners::{parse_listeners, process_listeners};
 pub use prism_lifecycle::{InventoryEntry, ObservedRun};
@@ -159,6 +159,11 @@ pub trait Driver: Debug + Send + Sync + 'static {
 
     /// Pausing and resuming, if supported.
     fn pausing(&self) -> Option<&dyn PauseFacet> {
+        None
+    }
+
+    /// Freezing for backups, if supported.
+    fn freezing(&self) -> Option<&dyn FreezeFacet> {
         None
     }
 

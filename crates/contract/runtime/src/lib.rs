@@ -449,8 +449,8 @@ pub trait Runtime: Send + Sync + 'static {
     /// Fails only if the runtime is unreachable.
     fn renew(&self, ids: &[RunId], until: BootMs) -> Result<(), RuntimeError>;
 
-    /// Blocks until all processes of a sandboxed run are frozen. New execs wait, and kills still
-    /// work. The run thaws by itself if this process dies.
+    /// Blocks until all processes of a run are frozen. New execs wait, and kills still
+    /// work. The run thaws by itself if this process dies. Each success needs its own thaw.
     ///
     /// # Errors
     /// `NotFound` if the run is not active; `Busy` if it does not freeze in time, and continues.
@@ -466,6 +466,20 @@ pub trait Runtime: Send + Sync + 'static {
     /// `NotFound` if the run is not active.
     fn thaw(&self, _id: &RunId) -> Result<bool, RuntimeError> {
         Ok(false)
+    }
+
+    /// Calls `work` while a run is frozen, and returns whether it stayed frozen.
+    ///
+    /// # Errors
+    /// As for [`Self::freeze`].
+    fn while_frozen(&self, id: &RunId, work: &mut dyn FnMut()) -> Result<bool, RuntimeError> {
+        self.freeze(id)?;
+        work();
+        match self.thaw(id) {
+            // A run that is killed while frozen does not execute again.
+            Err(RuntimeError::NotFound(_)) => Ok(true),
+            thawed => thawed,
+        }
     }
 
     /// Marks a sandboxed run as paused (held), or clears the mark. While the run is held, its

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prism_driver::{
-    Driver, DriverFuture, EventSink, ExecFacet, Fingerprint, InventoryEntry, ObservedRun,
-    StagedInstance, Usage,
+    Driver, DriverFuture, EventSink, ExecFacet, Fingerprint, FreezeFacet, InventoryEntry,
+    ObservedRun, StagedInstance, Usage,
 };
 use prism_spec::{DockerSpec, ImageRef, InstanceSpec};
 use prism_types::{DriverOffer, InstanceId, Millis, ResolvedImage};
@@ -135,6 +135,10 @@ impl Driver for DockerDriver {
 
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {
         Box::pin(self.host.connect(id, port))
+    }
+
+    fn freezing(&self) -> Option<&dyn FreezeFacet> {
+        Some(self)
     }
 
     fn exec(&self) -> Option<&dyn ExecFacet> {

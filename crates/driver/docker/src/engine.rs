@@ -75,7 +75,7 @@ impl DockerHost {
 }
 
 impl EngineClient {
-    async fn connect(host: &str) -> DriverResult<Self> {
+    pub async fn connect(host: &str) -> DriverResult<Self> {
         let path = DockerConfig::socket_path(host).map_err(DriverError::Invalid)?;
         let api = Docker::connect_with_unix(path, TRANSFER_TIMEOUT.as_secs(), API_DEFAULT_VERSION)
             .map_err(classify)?;

@@ -12,6 +12,7 @@ mod driver;
 mod engine;
 mod exec;
 mod files;
+mod freeze;
 mod images;
 #[doc(hidden)]
 pub mod internals;
@@ -30,7 +31,7 @@ mod user;
 mod volume_removal;
 mod watch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Once, OnceLock};
@@ -44,6 +45,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
+pub use freeze::maybe_resume_container;
 pub use labels::{
     INSTANCE_LABEL, NETWORK_INSTANCE_LABEL, NETWORK_NODE_LABEL, NODE_LABEL, WORKLOAD_LABEL,
 };
@@ -113,6 +115,7 @@ impl DockerDriver {
             image_ids: Mutex::default(),
             seeding: Default::default(),
             probing: Default::default(),
+            frozen: Default::default(),
             pausing: Default::default(),
             shared: Default::default(),
             sink: Mutex::default(),
@@ -153,6 +156,8 @@ struct DockerHost {
     probing: tokio::sync::Mutex<()>,
     /// Exclusive while containers are paused for a subpath mount. Shared to start or resume one.
     pausing: tokio::sync::RwLock<()>,
+    /// The containers that are paused while their volumes are captured.
+    frozen: tokio::sync::watch::Sender<BTreeSet<String>>,
     shared: tokio::sync::Mutex<network::SharedResources>,
     sink: Mutex<Option<EventSink>>,
     /// Runs the requests of the blocking exec facet.

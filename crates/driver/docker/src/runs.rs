@@ -85,6 +85,7 @@ impl DockerHost {
             record.run = Some(run.clone());
             instance.save_or_warn(record).await;
             // The stop signal resumes a paused container.
+            self.until_thawed(&record.container).await;
             let _shared = self.pausing.read().await;
             engine.signal(&record.container, record.stop_signal).await?;
         }

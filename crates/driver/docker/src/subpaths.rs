@@ -97,8 +97,15 @@ impl DockerHost {
             let _shared = self.pausing.read().await;
             return Ok(work.await);
         }
-        let _exclusive = self.pausing.write().await;
-        let writers = self.parent_writers(engine, subpaths).await?;
+        let (_exclusive, writers) = loop {
+            let exclusive = self.pausing.write().await;
+            let writers = self.parent_writers(engine, subpaths).await?;
+            let Some(frozen) = writers.iter().position(|it| self.is_frozen(it)) else {
+                break (exclusive, writers);
+            };
+            drop(exclusive);
+            self.until_thawed(&writers[frozen]).await;
+        };
         let guarded = async {
             for container in &writers {
                 set_paused(engine, container, true).await?;
@@ -143,7 +150,7 @@ impl DockerHost {
         Ok(running.into_iter().filter_map(|found| found.id).collect())
     }
 
-    /// Resumes a container that was seen paused, unless [`Self::with_fixed_subpaths`] paused it.
+    /// Resumes a container that was seen paused, unless the driver paused it.
     pub(crate) async fn resume_after_drift(
         &self,
         engine: &EngineClient,
@@ -151,7 +158,11 @@ impl DockerHost {
         container: &str,
     ) -> DriverResult<()> {
         let _shared = self.pausing.read().await;
-        if is_paused(engine, container).await? == Some(true) {
+        // A freeze can begin or end during the request.
+        if !self.is_frozen(container)
+            && is_paused(engine, container).await? == Some(true)
+            && !self.is_frozen(container)
+        {
             self.report_drift(
                 id,
                 DriftKind::WrongState,
@@ -164,7 +175,10 @@ impl DockerHost {
 }
 
 /// Returns `None` if the container is not running.
-async fn is_paused(engine: &EngineClient, container: &str) -> DriverResult<Option<bool>> {
+pub(crate) async fn is_paused(
+    engine: &EngineClient,
+    container: &str,
+) -> DriverResult<Option<bool>> {
     let state = engine
         .inspect(container)
         .await?
@@ -174,7 +188,11 @@ async fn is_paused(engine: &EngineClient, container: &str) -> DriverResult<Optio
 }
 
 /// Also succeeds if the container is already in that state, or has exited.
-async fn set_paused(engine: &EngineClient, container: &str, paused: bool) -> DriverResult<()> {
+pub(crate) async fn set_paused(
+    engine: &EngineClient,
+    container: &str,
+    paused: bool,
+) -> DriverResult<()> {
     let changed = if paused {
         request(engine.api.pause_container(container)).await
     } else {

@@ -49,6 +49,11 @@ impl InstanceJails {
         self.runtime.hold(&RunId::sandbox(id), held)
     }
 
+    /// Calls `work` while the monitor and its file servers are frozen; see [`Runtime::while_frozen`].
+    pub fn while_frozen(&self, id: InstanceId, work: &mut dyn FnMut()) -> DriverResult<bool> {
+        self.runtime.while_frozen(&RunId::sandbox(id), work)
+    }
+
     /// The runtime that runs the jails.
     pub fn runtime(&self) -> &dyn Runtime {
         &*self.runtime

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use prism_driver::{
     DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet,
-    Fingerprint, InventoryEntry, ObservedRun, PauseFacet, SnapshotFacet, StagedInstance, Usage,
+    Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, PauseFacet, SnapshotFacet,
+    StagedInstance, Usage,
 };
 use prism_driver_native::connected_socket;
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, MicroVmSpec};
@@ -210,6 +211,10 @@ impl Driver for MicroVmDriver {
     }
 
     fn files(&self) -> Option<&dyn FilesFacet> {
+        Some(&*self.host)
+    }
+
+    fn freezing(&self) -> Option<&dyn FreezeFacet> {
         Some(&*self.host)
     }
 

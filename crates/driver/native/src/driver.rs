@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use prism_driver::{
     AgentFacet, DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet,
-    FilesFacet, Fingerprint, InventoryEntry, ObservedRun, OpenedChannel, PauseFacet, SnapshotFacet,
-    StagedInstance, Usage,
+    FilesFacet, Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, OpenedChannel, PauseFacet,
+    SnapshotFacet, StagedInstance, Usage,
 };
 use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
 use prism_types::{Endpoint, InstanceId, Millis, RunId};
@@ -151,6 +151,10 @@ impl Driver for NativeDriver {
             let (run, disk) = (RunId::sandbox(id), (host.scratch_dir(id), 0));
             connected_socket(host.files.open(&run, Endpoint::Connect(port), disk))
         })
+    }
+
+    fn freezing(&self) -> Option<&dyn FreezeFacet> {
+        Some(&*self.host)
     }
 
     fn pausing(&self) -> Option<&dyn PauseFacet> {

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use prism_driver::{
-    AgentFacet, DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet,
+    AgentFacet, DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet, FreezeFacet,
     OpenedChannel, PauseFacet, SnapshotFacet, SnapshotSize,
 };
 use prism_spec::InstanceSpec;
@@ -50,6 +51,17 @@ impl AgentFacet for NativeHost {
         Ok(Millis(
             self.runtime.usage(&RunId::sandbox(id))?.cpu_us / 1_000,
         ))
+    }
+}
+
+impl FreezeFacet for NativeHost {
+    fn while_frozen(
+        &self,
+        id: InstanceId,
+        _limit: Duration,
+        work: &mut dyn FnMut(),
+    ) -> DriverResult<bool> {
+        self.runtime.while_frozen(&RunId::sandbox(id), work)
     }
 }
 

@@ -78,6 +78,14 @@ pub trait VmBackend: Debug + Send + Sync + 'static {
     /// Stops the vCPUs and flushes the disks, so that their files can be copied.
     fn pause(&self, id: InstanceId) -> DriverResult<()>;
 
+    /// See [`prism_driver::FreezeFacet::while_frozen`].
+    fn while_frozen(
+        &self,
+        id: InstanceId,
+        limit: Duration,
+        work: &mut dyn FnMut(),
+    ) -> DriverResult<bool>;
+
     /// Continues a paused guest. Idempotent.
     fn resume(&self, id: InstanceId) -> DriverResult<()>;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use prism_driver::{
     ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult, EventSink,
-    Fingerprint, InventoryEntry, ObservedRun, StagedInstance, Usage,
+    Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, StagedInstance, Usage,
 };
 use prism_spec::{ImageRef, InstanceSpec, VmSpec};
 use prism_types::{InstanceId, Millis};
@@ -167,6 +167,10 @@ impl Driver for VmDriver {
 
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {
         self.blocking(move |host| host.backend.connect(id, port))
+    }
+
+    fn freezing(&self) -> Option<&dyn FreezeFacet> {
+        Some(&*self.host)
     }
 
     fn console(&self) -> Option<&dyn ConsoleFacet> {

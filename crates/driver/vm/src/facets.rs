@@ -1,9 +1,11 @@
 //! The console and disk snapshots.
 
 use std::os::fd::OwnedFd;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
-use prism_driver::{ConsoleFacet, DiskSnapshot, DiskSnapshotFacet, DriverError, DriverResult};
+use prism_driver::{
+    ConsoleFacet, DiskSnapshot, DiskSnapshotFacet, DriverError, DriverResult, FreezeFacet,
+};
 use prism_types::{InstanceId, Name, TimeMs};
 
 use crate::agent::GuestAgent;
@@ -15,6 +17,19 @@ use crate::{VmHost, firmware};
 impl ConsoleFacet for VmHost {
     fn attach(&self, id: InstanceId) -> DriverResult<OwnedFd> {
         self.backend.console(id)
+    }
+}
+
+/// Leaves the guest's file systems alone, because only a running daemon could thaw them.
+impl FreezeFacet for VmHost {
+    fn while_frozen(
+        &self,
+        id: InstanceId,
+        limit: Duration,
+        work: &mut dyn FnMut(),
+    ) -> DriverResult<bool> {
+        let _exclusive = (self.instance_locks.lock(id), self.pause_locks.lock(id));
+        self.backend.while_frozen(id, limit, work)
     }
 }
 

@@ -73,6 +73,8 @@ struct ClientShared {
     writer: Mutex<Option<VersionedSocket>>,
     pending_replies: Mutex<PendingReplies>,
     next_query_id: AtomicU64,
+    /// How many callers have frozen each run. A backup can overlap a fork or a checkpoint.
+    freezes: Mutex<HashMap<RunId, usize>>,
     closed: AtomicBool,
     /// Set when the reader thread has exited.
     reader_exited: Mutex<bool>,
@@ -276,6 +278,7 @@ impl ProcessRuntime {
             writer: Mutex::new(None),
             pending_replies: Mutex::new(HashMap::new()),
             next_query_id: AtomicU64::new(1),
+            freezes: Mutex::default(),
             closed: AtomicBool::new(false),
             reader_exited: Mutex::new(false),
             cpus: processors::current_affinity(),
@@ -309,6 +312,13 @@ impl ProcessRuntime {
             QueryResponse::Frozen(frozen) => Ok(frozen),
             other => Err(unexpected(&other)),
         }
+    }
+
+    fn freezes(&self) -> MutexGuard<'_, HashMap<RunId, usize>> {
+        self.shared
+            .freezes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn poll_freeze(&self, id: &RunId) -> Result<(), RuntimeError> {
@@ -558,6 +568,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn freeze(&self, id: &RunId) -> Result<(), RuntimeError> {
+        *self.freezes().entry(id.clone()).or_default() += 1;
         self.poll_freeze(id).inspect_err(|_| drop(self.thaw(id)))
     }
 
@@ -571,6 +582,11 @@ impl Runtime for ProcessRuntime {
     }
 
     fn thaw(&self, id: &RunId) -> Result<bool, RuntimeError> {
+        let mut freezes = self.freezes();
+        if let Some(count @ 2..) = freezes.remove(id) {
+            freezes.insert(id.clone(), count - 1);
+            return self.query_frozen(SupervisorQuery::Freeze(id.clone()));
+        }
         self.query_frozen(SupervisorQuery::Thaw(id.clone()))
     }
 

@@ -42,6 +42,7 @@ mod work_paths;
 
 pub mod executable;
 pub mod files;
+pub mod thaw_watchdog;
 pub mod transfer;
 
 pub use cgroup::leave_service;

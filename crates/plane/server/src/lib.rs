@@ -23,6 +23,8 @@ pub fn maybe_service_process() {
     prism_router::maybe_holder();
     prism_router::maybe_join_network();
     prism_driver_docker::maybe_share_sockets();
+    prism_driver_docker::maybe_resume_container();
+    prism_driver_vm::libvirt::maybe_resume_domain();
     prism_data_task::maybe_data_task();
     prism_daemon::maybe_helper_process();
 }

@@ -5,6 +5,8 @@ pub use crate::borrowed::receive::store_results;
 pub use crate::borrowed::saver::{UnsavedOutcome, mark_unsaved};
 pub use crate::borrowed::upload::Upload;
 pub use crate::cpu_time::parse_quota;
+pub use crate::data_tasks::freeze::FreezeThreads;
+pub use crate::data_tasks::write_gate::WriteGate;
 pub use crate::disk::{DiskCapacity, enforced_limit};
 pub use crate::facts::{keeps_files_on_disk, reclaimable_bytes, scarcer};
 pub use crate::instances::agents::commands::exit_code;

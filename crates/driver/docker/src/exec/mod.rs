@@ -40,7 +40,7 @@ pub(crate) struct RunningExec {
 
 impl DockerHost {
     /// Runs a request on the driver's runtime and blocks until it is done.
-    fn wait_for(
+    pub(crate) fn wait_for(
         &self,
         task: impl Future<Output = DriverResult<()>> + Send + 'static,
     ) -> DriverResult<()> {

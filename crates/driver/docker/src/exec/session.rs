@@ -48,7 +48,8 @@ impl DockerHost {
     ) -> DriverResult<String> {
         let mut created = request(engine.api.create_exec(container, config.clone())).await;
         if matches!(created, Err(DriverError::Busy(_))) {
-            // The container may be paused for a subpath mount.
+            // The container may be paused for a backup or a subpath mount.
+            self.until_thawed(container).await;
             let _pause_guard = self.pausing.read().await;
             created = request(engine.api.create_exec(container, config)).await;
         }

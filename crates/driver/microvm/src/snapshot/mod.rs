@@ -10,7 +10,9 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
-use prism_driver::{DriverError, DriverResult, PauseFacet, SnapshotFacet, SnapshotSize};
+use prism_driver::{
+    DriverError, DriverResult, FreezeFacet, PauseFacet, SnapshotFacet, SnapshotSize,
+};
 use prism_jail::{RunDir, failed_to};
 use prism_types::{Bytes, InstanceId};
 use prism_vm_protocol::shim::{ControlRequest, MachineState, RUN_DIR};
@@ -76,6 +78,28 @@ fn staging_dir(dir: &RunDir) -> DriverResult<TempDir> {
 
 fn copy_disk(dir: &RunDir, staging: &Path) -> DriverResult<()> {
     copy_sparse(&disk_path(dir), &staging.join(DISK)).map_err(failed_to("copy the guest's disk"))
+}
+
+impl FreezeFacet for MicroVmHost {
+    fn while_frozen(
+        &self,
+        id: InstanceId,
+        _limit: Duration,
+        work: &mut dyn FnMut(),
+    ) -> DriverResult<bool> {
+        let control = self.control(id);
+        let _lock = control.lock()?;
+        // A paused guest's hold would keep the shim frozen, and nothing could resume the guest.
+        let state = control.shim(REQUEST_TIMEOUT).and_then(|shim| shim.state());
+        match state {
+            Ok(MachineState::Paused) => {
+                work();
+                Ok(true)
+            }
+            Ok(_) | Err(DriverError::NotFound(_)) => self.jails.while_frozen(id, work),
+            Err(error) => Err(error),
+        }
+    }
 }
 
 impl PauseFacet for MicroVmHost {

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use prism_driver::DriverResult;
+use prism_driver::{DriverError, DriverResult};
 use prism_jail::with_shutdown_time;
 use prism_runtime::{BootMs, Capability, Exec, Isolation, Launch, RunObservation, Runtime, Usage};
 use prism_types::{Millis, RunId, StopCause};
 
 use super::{TaskLauncher, UnsentTask};
+
+const PREPARE_WAIT: Duration = Duration::from_secs(10);
 
 pub(super) struct TaskRuntime(pub(super) Arc<TaskLauncher>);
 
@@ -82,6 +85,20 @@ impl Runtime for TaskRuntime {
     }
 
     fn freeze(&self, id: &RunId) -> DriverResult<()> {
+        // The supervisor does not know a task whose guest is still being prepared.
+        let deadline = Instant::now() + PREPARE_WAIT;
+        while self
+            .0
+            .unsent
+            .lock()
+            .get(id)
+            .is_some_and(UnsentTask::is_pending)
+        {
+            if Instant::now() > deadline {
+                return Err(DriverError::Busy("its guest is still starting".to_owned()));
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
         self.0.inner.freeze(id)
     }
 

@@ -105,6 +105,15 @@ impl VmBackend for LibvirtBackend {
         Ok(self.host.client.suspend(&self.host.active_domain(id)?)?)
     }
 
+    fn while_frozen(
+        &self,
+        id: InstanceId,
+        limit: Duration,
+        work: &mut dyn FnMut(),
+    ) -> DriverResult<bool> {
+        self.while_suspended(id, limit, work)
+    }
+
     fn resume(&self, id: InstanceId) -> DriverResult<()> {
         Ok(self.host.client.resume(&self.host.active_domain(id)?)?)
     }

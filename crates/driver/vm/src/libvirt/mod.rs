@@ -7,6 +7,7 @@ mod access;
 mod backend;
 mod console;
 mod definition;
+mod freeze;
 mod log;
 mod network;
 mod removal;
@@ -31,6 +32,7 @@ use prism_types::{InstanceId, NodeId};
 
 use crate::files::{self, PathContext};
 use crate::locks::KeyedLocks;
+pub use freeze::maybe_resume_domain;
 use network::NetworkLink;
 pub use rpc::check_uri;
 use rpc::{Domain, LibvirtClient};

@@ -171,6 +171,15 @@ impl VmBackend for QemuBackend {
         self.shim(id)?.call(&ControlRequest::Pause)
     }
 
+    fn while_frozen(
+        &self,
+        id: InstanceId,
+        _limit: Duration,
+        work: &mut dyn FnMut(),
+    ) -> DriverResult<bool> {
+        self.jails.while_frozen(id, work)
+    }
+
     fn resume(&self, id: InstanceId) -> DriverResult<()> {
         self.shim(id)?.call(&ControlRequest::Resume)
     }

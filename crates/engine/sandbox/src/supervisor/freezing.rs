@@ -1,5 +1,7 @@
-//! Freezes sandboxed runs together with their execs. Freezing takes time and the supervisor must not
+//! Freezes runs together with their execs. Freezing takes time and the supervisor must not
 //! block, so the daemon repeats its request until the freeze is confirmed.
+
+use std::collections::BTreeSet;
 
 use prism_runtime::RuntimeError;
 use prism_types::RunId;
@@ -30,7 +32,10 @@ enum FreezeMethod {
 impl Supervisor {
     /// Returns whether the run is frozen yet.
     pub(super) fn freeze(&mut self, peer: usize, id: &RunId) -> Result<bool, RuntimeError> {
-        let (index, run) = self.sandboxed_run(id)?;
+        if self.queue.contains(id) {
+            return Ok(false);
+        }
+        let (index, run) = self.freezable_run(id)?;
         let is_starting = |i: usize| {
             self.runs[i]
                 .as_ref()
@@ -72,7 +77,7 @@ impl Supervisor {
 
     /// Returns whether the run was still frozen.
     pub(super) fn thaw(&mut self, id: &RunId) -> Result<bool, RuntimeError> {
-        let (index, _) = self.sandboxed_run(id)?;
+        let (index, _) = self.freezable_run(id)?;
         if let Some(run) = self.run(index).filter(|run| run.hold.is_some())
             && let Some(freeze) = &mut run.freeze
         {
@@ -136,15 +141,13 @@ impl Supervisor {
         }
     }
 
-    pub(super) fn sandboxed_run(&self, id: &RunId) -> Result<(usize, &Run), RuntimeError> {
+    pub(super) fn freezable_run(&self, id: &RunId) -> Result<(usize, &Run), RuntimeError> {
         let found = self
             .by_id
             .get(id)
             .and_then(|index| Some((*index, self.runs[*index].as_ref()?)));
         match found {
-            Some((index, run)) if matches!(run.kind, RunKind::Task | RunKind::Sandbox) => {
-                Ok((index, run))
-            }
+            Some((index, run)) if !matches!(run.kind, RunKind::Exec(_)) => Ok((index, run)),
             Some(_) => Err(RuntimeError::Unsupported(format!(
                 "{} has no sandbox of its own to freeze",
                 id.label()
@@ -160,6 +163,12 @@ impl Supervisor {
     fn root_processes(&self, index: usize) -> Vec<u32> {
         let mut roots = match &self.runs[index] {
             Some(run) if self.has_init(index) => procfs::children(run.pid),
+            Some(run) if run.kind == RunKind::Unsandboxed && run.pid != 0 => {
+                let all = BTreeSet::from_iter(self.processes_of(run));
+                let is_root =
+                    |pid: &u32| procfs::stat(*pid).is_some_and(|it| !all.contains(&it.parent));
+                all.iter().copied().filter(is_root).collect()
+            }
             Some(run) => vec![run.pid],
             None => Vec::new(),
         };

@@ -248,7 +248,7 @@ impl Supervisor {
         };
         let driver = self.cgroup_driver.as_deref();
         let mut slot = self.slots.take(driver, &launch.limits, needs)?;
-        // Only agents and sandboxes are frozen. Other runs avoid the cost of another join.
+        // Agents and sandboxes are frozen often. Other runs use signals, and save another join.
         let freezable = launch.program.is_none() || launch.lease.is_some() && launch.is_instance();
         if let Some((cgroups, group)) = driver.zip(slot.group.as_mut())
             && let Err(e) = cgroups.set_freezable(group, freezable)

@@ -16,7 +16,7 @@ pub struct RunHold(Vec<(RunId, Duration, TimerAction)>);
 impl Supervisor {
     /// Returns whether the run had a freeze.
     pub(super) fn set_held(&mut self, id: &RunId, held: bool) -> Result<bool, RuntimeError> {
-        let (index, run) = self.sandboxed_run(id)?;
+        let (index, run) = self.freezable_run(id)?;
         let had_freeze = run.freeze.is_some();
         if !held {
             self.release_hold(index);

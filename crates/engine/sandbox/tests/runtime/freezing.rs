@@ -10,6 +10,9 @@ use crate::support::{Case, Node, id};
 pub const CASES: &[Case] = cases![
     a_frozen_run_and_its_execs_write_nothing,
     an_exec_waits_for_the_thaw,
+    overlapping_freezes_end_with_the_last_thaw,
+    a_freeze_leaves_a_paused_run_paused,
+    an_unsandboxed_run_freezes_with_its_orphans,
     a_frozen_run_can_be_stopped,
     a_lease_kills_a_frozen_run,
     a_run_thaws_when_its_daemon_is_gone,
@@ -119,4 +122,42 @@ fn a_hold_outlasts_the_thaw_and_the_daemon() {
         node.rt().hold(&id(NAME), false).unwrap();
         assert_writer_continues(&node);
     }
+}
+
+fn assert_unchanged(node: &Node, file: &std::path::Path) {
+    let size = file.metadata().unwrap().len();
+    assert_other_work_runs(node);
+    assert_eq!(file.metadata().unwrap().len(), size);
+}
+
+fn overlapping_freezes_end_with_the_last_thaw() {
+    for node in LEASES.into_iter().map(frozen) {
+        assert_eq!(node.rt().while_frozen(&id(NAME), &mut || {}), Ok(true));
+        assert_eq!(node.rt().thaw(&id(NAME)), Ok(true));
+        assert_writer_continues(&node);
+    }
+}
+
+fn a_freeze_leaves_a_paused_run_paused() {
+    for node in LEASES.into_iter().map(frozen) {
+        node.rt().hold(&id(NAME), true).unwrap();
+        node.rt().thaw(&id(NAME)).unwrap();
+        assert_eq!(node.rt().while_frozen(&id(NAME), &mut || {}), Ok(true));
+        assert_unchanged(
+            &node,
+            &node.rt().root(&id(NAME)).unwrap().join("work/count"),
+        );
+    }
+}
+
+fn an_unsandboxed_run_freezes_with_its_orphans() {
+    let (dir, node) = (tempfile::tempdir().unwrap(), Node::new());
+    let script = format!("cd {}; ( ({WRITER}) & ); {WRITER}", dir.path().display());
+    node.rt()
+        .launch(vec![workload(&node, Isolation::Plain, &script)])
+        .unwrap();
+    node.wait_start(&id(NAME));
+    node.wait_output(NAME, "ready\nready");
+    let mut check = || assert_unchanged(&node, &dir.path().join("count"));
+    assert_eq!(node.rt().while_frozen(&id(NAME), &mut check), Ok(true));
 }

@@ -1,6 +1,6 @@
 //! Manages data tasks. Each has a thread that supervises its child process.
 
-mod freeze;
+pub(crate) mod freeze;
 mod hook;
 mod instance_data;
 mod process;
@@ -9,6 +9,7 @@ mod socket;
 mod sources;
 mod volume_commit;
 mod work_dir;
+pub(crate) mod write_gate;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

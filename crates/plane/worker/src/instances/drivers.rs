@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use prism_driver::{
     AgentFacet, ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult,
-    ExecFacet, FilesFacet, Fingerprint, PauseFacet, SnapshotFacet,
+    ExecFacet, FilesFacet, Fingerprint, FreezeFacet, PauseFacet, SnapshotFacet,
 };
 use prism_spec::InstanceSpec;
 use prism_telemetry::{catalog, global};
@@ -222,6 +222,11 @@ impl DriverSet {
     pub(crate) fn pausing(&self, spec: &InstanceSpec) -> DriverResult<&dyn PauseFacet> {
         let facet = self.find(spec)?.ready()?.pausing();
         facet.ok_or_else(|| unsupported(spec, "pausing"))
+    }
+
+    pub(crate) fn freezing(&self, spec: &InstanceSpec) -> DriverResult<&dyn FreezeFacet> {
+        let facet = self.find(spec)?.ready()?.freezing();
+        facet.ok_or_else(|| unsupported(spec, "freezing; stop it first"))
     }
 
     pub(crate) fn agents(&self, spec: &InstanceSpec) -> DriverResult<&dyn AgentFacet> {

@@ -108,6 +108,8 @@ pub(super) async fn run(
         }
     };
     tokio::select! {
+        biased;
+        () = shared.write_gate.until_frozen(id) => inbox.input(Input::ProbeSkipped { id, token }),
         () = attempt => {}
         _ = futures::future::join(watchdog, tokio::time::sleep(limit)) => {}
     }

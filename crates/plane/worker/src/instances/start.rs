@@ -14,6 +14,7 @@ use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
 use super::{MAIN_LOG, agents, fetch, log_owner, log_target, members};
+use crate::data_tasks::write_gate;
 use crate::service::{fetch_snapshot, snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
@@ -48,11 +49,11 @@ pub(super) async fn run(
     }
     crate::log_history::before_start(&shared, &record).await;
     let lease = await_lease(&shared, &record, &cancel).await?;
-    let mut _volume_locks = Vec::new();
+    let mut _admission = None;
     if spec.attached.needs_staging() || !spec.is_sandbox() {
-        let admit = Box::pin(staging::subpath_guard::admit_instance(&shared, &record));
+        let admit = Box::pin(write_gate::admit(&shared, &record));
         let admitted = cancel.run_until_cancelled(admit).await;
-        _volume_locks = admitted.ok_or_else(cancelled)??;
+        _admission = Some(admitted.ok_or_else(cancelled)??);
     }
     let mut staged = without_attachments(&shared, &request, lease);
     if spec.is_service_member() {

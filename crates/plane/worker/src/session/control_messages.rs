@@ -12,6 +12,7 @@ use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, TaskRef};
 use super::{LAUNCH_BATCH, Worker, is_single_instance, now, services};
 use crate::lease::boot_now;
 use crate::queue::MayStart;
+use crate::staging::subpath_guard::written_by_job;
 use crate::{inputs, launch};
 
 impl Worker {
@@ -297,6 +298,8 @@ impl Worker {
         }
         let lease = self.lease.valid_until(boot_now());
         self.stage_jobs();
+        let shared = self.shared.clone();
+        let _launching = shared.write_gate.launching.lock();
         let jobs = &self.jobs;
         let lacks_gpu = |spec: &Arc<prism_spec::JobSpec>| {
             let (gpus, wanted) = (&self.shared.gpus, spec.resources.gpu);
@@ -309,7 +312,12 @@ impl Worker {
         };
         let may_start = |job: &JobId| {
             let has_failed = self.unrecorded_failures.iter().any(|task| task.job == *job);
+            let written = jobs
+                .get(job)
+                .map(|spec| written_by_job(spec))
+                .unwrap_or_default();
             if has_failed
+                || shared.write_gate.blocks(&written)
                 || self.staging.is_waiting(job)
                 || jobs.get(job).is_some_and(lacks_gpu)
                 || lease.is_none() && is_single_instance(jobs, job)
@@ -319,11 +327,12 @@ impl Worker {
                 job.max_failures.is_some()
                     || job.concurrency == Some(1)
                     || job.has_gpus()
+                    || !written.is_empty()
                     || job.attached.has_network()
                     || !job.attached.services.is_empty()
             }) {
                 // Do not queue these tasks in the runtime ahead of a free slot: one could start
-                // after a failure, or be returned and lose its turn.
+                // after a failure or during a freeze, or be returned and lose its turn.
                 MayStart::FillSlots
             } else {
                 MayStart::SendAhead

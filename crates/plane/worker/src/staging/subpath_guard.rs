@@ -89,7 +89,7 @@ fn written_outside_docker(offered: &OfferedDirectories, record: &SavedInstance) 
 /// Registers a job as a writer, and blocks while Docker mounts a subpath of its volumes.
 pub(super) fn admit_job(shared: &WorkerShared, job: JobId, spec: &JobSpec) -> io::Result<()> {
     let offered = &shared.config.offers.volumes;
-    let mut written = keys(&spec.attached, |volume| volume.read_only != Some(true));
+    let mut written = written_by_job(spec);
     written.extend(written_directories(offered, &spec.attached, &spec.volumes));
     if written.is_empty() {
         return Ok(());
@@ -111,7 +111,8 @@ pub(crate) async fn admit_instance(
 ) -> Result<Vec<OwnedMutexGuard<()>>, String> {
     let offered = &shared.config.offers.volumes;
     // Data tasks hold a volume's lock while they replace it.
-    let used = &written_outside_docker(offered, record) | &mounted_volumes(record);
+    let mut used = &written_outside_docker(offered, record) | &mounted_volumes(record);
+    used.extend(crate::storage::lock_key_of(record));
     drop(shared.subpaths.lock(&used).await);
     let attached = &record.spec.attached;
     let mut mounted = keys(attached, |volume| {
@@ -140,6 +141,23 @@ pub(crate) async fn admit_instance(
     }
 }
 
+pub(crate) fn job_writes(
+    shared: &WorkerShared,
+    job: JobId,
+    volumes: &VolumeKeys,
+) -> io::Result<bool> {
+    let path = super::owner_dir(&shared.config, job.0).join(WRITTEN_FILE);
+    match if_present(fs::read(path))? {
+        Some(bytes) => Ok(!serde_json::from_slice::<VolumeKeys>(&bytes)?.is_disjoint(volumes)),
+        None => Ok(false),
+    }
+}
+
+/// The keys of the managed volumes that a job can write to.
+pub(crate) fn written_by_job(spec: &JobSpec) -> VolumeKeys {
+    keys(&spec.attached, |volume| volume.read_only != Some(true))
+}
+
 /// A job on this node that can write to one of `mounted`.
 pub(crate) fn writing_job(
     shared: &WorkerShared,
@@ -148,10 +166,7 @@ pub(crate) fn writing_job(
     let mut jobs = shared.subpaths.staged_jobs.lock().clone();
     jobs.extend(shared.live.lock().iter().map(|task| task.job));
     for job in jobs {
-        let path = super::owner_dir(&shared.config, job.0).join(WRITTEN_FILE);
-        if let Some(bytes) = if_present(fs::read(path))?
-            && !serde_json::from_slice::<VolumeKeys>(&bytes)?.is_disjoint(mounted)
-        {
+        if job_writes(shared, job, mounted)? {
             return Ok(Some(job));
         }
     }

@@ -182,6 +182,16 @@ fn delete(data_dir: &Path, disk: &StoredDisk, dir: &Path) -> io::Result<()> {
     fs::remove_file(record_path(data_dir, disk))
 }
 
+/// Names all disks of a replica in the locks that volumes also use.
+pub(crate) fn lock_key(workload: WorkloadId, slot: u32) -> String {
+    format!("{RECORDS_DIR}/{workload}.{slot}")
+}
+
+pub(crate) fn lock_key_of(record: &SavedInstance) -> Option<String> {
+    let replica = record.replica.filter(|_| record.spec.has_pool_disks())?;
+    Some(lock_key(replica.workload, replica.slot))
+}
+
 fn key(disk: &StoredDisk) -> String {
     format!("{}.{}.{}", disk.workload, disk.slot, disk.name)
 }

@@ -188,7 +188,7 @@ pub trait FreezeFacet: Send + Sync {
 
 /// Runs agents. A driver with this facet enforces [`crate::StagedInstance::lease`].
 pub trait AgentFacet: Send + Sync {
-    /// Extends the leases of those instances that are running. Does not block.
+    /// Sets the leases of those instances that are running. Does not block.
     fn renew(&self, ids: &[InstanceId], until: BootMs) -> DriverResult<()>;
 
     /// Returns once the run and its commands are frozen; `NotFound` if it is not running. Unlike a

@@ -443,7 +443,8 @@ pub trait Runtime: Send + Sync + 'static {
     /// Fails only if the runtime is unreachable.
     fn stop(&self, ids: &[RunId], grace: Millis) -> Result<(), RuntimeError>;
 
-    /// Extends leases. Ignores runs that have no lease, are stopping or have finished.
+    /// Extends the leases that tasks have, and sets those of instances. Ignores runs that are
+    /// stopping or have finished.
     ///
     /// # Errors
     /// Fails only if the runtime is unreachable.

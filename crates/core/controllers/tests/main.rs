@@ -21,4 +21,5 @@ mod replicas;
 mod rollouts;
 mod schedules;
 mod stacks;
+mod transfers;
 mod volumes;

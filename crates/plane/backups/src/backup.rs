@@ -19,6 +19,9 @@ pub(crate) async fn run(
     let (node, sources) = control
         .read(|state| locate(state, &op.record.subjects))
         .await?;
+    // The node must know that its data is recoverable before the first backup exists.
+    op.service.wait_for_node(node).await;
+    Box::pin(crate::moves::update_guards(&op.service, Some(node))).await;
     write(op, repository, node, sources, hook).await
 }
 

@@ -146,10 +146,11 @@ fn dispatch(op: &Operation) -> BackupFuture<'_, OperationOutcome> {
             Box::pin(backup::run(op, repository, hook.as_deref()))
         }
         OperationKind::Export => Box::pin(archive::export(op)),
-        OperationKind::Restore { .. } => Box::pin(moves::restore(op)),
+        OperationKind::Restore { .. } | OperationKind::Recover { .. } => {
+            Box::pin(moves::restore(op))
+        }
         OperationKind::Import { .. } => Box::pin(moves::import(op)),
         OperationKind::Move { .. } => Box::pin(moves::relocate(op)),
-        OperationKind::Recover { .. } => Box::pin(moves::recover(op)),
         OperationKind::ClusterBackup { .. } => Box::pin(cluster::back_up(op)),
     }
 }

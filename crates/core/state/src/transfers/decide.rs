@@ -37,7 +37,7 @@ fn check_users(
     subjects: &[DataSubject],
 ) -> Result<(), Rejection> {
     let subject = &subjects[0];
-    if let Some(user) = state.uninterruptible_user(subjects) {
+    if let Some(user) = state.uninterruptible_user(kind, subjects) {
         return Err(Rejection::new(
             Reason::Conflict,
             format!(

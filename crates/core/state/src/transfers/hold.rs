@@ -115,7 +115,11 @@ impl State {
     }
 
     /// Names a user that would lose its work if it were stopped.
-    pub fn uninterruptible_user(&self, subjects: &[DataSubject]) -> Option<String> {
+    pub fn uninterruptible_user(
+        &self,
+        kind: &OperationKind,
+        subjects: &[DataSubject],
+    ) -> Option<String> {
         let node = self.online_data_node(subjects)?;
         let mut jobs = node.jobs().iter().filter_map(|id| self.job(*id));
         if let Some(job) = jobs.find(|job| {
@@ -127,7 +131,9 @@ impl State {
         }
         let is_working = |it: &InstanceRecord| match it.is_sandbox() {
             true => !it.is_paused() && it.state != InstanceState::Stopping,
-            false => self.must_finish(it),
+            false if matches!(kind, OperationKind::Move { .. }) => self.must_finish(it),
+            // A service that cannot start on damaged data must not block its replacement.
+            false => self.is_migrating(it),
         };
         let user = self
             .instances_on(node)

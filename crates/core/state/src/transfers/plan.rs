@@ -61,6 +61,7 @@ impl State {
             if subjects.is_empty() || is_moving {
                 continue;
             }
+            let kind = OperationKind::Move { to: None };
             let mut obstacle = group
                 .users
                 .iter()
@@ -68,7 +69,7 @@ impl State {
             if subjects
                 .iter()
                 .any(|it| matches!(it, DataSubject::Sandbox { .. }))
-                && let Some(user) = self.uninterruptible_user(&subjects)
+                && let Some(user) = self.uninterruptible_user(&kind, &subjects)
             {
                 obstacle = Some(format!("{user} is running; stop it and drain again"));
             }
@@ -76,7 +77,6 @@ impl State {
                 plan.skip(subjects, &why);
                 continue;
             }
-            let kind = OperationKind::Move { to: None };
             TargetSearch {
                 state: self,
                 kind: &kind,

@@ -197,7 +197,7 @@ impl TargetSearch<'_> {
         if state.last_data_node(&self.subjects[0]) == Some(record.id) {
             return None;
         }
-        let is_user = |slot| {
+        let is_user = |slot: crate::WorkloadSlot| {
             self.group.users.iter().any(|user| {
                 user.slot
                     .is_some_and(|(it, number)| (it.id, number) == slot)

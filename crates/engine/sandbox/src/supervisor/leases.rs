@@ -167,8 +167,11 @@ impl Supervisor {
         for id in ids {
             let index = self.by_id.get(id).copied();
             let stop_cause = index.and_then(|i| self.run(i)?.stop_cause);
-            if stop_cause.is_none() {
-                self.leases.deadlines.renew(id, until);
+            match stop_cause {
+                Some(_) => {}
+                // A backup policy can begin or shorten the lease of a running instance.
+                None if index.is_some() && id.is_instance() => self.leases.grant(id.clone(), until),
+                None => self.leases.deadlines.renew(id, until),
             }
         }
     }
@@ -190,7 +193,11 @@ impl Supervisor {
             if let Some(run) = self.run(index)
                 && run.stop_cause.is_none()
             {
-                run.problem = Some((RunNotes::NONE, expiry_message()));
+                let message = match id.is_instance() {
+                    true => "its node could not reach a leader before the lease expired".to_owned(),
+                    false => expiry_message(),
+                };
+                run.problem = Some((RunNotes::NONE, message));
             }
             self.stop_run(index, StopCause::LeaseExpired, Millis(0));
         }

@@ -1,0 +1,347 @@
+//! Tests moves, restores and recoveries together with the workloads that use the data.
+
+use std::sync::Arc;
+
+use prism_spec::image_volume_name;
+use prism_state::TransferStep as Step;
+use prism_state::{
+    BackupCommand, BackupKey, BackupPolicy, BackupRecord, BackupRetention, BackupScope,
+    BackupTiming, ClusterCommand, Command, DataSubject, DrainStage, OperationKind,
+    OperationRequest, RepositoryLocation, VolumeCommand, VolumeState, WorkloadChange, decide,
+};
+use prism_types::{Bytes, Id, InstanceRole, LEASE_WAIT, Millis, Reason, Rejection};
+
+use crate::cluster::*;
+
+const OPERATION: Id = Id(7);
+const DELAY: Millis = Millis(60_000);
+
+/// A named volume and an image volume.
+fn keys() -> [String; 2] {
+    let image = image_volume_name(&"web".parse().unwrap(), 0, "/cache");
+    ["default.data".to_owned(), format!("default.{image}")]
+}
+
+fn subjects() -> [DataSubject; 2] {
+    keys().map(DataSubject::Volume)
+}
+
+fn report(c: &mut TestCluster, number: u32, generation: u64) {
+    let guards = c.state.outdated_data_guards().pop().map(|it| it.1);
+    c.register_with(number, 2, |node| {
+        node.offers.managed_volumes = keys().map(|key| (key, Bytes(0))).into();
+        node.offers.volume_generations = keys().map(|key| (key, generation)).into();
+        node.offers.data_guards = guards.unwrap_or_default();
+    });
+}
+
+/// One replica with both volumes on the first of two nodes.
+fn running() -> TestCluster {
+    let (mut c, mut spec) = (TestCluster::new(&[2, 2]), with_volume("a", ""));
+    let instance = Arc::make_mut(&mut spec.instance);
+    instance.attached.volumes[0].managed = Some("default.data".to_owned());
+    instance.resolved.image_config.volumes = ["/cache".to_owned()].into();
+    report(&mut c, 0, 0);
+    c.roll_out(spec);
+    assert_eq!(c.ready_on(0), 1);
+    c
+}
+
+fn backed_up(subjects: &[DataSubject]) -> TestCluster {
+    let mut c = running();
+    c.run(Command::Backup(BackupCommand::PutRepository {
+        name: "main".parse().unwrap(),
+        location: RepositoryLocation::Bucket("s3://b".to_owned()),
+        sealed: vec![1],
+    }));
+    let backups = Vec::from_iter(subjects.iter().map(|subject| BackupRecord {
+        key: BackupKey {
+            subject: subject.clone(),
+            repository: "main".parse().unwrap(),
+            id: "ab".to_owned(),
+        },
+        cluster: Id(0),
+        operation: Id(1),
+        time: c.now,
+        size_limit: Bytes(0),
+        bytes: 1,
+        files: 1,
+        is_final: false,
+    }));
+    c.run(BackupCommand::AddBackups(backups).into());
+    c
+}
+
+fn request(request: OperationRequest) -> Command {
+    BackupCommand::Request(OPERATION, Box::new(request)).into()
+}
+
+fn advance(step: Step) -> Command {
+    Command::Volume(VolumeCommand::Advance(OPERATION, step))
+}
+
+fn refusal(c: &TestCluster, command: &Command) -> Option<Reason> {
+    decide(&c.state, command, c.now).err().map(|it| it.reason)
+}
+
+fn move_request(c: &TestCluster) -> Command {
+    request(c.state.plan_move(&subjects()[0], None).unwrap())
+}
+
+fn recovery_request(c: &TestCluster) -> Command {
+    let lost = c.state.find_data_node("n0").unwrap();
+    request(
+        c.state
+            .plan_recovery(lost, None)
+            .unwrap()
+            .requests
+            .remove(0),
+    )
+}
+
+fn restore_request(c: &TestCluster, subject: DataSubject, stop: bool) -> Command {
+    let backup = c.state.latest_backup(&subjects()[0]).unwrap().key.clone();
+    request(OperationRequest {
+        kind: OperationKind::Restore {
+            backup,
+            to: None,
+            stop,
+        },
+        subjects: vec![subject],
+        automatic: false,
+    })
+}
+
+fn drain_request(c: &TestCluster) -> Command {
+    let moves = vec![(
+        OPERATION,
+        c.state.plan_drain(node(0)).unwrap().requests.remove(0),
+    )];
+    Command::Volume(VolumeCommand::DrainAndMove {
+        id: node(0),
+        limit: None,
+        moves,
+    })
+}
+
+fn run_until(c: &mut TestCluster, command: fn(&TestCluster) -> Command, last: Step) {
+    c.run(command(c));
+    c.run(BackupCommand::Start(OPERATION).into());
+    for step in [Step::Copy, Step::Hold, Step::Install, Step::Switch]
+        .into_iter()
+        .filter(|it| *it <= last)
+    {
+        c.run(advance(step));
+        if step == Step::Install {
+            let transfer = c
+                .state
+                .operation(OPERATION)
+                .unwrap()
+                .transfer
+                .clone()
+                .unwrap();
+            report(
+                c,
+                u32::from(transfer.target == node(1)),
+                transfer.generation,
+            );
+        }
+        c.settle();
+    }
+}
+
+fn fail(c: &mut TestCluster) {
+    c.run(BackupCommand::Finish(OPERATION, Err(Rejection::new(Reason::Lost, "x"))).into());
+    c.settle();
+}
+
+fn states(c: &TestCluster, number: u32) -> [VolumeState; 2] {
+    keys().map(|key| c.state.volume_on(&key, node(number)).unwrap().state)
+}
+
+fn remove(c: &mut TestCluster, number: u32) {
+    c.disconnect(number);
+    c.run(Command::Cluster(ClusterCommand::RemoveNode {
+        id: node(number),
+    }));
+    c.settle();
+}
+
+#[test]
+fn a_replica_moves_with_all_its_volumes() {
+    let mut c = running();
+    run_until(&mut c, move_request, Step::Switch);
+    assert_eq!((c.ready_on(0), c.ready_on(1)), (0, 1));
+    assert_eq!(states(&c, 0), [VolumeState::Replaced; 2]);
+    assert_eq!(states(&c, 1), [VolumeState::Available; 2]);
+}
+
+#[test]
+fn the_target_downloads_the_image_while_the_replica_runs() {
+    let mut c = running();
+    run_until(&mut c, move_request, Step::Copy);
+    let fetch = c.with_role(InstanceRole::Prefetch)[0];
+    assert!(fetch.has_succeeded() && fetch.node == Some(node(1)));
+    assert_eq!(c.ready_on(0), 1);
+}
+
+#[test]
+fn a_failure_ends_the_hold() {
+    for step in [Step::Hold, Step::Install] {
+        let mut c = running();
+        run_until(&mut c, move_request, step);
+        assert_eq!(c.ready().count(), 0);
+        fail(&mut c);
+        assert_eq!(c.ready_on(0), 1);
+    }
+}
+
+#[test]
+fn a_copy_is_not_installed_before_the_users_have_exited() {
+    let mut c = running();
+    run_until(&mut c, move_request, Step::Copy);
+    c.run(advance(Step::Hold));
+    assert_eq!(
+        refusal(&c, &advance(Step::Install)),
+        Some(Reason::WrongState)
+    );
+}
+
+#[test]
+fn a_move_needs_a_node_that_can_run_the_users() {
+    let mut c = running();
+    c.register(1, 0);
+    assert_eq!(refusal(&c, &move_request(&c)), Some(Reason::NoPlacement));
+}
+
+#[test]
+fn a_drain_leaves_the_replica_running_during_the_copy() {
+    let mut c = running();
+    run_until(&mut c, drain_request, Step::Copy);
+    assert_eq!(c.ready_on(0), 1);
+}
+
+#[test]
+fn a_drain_finishes_after_its_moves() {
+    let mut c = running();
+    let phase = |c: &TestCluster| c.state.node(node(0)).unwrap().record().drain.unwrap().phase;
+    run_until(&mut c, drain_request, Step::Switch);
+    assert_eq!(phase(&c), DrainStage::Waiting);
+    c.run(BackupCommand::Finish(OPERATION, Ok(Box::default())).into());
+    c.settle();
+    assert_eq!((phase(&c), c.ready_on(1)), (DrainStage::Done, 1));
+}
+
+#[test]
+fn a_failed_move_cancels_its_drain() {
+    for step in [Step::Copy, Step::Hold] {
+        let mut c = running();
+        run_until(&mut c, drain_request, step);
+        fail(&mut c);
+        assert_eq!(c.ready_on(0), 1);
+    }
+}
+
+#[test]
+fn only_running_users_block_a_restore() {
+    let mut c = backed_up(&subjects());
+    let restore = restore_request(&c, subjects()[0].clone(), false);
+    assert_eq!(refusal(&c, &restore), Some(Reason::WrongState));
+    c.change(WorkloadChange::Scale(0));
+    c.settle();
+    assert_eq!(refusal(&c, &restore), None);
+}
+
+#[test]
+fn a_restore_restarts_the_same_instance() {
+    let mut c = backed_up(&subjects());
+    let before = c.ready_ids();
+    run_until(
+        &mut c,
+        |c| restore_request(c, subjects()[0].clone(), true),
+        Step::Switch,
+    );
+    assert_eq!(c.ready_ids(), before);
+}
+
+#[test]
+fn a_restore_under_another_name_replaces_nothing() {
+    let c = backed_up(&subjects());
+    let restore = |subject| refusal(&c, &restore_request(&c, subject, true));
+    assert_eq!(restore(subjects()[1].clone()), Some(Reason::WrongState));
+    assert_eq!(restore(DataSubject::Volume("default.new".to_owned())), None);
+}
+
+#[test]
+fn a_node_that_returns_after_a_recovery_has_only_old_copies() {
+    for is_removed in [false, true] {
+        let mut c = backed_up(&subjects());
+        match is_removed {
+            true => remove(&mut c, 0),
+            false => c.disconnect(0),
+        }
+        run_until(&mut c, recovery_request, Step::Switch);
+        report(&mut c, 0, 0);
+        c.settle();
+        assert_eq!(states(&c, 0), [VolumeState::Replaced; 2]);
+        assert_eq!((c.ready_on(0), c.ready_on(1)), (0, 1));
+    }
+}
+
+#[test]
+fn a_node_that_returns_before_the_switch_keeps_its_data() {
+    let mut c = backed_up(&subjects());
+    c.disconnect(0);
+    run_until(&mut c, recovery_request, Step::Install);
+    report(&mut c, 0, 0);
+    assert_eq!(
+        refusal(&c, &advance(Step::Switch)),
+        Some(Reason::WrongState)
+    );
+}
+
+#[test]
+fn an_earlier_generation_does_not_undo_a_loss() {
+    let mut c = running();
+    run_until(&mut c, move_request, Step::Switch);
+    remove(&mut c, 1);
+    report(&mut c, 2, 0);
+    assert_eq!(states(&c, 2), [VolumeState::Replaced; 2]);
+}
+
+#[test]
+fn a_recovery_lists_what_it_cannot_restore() {
+    let mut c = backed_up(&subjects()[..1]);
+    c.disconnect(0);
+    let plan = c.state.plan_recovery(node(0), None).unwrap();
+    assert_eq!((plan.requests.len(), plan.skipped.len()), (0, 2));
+}
+
+#[test]
+fn automatic_recovery_waits_for_a_lease_that_the_node_confirmed() {
+    for is_confirmed in [false, true] {
+        let mut c = backed_up(&subjects());
+        let policy = BackupPolicy {
+            scope: BackupScope::Cluster,
+            repository: "main".parse().unwrap(),
+            timing: BackupTiming::Every(DELAY),
+            retention: BackupRetention::default(),
+            hook: None,
+            recover_after: Some(DELAY),
+            updated: c.now,
+        };
+        c.run(BackupCommand::PutPolicy(Box::new(policy)).into());
+        if is_confirmed {
+            report(&mut c, 0, 0);
+        }
+        c.disconnect(0);
+        let delayed = c.now.after(DELAY);
+        assert!(c.state.nodes_to_recover(delayed).is_empty());
+        assert_eq!(
+            c.state
+                .nodes_to_recover(delayed.after(LEASE_WAIT))
+                .contains(&node(0)),
+            is_confirmed
+        );
+    }
+}

@@ -1,0 +1,96 @@
+//! Removes the source of a completed move, and the copies of a failed operation.
+
+use std::time::Duration;
+
+use prism_protocol::DataCall;
+use prism_state::{
+    Command, DataSubject, OperationRecord, State, Transfer, TransferStep, VolumeCommand,
+    VolumeState,
+};
+use prism_types::{NodeId, Reason, Rejection};
+use tokio::time::timeout;
+
+use super::steps::{NODE_TIMEOUT, timed_out};
+use crate::Operation;
+
+/// Short, because the hold of a committed operation lasts until the operation has finished.
+const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) async fn remove_source(op: &Operation, transfer: &Transfer) -> Result<(), Rejection> {
+    let Some(node) = transfer.former_node() else {
+        return Ok(());
+    };
+    op.service.wait_for_node(node).await;
+    for subject in &op.record.subjects {
+        remove(op, subject, node).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn clean_up(op: &Operation) {
+    let Some(transfer) = op
+        .transfer()
+        .await
+        .filter(|it| it.step < TransferStep::Switch)
+    else {
+        return;
+    };
+    if transfer.step == TransferStep::Hold {
+        let _released_when_finished = op.advance(TransferStep::Copy).await;
+    }
+    let removal = async {
+        for (position, subject) in op.record.subjects.iter().enumerate() {
+            op.service
+                .control
+                .discard_copy(transfer.target, op.copy_id(position))
+                .await?;
+            if transfer.step == TransferStep::Install && transfer.former_node().is_some() {
+                remove(op, subject, transfer.target).await?;
+            }
+        }
+        Ok::<(), Rejection>(())
+    };
+    if let Ok(Err(error)) = timeout(CLEAN_UP_TIMEOUT, removal).await {
+        tracing::warn!(operation = %op.record.id, %error, "could not remove an unused copy");
+    }
+}
+
+/// Removes a node's copy, but only while another node has the current one.
+async fn remove(op: &Operation, subject: &DataSubject, node: NodeId) -> Result<(), Rejection> {
+    let DataSubject::Volume(key) = subject else {
+        return Ok(());
+    };
+    let control = &op.service.control;
+    let is_redundant = |state: &State| {
+        state.data_node(subject).is_some()
+            && state
+                .volume_on(key, node)
+                .is_some_and(|it| it.state == VolumeState::Replaced)
+    };
+    if !control.read(is_redundant).await {
+        return Ok(());
+    }
+    let service = control.node(node).ok_or_else(|| {
+        Rejection::new(Reason::Lost, "the node with the old copy is not connected")
+    })?;
+    let command = VolumeCommand::SetRemoving {
+        copies: vec![(key.clone(), node)],
+        removing: true,
+    };
+    control.propose(Command::Volume(command), None).await?;
+    control.confirm().await?;
+    // A switch whose outcome was unknown has been decided by now.
+    if !control.read(is_redundant).await {
+        return Ok(());
+    }
+    if let Err(error) = service.call(DataCall::RemoveVolume(key.clone())).await
+        && !matches!(error.reason, Reason::NotFound | Reason::Timeout)
+    {
+        return Err(error);
+    }
+    let is_gone = |state: &State, _: &OperationRecord| state.volume_on(key, node).is_none();
+    match op.wait_until(NODE_TIMEOUT, &is_gone).await {
+        true => Ok(()),
+        false => Err(timed_out("the removal of the old copy")),
+    }
+}

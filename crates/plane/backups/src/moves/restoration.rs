@@ -1,0 +1,102 @@
+//! Stages data from backups or an archive, and puts it into use once it is complete.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures::StreamExt;
+use prism_protocol::data_tasks::{DataOutcome, DataTaskSpec};
+use prism_state::{OperationOutcome, Transfer};
+use prism_types::{NodeId, Rejection};
+use tokio::time::timeout;
+
+use super::steps::{size_limit, timed_out};
+use crate::Operation;
+
+const CHUNK_BYTES: usize = 1 << 20;
+const UPLOAD_STALL_MAX: Duration = Duration::from_secs(300);
+
+/// Runs a restore or a recovery.
+pub(crate) async fn restore(op: &Operation) -> Result<OperationOutcome, Rejection> {
+    let (service, transfer) = (&op.service, op.begin().await?);
+    let (mut outcome, mut times) = (OperationOutcome::default(), Vec::new());
+    for (position, key) in op.record.kind.sources().iter().enumerate() {
+        if let Some(backup) = service
+            .control
+            .read(|state| state.backup(key).cloned())
+            .await
+        {
+            outcome.bytes = outcome.bytes.saturating_add(backup.bytes);
+            times.push(backup.time);
+        }
+        if !op.record.committed {
+            op.set_phase("opening the repository");
+            let access = service
+                .access(&key.repository, op.record.namespace(), false)
+                .await?;
+            let spec =
+                DataTaskSpec::Restore(access, key.id.clone(), op.staged_copy(position).await?);
+            outcome
+                .warnings
+                .extend(op.run_task(transfer.target, spec).await?.warnings);
+        }
+    }
+    outcome.data_time = times.iter().min().copied();
+    if times.iter().max().copied() != outcome.data_time {
+        outcome
+            .warnings
+            .push("the volumes were backed up at different times".to_owned());
+    }
+    Box::pin(swap(op, &transfer, outcome)).await
+}
+
+pub(crate) async fn import(op: &Operation) -> Result<OperationOutcome, Rejection> {
+    let (transfer, mut outcome) = (op.begin().await?, OperationOutcome::default());
+    if !op.record.committed {
+        let staged = Box::pin(unpack(op, transfer.target)).await?;
+        (outcome.bytes, outcome.warnings) = (staged.bytes, staged.warnings);
+        // Holes count here but not against the limit, so this is no reason to refuse the archive.
+        let limit = op
+            .service
+            .control
+            .read(|state| size_limit(state, &op.record, 0))
+            .await;
+        if let Some(limit) = limit.filter(|it| (1..outcome.bytes).contains(&it.0)) {
+            outcome.warnings.push(format!("the files are larger than the volume's size of {limit}; raise it, or its users will be stopped"));
+        }
+    }
+    Box::pin(swap(op, &transfer, outcome)).await
+}
+
+async fn unpack(op: &Operation, node: NodeId) -> Result<DataOutcome, Rejection> {
+    let mut archive = op.archive().await?;
+    let spec = DataTaskSpec::Import(op.staged_copy(0).await?);
+    let mut task = op.service.control.start_data_task(node, spec).await?;
+    let mut buffer = BytesMut::new();
+    while let Some(bytes) = timeout(UPLOAD_STALL_MAX, archive.next())
+        .await
+        .map_err(|_| timed_out("the rest of the archive"))?
+    {
+        buffer.extend_from_slice(&bytes?);
+        while buffer.len() >= CHUNK_BYTES {
+            task.write(buffer.split_to(CHUNK_BYTES).freeze(), false)
+                .await?;
+            op.report(task.progress());
+        }
+    }
+    task.write(buffer.freeze(), true).await?;
+    task.finish(&|progress| op.report(progress)).await
+}
+
+async fn swap(
+    op: &Operation,
+    transfer: &Transfer,
+    mut outcome: OperationOutcome,
+) -> Result<OperationOutcome, Rejection> {
+    let held_since = match op.record.committed {
+        true => None,
+        false => Some(op.hold().await?),
+    };
+    op.install(transfer).await?;
+    op.resume_users(held_since, &mut outcome).await;
+    Ok(outcome)
+}

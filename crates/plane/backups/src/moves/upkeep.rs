@@ -1,0 +1,96 @@
+//! Keeps the nodes' data guards current, and starts the recoveries that policies ask for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use prism_protocol::rpc;
+use prism_state::{DataPlan, State};
+use prism_types::{NodeId, Rejection, TimeMs};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Backups;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const RECOVERY_RETRY: Duration = Duration::from_secs(60);
+
+pub(crate) async fn watch(service: Arc<Backups>) {
+    let (control, mut tried) = (&service.control, BTreeMap::<NodeId, Instant>::new());
+    let mut changed = control.changed();
+    let mut is_outdated = true;
+    loop {
+        sleep(INTERVAL).await;
+        if is_outdated || changed.has_changed().unwrap_or(false) {
+            changed.mark_unchanged();
+            is_outdated = update_guards(&service, None).await;
+        }
+        tried.retain(|_, at| at.elapsed() < RECOVERY_RETRY);
+        let now = control.now();
+        for node in control.read(|state| state.nodes_to_recover(now)).await {
+            if tried.contains_key(&node) {
+                continue;
+            }
+            tried.insert(node, Instant::now());
+            if let Err(error) = recover(&service, node, now).await {
+                tracing::warn!(%node, %error, "could not start an automatic recovery");
+            }
+        }
+    }
+}
+
+/// Updates one node, or by default all. Returns whether any was out of date.
+pub(crate) async fn update_guards(service: &Backups, only: Option<NodeId>) -> bool {
+    let outdated = service.control.read(State::outdated_data_guards).await;
+    let (is_outdated, mut calls) = (!outdated.is_empty(), Vec::new());
+    for (node, guards) in outdated {
+        if only.is_none_or(|it| it == node)
+            && let Some(client) = service.control.node(node)
+        {
+            calls.push(async move {
+                if let Err(error) = client.call(rpc::SetDataGuards { guards }).await {
+                    tracing::debug!(%node, %error, "could not update data guards; retrying");
+                }
+            });
+        }
+    }
+    let _retried = timeout(CALL_TIMEOUT, join_all(calls)).await;
+    is_outdated
+}
+
+async fn recover(service: &Backups, node: NodeId, now: TimeMs) -> Result<(), Rejection> {
+    let plan = service
+        .control
+        .read(|state| due_plan(state, node, now))
+        .await?;
+    for (subject, why) in plan.skipped {
+        tracing::warn!(%node, "{subject} is not recovered automatically: {why}");
+    }
+    for request in plan.requests {
+        service.request(request).await?;
+    }
+    Ok(())
+}
+
+fn due_plan(state: &State, node: NodeId, now: TimeMs) -> Result<DataPlan, Rejection> {
+    let mut plan = state.plan_recovery(node, None)?;
+    for mut request in std::mem::take(&mut plan.requests) {
+        request.automatic = true;
+        match request
+            .subjects
+            .iter()
+            .find(|it| !state.is_recovery_due(it, now))
+        {
+            Some(other) => {
+                let why = format!("it is used together with {other}, whose recovery is not due");
+                plan.skipped
+                    .extend(request.subjects.into_iter().map(|it| (it, why.clone())));
+            }
+            None => plan.requests.push(request),
+        }
+    }
+    plan.skipped
+        .retain(|(it, _)| state.is_recovery_due(it, now));
+    Ok(plan)
+}

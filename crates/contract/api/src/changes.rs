@@ -25,6 +25,8 @@ words! {
         Namespaces = "namespaces",
         /// Events, including audit events.
         Events = "events",
+        /// Volumes, their backups and operations.
+        Volumes = "volumes",
     }
 }
 

@@ -114,6 +114,8 @@ wire! {
         pub node_id: Option<prism_types::NodeId>,
         /// Work that mounts a managed volume, such as `workload db`.
         pub users: Option<Vec<String>>,
+        /// Backups of a managed volume.
+        pub backup: Option<crate::BackupHealth>,
         /// Why the volume is lost or replaced, and what to do.
         pub message: Option<String>,
     }

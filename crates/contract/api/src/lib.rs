@@ -46,6 +46,8 @@ mod sweep_analysis;
 mod table;
 mod template;
 mod transport;
+mod volume_backups;
+mod volume_operations;
 mod webhook;
 mod workload;
 mod workload_metrics;
@@ -118,6 +120,14 @@ pub use sweep_analysis::{
 pub use table::{ROUTES, routes};
 pub use template::{TemplateBody, TemplateView};
 pub use transport::{ApiTransport, JsonResponse, ResponseFuture};
+pub use volume_backups::{
+    BUCKET_VARIABLES, BackupHealth, BackupScheduleBody, BackupScheduleView, BackupView,
+    RepositoryBody, RepositoryView,
+};
+pub use volume_operations::{
+    NodeDataOperations, OperationStatus, VolumeBackupBody, VolumeDestination, VolumeImportBody,
+    VolumeOperationView, VolumeRestoreBody,
+};
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 pub use workload::{
     CertificateState, CertificateView, FieldChangeView, INLINE_ITEMS_MAX, InstanceView,

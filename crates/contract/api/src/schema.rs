@@ -249,7 +249,14 @@ macro_rules! ids {
 }
 
 ids!(
-    AgentId, JobId, NodeId, InstanceId, TokenId, WorkloadId, ScheduleId
+    AgentId,
+    JobId,
+    NodeId,
+    InstanceId,
+    TokenId,
+    WorkloadId,
+    ScheduleId,
+    prism_types::Id
 );
 
 macro_rules! listed {

@@ -26,6 +26,7 @@ mod schedules;
 mod stacks;
 mod sweeps;
 mod templates;
+mod volume_backups;
 mod webhooks;
 mod workload_instances;
 mod workload_machines;
@@ -63,6 +64,7 @@ parts! {
     logs,
     events,
     data,
+    volume_backups,
     impact,
     webhooks,
     clusters,

@@ -78,6 +78,7 @@ pub(crate) struct App {
     pub(crate) agents: Arc<AgentService>,
     pub(crate) federation: Arc<dyn RemoteClusters>,
     pub(crate) backups: Option<Arc<dyn crate::backups::BackupService>>,
+    pub(crate) archive_uploads: crate::api_cluster::volume_data::archives::ArchiveUploads,
     common: Arc<GatewayShared>,
     /// Closes open streams when the server stops or loses leadership.
     pub(crate) stop: CancellationToken,
@@ -108,6 +109,7 @@ impl App {
         Arc::new_cyclic(|app| Self {
             agents: Arc::new(AgentService::new(control.clone(), Weak::<Self>::clone(app))),
             federation,
+            archive_uploads: Default::default(),
             backups: common.config.backups.map(|create| create(control.clone())),
             control,
             common,

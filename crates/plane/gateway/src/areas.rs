@@ -11,6 +11,7 @@ fn handlers() -> impl Iterator<Item = (Op, &'static Handler)> {
         api_jobs::HANDLERS,
         api_instances::HANDLERS,
         api_cluster::HANDLERS,
+        api_cluster::volume_data::HANDLERS,
     ];
     let handlers = areas.into_iter().flatten();
     handlers.flat_map(|handler| handler.ops.iter().map(move |op| (*op, handler)))

@@ -12,6 +12,7 @@ use prism_state::BackupCommand;
 use prism_types::{Id, Name, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 
+pub use crate::api_instances::workloads::writer_host_access;
 use crate::app::App;
 
 /// A call to the service.

@@ -40,6 +40,7 @@ const SCALARS: &[(&str, &[&str])] = &[
     ("TimeoutBody", &["timeout"]),
     ("TokenCreate", &["expires_in"]),
     ("VolumeCreate", &["size"]),
+    ("VolumeImportBody", &["size"]),
     ("WebhookBody", &["labels/additionalProperties"]),
 ];
 
@@ -160,6 +161,18 @@ fn agent_example(op: Op) -> Value {
         Op::AgentStash => json!({"number": 1, "state": {"page": 2}}),
         Op::AgentComplete => json!({"result": {"sources": 3}}),
         Op::AgentFail => json!({"message": "no source was found"}),
+        _ => backup_example(op),
+    }
+}
+
+fn backup_example(op: Op) -> Value {
+    match op {
+        Op::RepositoryPut => json!({"location": "node://n2", "passphrase": "a long passphrase"}),
+        Op::VolumeImport => json!({"size": "1Gi"}),
+        Op::VolumeMove | Op::NodeRecover => json!({"to": "n2"}),
+        Op::VolumeBackupSchedule | Op::StackBackupSchedule | Op::ClusterBackupSchedule => {
+            json!({"every": "6h", "keep": 10})
+        }
         _ => json!({}),
     }
 }

@@ -105,6 +105,8 @@ pub struct BackupPolicy {
     pub retention: BackupRetention,
     /// A shell command that runs in a user of the data before each backup.
     pub hook: Option<String>,
+    /// Whether the policy's author may run commands in workloads that access their host.
+    pub hook_may_access_host: bool,
     /// Restores the data on another node once its node has been offline this long.
     pub recover_after: Option<Millis>,
     /// When the policy last changed. Ignored in commands.
@@ -133,6 +135,27 @@ impl State {
             DataSubject::Volume(key) => own.or_else(|| self.stack_policy_for(key)).or(cluster),
             DataSubject::Replica { .. } | DataSubject::Cluster => own.or(cluster),
         }
+    }
+
+    /// The subject of a scope, or the volumes that it covers.
+    pub fn data_in_scope(&self, scope: &BackupScope) -> Vec<DataSubject> {
+        let volumes =
+            match scope {
+                BackupScope::Subject(subject) => return vec![subject.clone()],
+                BackupScope::Stack(namespace, name) => {
+                    let stack = self.stack(namespace, name);
+                    Vec::from_iter(self.volumes_in(namespace).filter(|it| {
+                        stack.is_some_and(|stack| self.stack_uses_volume(stack, &it.key))
+                    }))
+                }
+                BackupScope::Cluster => {
+                    Vec::from_iter(self.volumes().filter(|it| it.owner().is_none()))
+                }
+            };
+        volumes
+            .into_iter()
+            .map(|it| DataSubject::Volume(it.key.clone()))
+            .collect()
     }
 
     fn stack_policy_for(&self, key: &str) -> Option<&BackupPolicy> {

@@ -39,6 +39,7 @@ fn list_op(topic: ChangeTopic) -> Op {
         ChangeTopic::Nodes => Op::NodeList,
         ChangeTopic::Workloads => Op::WorkloadList,
         ChangeTopic::Stacks => Op::StackList,
+        ChangeTopic::Volumes => Op::VolumeList,
         ChangeTopic::Schedules => Op::ScheduleList,
         ChangeTopic::Sandboxes => Op::SandboxList,
         ChangeTopic::Agents => Op::AgentList,

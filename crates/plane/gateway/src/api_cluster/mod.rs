@@ -18,6 +18,7 @@ pub(crate) mod overview;
 pub(crate) mod peers;
 pub(crate) mod pools;
 pub(crate) mod tokens;
+pub(crate) mod volume_data;
 pub(crate) mod warnings;
 pub(crate) mod webhooks;
 

@@ -250,9 +250,24 @@ pub(crate) async fn label(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
 const DEFAULT_DRAIN_TIMEOUT: Millis = Millis(3_600_000);
 
 pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let limit = drain_limit(&request, Some(DEFAULT_DRAIN_TIMEOUT))?;
+    let text = request.param("id")?;
+    let id = app
+        .control
+        .read(|s| s.find_node(text).map(|n| n.record().id))
+        .await?;
+    let command = Command::Cluster(ClusterCommand::Drain { id, limit });
+    app.propose(&request, command).await?;
+    get(app, &request).await
+}
+
+pub(super) fn drain_limit(
+    request: &ApiRequest,
+    default: Option<Millis>,
+) -> ApiResult<Option<Millis>> {
     let body: DrainBody = request.json()?;
     let limit = match body.deadline.as_deref() {
-        None => Some(DEFAULT_DRAIN_TIMEOUT),
+        None => default,
         Some("none") => None,
         Some(text) => {
             let limit = parse_duration(text).map_err(|why| {
@@ -263,14 +278,7 @@ pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
             Some(limit.map_err(|why| why.detail("field", "deadline"))?)
         }
     };
-    let text = request.param("id")?;
-    let id = app
-        .control
-        .read(|s| s.find_node(text).map(|n| n.record().id))
-        .await?;
-    let command = Command::Cluster(ClusterCommand::Drain { id, limit });
-    app.propose(&request, command).await?;
-    get(app, &request).await
+    Ok(limit)
 }
 
 /// Removes an idle node. A worker that joined the cluster also loses its membership and is blocked.

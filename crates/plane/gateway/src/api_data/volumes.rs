@@ -1,6 +1,7 @@
 //! Handlers for `/volumes`. A managed volume is a directory on one node, which advertises it to the
 //! cluster.
 
+pub(crate) mod quota;
 mod remove;
 mod view;
 
@@ -24,8 +25,6 @@ pub(crate) use view::{get, list};
 
 /// How long to wait for a node to report a volume change.
 const CONFIRM_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
-/// Maximum number of volumes per namespace.
-const VOLUMES_MAX: usize = 1_000;
 
 /// The key, node and size of each available or lost volume.
 pub(crate) fn managed(state: &State) -> impl Iterator<Item = (&str, NodeId, Bytes)> {
@@ -172,34 +171,7 @@ pub(crate) fn place(
     namespace: &Name,
     extra_bytes: u64,
 ) -> ApiResult<NodeId> {
-    let sizes: Vec<u64> = state
-        .volumes_in(namespace)
-        .filter(|it| it.is_present())
-        .map(|it| it.size.0)
-        .collect();
-    let quota = state
-        .namespace(namespace)
-        .and_then(|record| record.quota.disk);
-    let vm_disks = quota.map_or(0, |_| state.vm_disk_bytes(namespace));
-    let available = quota.map(|quota| quota.0.saturating_sub(vm_disks));
-    if sizes.len() >= VOLUMES_MAX
-        || available.is_some_and(|available| {
-            sizes.iter().sum::<u64>().saturating_add(extra_bytes) > available
-        })
-    {
-        return Err(ApiError::invalid(format!(
-            "volumes: limit reached: namespace {namespace} has {} of at most {VOLUMES_MAX} volumes, totalling {}{}; list them with prismctl volume ls, and remove some with `volume rm`, or with `job rm` on the job that owns them",
-            sizes.len(),
-            Bytes(sizes.iter().sum()),
-            quota.map_or(String::new(), |quota| match vm_disks {
-                0 => format!(" of a quota of {quota}"),
-                _ => format!(
-                    " of a quota of {quota}, of which VMs use {}",
-                    Bytes(vm_disks)
-                ),
-            })
-        )));
-    }
+    quota::check(state, namespace, extra_bytes)?;
     let with_space = candidates
         .iter()
         .filter_map(|id| state.node(*id))
@@ -272,6 +244,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         "state",
         "node_id",
         "users",
+        "backup",
         "message",
     ])?;
     check(request, &namespace, &body)?;
@@ -293,7 +266,14 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             .map_err(|e| e.rejection)
     })
     .await?;
-    let created = |s: &State| Some(view::view(s, s.volume_on(&key, node)?, &s.volume_users()));
+    let created = |s: &State| {
+        Some(view::view(
+            s,
+            s.volume_on(&key, node)?,
+            &s.volume_users(),
+            app.control.now(),
+        ))
+    };
     response::json(&app.control.read(created).await)
 }
 
@@ -313,7 +293,7 @@ fn choose_node(
     if let Some(known) = state.volume(key) {
         if !candidates.contains(&known.node) {
             return conflict(format!(
-                "the volume is on node {} and stays there until it is removed",
+                "the volume is on node {} and stays there until it is removed, or moved with `prismctl volume move`",
                 known.node_name
             ));
         }

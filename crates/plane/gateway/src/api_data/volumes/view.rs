@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{VolumeStatus, VolumeView};
+use prism_api::{BackupHealth, VolumeStatus, VolumeView};
 use prism_protocol::rpc;
-use prism_state::{NodeRecord, State, VolumeRecord, VolumeState, VolumeUser};
-use prism_types::{NodeState, VolumeAccess};
+use prism_state::{DataSubject, NodeRecord, State, VolumeRecord, VolumeState, VolumeUser};
+use prism_types::{NodeState, TimeMs, VolumeAccess};
 
 use super::{namespace_and_key, select_copy};
 use crate::app::App;
@@ -17,7 +17,12 @@ use crate::handler::{list, response};
 
 type UsersByKey = BTreeMap<String, BTreeSet<VolumeUser>>;
 
-pub(super) fn view(state: &State, volume: &VolumeRecord, users: &UsersByKey) -> VolumeView {
+pub(super) fn view(
+    state: &State,
+    volume: &VolumeRecord,
+    users: &UsersByKey,
+    now: TimeMs,
+) -> VolumeView {
     let is_offline = state
         .node(volume.node)
         .is_some_and(|node| node.record().state == NodeState::Offline);
@@ -58,7 +63,23 @@ pub(super) fn view(state: &State, volume: &VolumeRecord, users: &UsersByKey) -> 
                 .map(ToString::to_string)
                 .collect(),
         ),
+        backup: (volume.state != VolumeState::Replaced).then(|| backup_health(state, volume, now)),
         message,
+    }
+}
+
+fn backup_health(state: &State, volume: &VolumeRecord, now: TimeMs) -> BackupHealth {
+    let subject = DataSubject::Volume(volume.key.clone());
+    let status = state.backup_status(&subject, now);
+    BackupHealth {
+        // A final backup belongs to a removed volume of the same name.
+        last: state
+            .latest_backup(&subject)
+            .filter(|it| !(it.is_final && volume.is_available()))
+            .map(|it| it.time),
+        next: status.as_ref().map(|it| it.next),
+        overdue: status.is_some_and(|it| it.is_overdue),
+        error: state.backup_error(&subject).map(str::to_owned),
     }
 }
 
@@ -77,6 +98,7 @@ fn offered(node: &NodeRecord) -> impl Iterator<Item = VolumeView> {
             state: None,
             node_id: Some(node.id),
             users: None,
+            backup: None,
             message: None,
         })
 }
@@ -94,11 +116,17 @@ impl VolumeUsage {
         )
     }
 
-    fn view(&self, state: &State, volume: &VolumeRecord, users: &UsersByKey) -> VolumeView {
+    fn view(
+        &self,
+        state: &State,
+        volume: &VolumeRecord,
+        users: &UsersByKey,
+        now: TimeMs,
+    ) -> VolumeView {
         let key = (volume.key.clone(), volume.node_name.to_string());
         VolumeView {
             used: self.0.get(&key).copied(),
-            ..view(state, volume, users)
+            ..view(state, volume, users, now)
         }
     }
 }
@@ -116,7 +144,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         let users = s.volume_users();
         s.volumes()
             .filter(|volume| is_meant(volume.namespace()))
-            .map(|volume| usage.view(s, volume, &users))
+            .map(|volume| usage.view(s, volume, &users, app.control.now()))
             .chain(s.nodes().flat_map(|node| offered(node.record())))
             .collect()
     };
@@ -135,7 +163,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     let usage = VolumeUsage::read(app).await;
     let found = app
         .control
-        .read(|s| usage.view(s, &volume, &s.volume_users()))
+        .read(|s| usage.view(s, &volume, &s.volume_users(), app.control.now()))
         .await;
     response::json(&found)
 }

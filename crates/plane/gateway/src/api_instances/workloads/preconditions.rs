@@ -99,6 +99,29 @@ pub(super) fn check_host_access(
     }
 }
 
+/// How a workload that writes to the data accesses its host, if any does.
+pub fn writer_host_access(state: &State, subject: &prism_state::DataSubject) -> Option<String> {
+    if let prism_state::DataSubject::Replica {
+        namespace,
+        workload,
+        ..
+    } = subject
+        && let Some(record) = state.workload_named(namespace, workload)
+        && let Some(spec) = super::revisions::current_spec(state, record.id)
+        && let Some(why) = workload_reaches_node(&spec)
+    {
+        return Some(why);
+    }
+    state
+        .data_writers(subject)
+        .into_iter()
+        .find_map(|instance| {
+            let mut spec = super::revisions::current_spec(state, instance.parent.workload()?)?;
+            spec.instance = instance.spec.clone();
+            workload_reaches_node(&spec)
+        })
+}
+
 pub(crate) fn host_access_denied(why: &str) -> ApiError {
     ApiError::new(
         Reason::Forbidden,

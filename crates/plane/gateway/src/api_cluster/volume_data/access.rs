@@ -1,0 +1,98 @@
+//! Resolves the data that a request names, and checks permissions beyond those of its route.
+
+use prism_api::{Op, Route};
+use prism_spec::NamedVolume;
+use prism_state::{DataSubject, State};
+use prism_types::{Name, Reason};
+
+use crate::api_instances::workloads::{host_access_denied, writer_host_access};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+pub(super) fn parse_name(text: &str) -> ApiResult<Name> {
+    text.parse::<Name>()
+        .map_err(|why| ApiError::invalid(why.to_string()))
+}
+
+/// The data that the path names. It need not exist.
+pub(super) async fn subject(app: &App, request: &ApiRequest) -> ApiResult<DataSubject> {
+    parse_subject(app.namespace(request).await?, request.param("name")?)
+}
+
+/// The data that a list is limited to.
+pub(super) async fn filter(app: &App, request: &ApiRequest) -> ApiResult<Option<DataSubject>> {
+    match request.query.text("volume") {
+        Some(text) => parse_subject(app.namespace(request).await?, text).map(Some),
+        None => Ok(None),
+    }
+}
+
+pub(super) fn parse_subject(namespace: Name, text: &str) -> ApiResult<DataSubject> {
+    let Some((workload, slot)) = text.split_once('/') else {
+        return Ok(DataSubject::Volume(NamedVolume::key(
+            &namespace,
+            &parse_name(text)?,
+            None,
+        )));
+    };
+    let expected = "expected a volume's name, or a VM's name and replica number, such as web/0";
+    Ok(DataSubject::Replica {
+        namespace,
+        workload: parse_name(workload)?,
+        slot: slot.parse().map_err(|_| ApiError::invalid(expected))?,
+    })
+}
+
+/// Applies the token's scope and the `namespace` filter. `None` is the cluster's own data.
+pub(super) fn is_visible(request: &ApiRequest, namespace: Option<&Name>) -> bool {
+    let only = request.query.text("namespace");
+    match namespace {
+        Some(name) => request.can_see(name) && only.is_none_or(|only| only == name.as_str()),
+        None => only.is_none() && request.visibility().allowed.is_none(),
+    }
+}
+
+pub(super) fn require(request: &ApiRequest, op: Op, action: &str) -> ApiResult<()> {
+    if request.may_call(op) {
+        return Ok(());
+    }
+    let Route { method, path, .. } = Route::of(op);
+    Err(ApiError::new(
+        Reason::Forbidden,
+        format!("{action} needs a token that may also call {method} {path}"),
+    ))
+}
+
+/// A hook needs the permissions of an exec in each instance that it might run in.
+pub(super) fn check_hook(
+    state: &State,
+    request: &ApiRequest,
+    subject: &DataSubject,
+) -> ApiResult<()> {
+    require(request, Op::WorkloadExecStart, "a hook")?;
+    if state
+        .data_writers(subject)
+        .iter()
+        .any(|it| !it.is_workload())
+    {
+        require(request, Op::ExecStart, "a hook in a sandbox")?;
+    }
+    match writer_host_access(state, subject) {
+        Some(why) if !request.may_access_host(state) => Err(host_access_denied(&why)),
+        _ => Ok(()),
+    }
+}
+
+/// Reading or writing a VM's disks gives as much access as an exec in the VM.
+pub(super) fn check_contents(
+    state: &State,
+    request: &ApiRequest,
+    subject: &DataSubject,
+) -> ApiResult<()> {
+    if matches!(subject, DataSubject::Volume(_)) {
+        return Ok(());
+    }
+    require(request, Op::WorkloadExecStart, "access to a VM's disks")?;
+    check_hook(state, request, subject)
+}

@@ -1,0 +1,33 @@
+//! Backs up, restores, exports, imports and moves the contents of volumes and VM disks.
+
+mod access;
+pub(crate) mod archives;
+mod catalog;
+mod nodes;
+pub(crate) mod operations;
+mod requests;
+mod schedules;
+
+use crate::handler::registry::{Handler, handlers};
+
+pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
+    RepositoryList => catalog::list_repositories(app, &request),
+    RepositoryPut => catalog::put_repository(app, &request),
+    RepositoryRemove => catalog::remove_repository(app, &request),
+    BackupList => catalog::list_backups(app, &request),
+    VolumeBackup => requests::back_up(app, &request),
+    VolumeRestore => requests::restore(app, &request),
+    VolumeExport => requests::export(app, &request),
+    VolumeImport => requests::import(app, &request),
+    VolumeMove => requests::relocate(app, &request),
+    VolumeOperationList => operations::list(app, &request),
+    VolumeOperationGet => operations::get(app, &request),
+    VolumeOperationCancel => operations::cancel(app, &request),
+    VolumeArchiveRead => archives::read(app, &request),
+    VolumeArchiveWrite => archives::write(app, &request),
+    BackupScheduleList => schedules::list(app, &request),
+    VolumeBackupSchedule | StackBackupSchedule | ClusterBackupSchedule => schedules::put(app, &request),
+    VolumeBackupUnschedule | StackBackupUnschedule | ClusterBackupUnschedule => schedules::remove(app, &request),
+    NodeMoveVolumes => nodes::drain(app, &request),
+    NodeRecover => nodes::recover(app, &request),
+};

@@ -336,11 +336,9 @@ fn automatic_recovery_waits_for_a_lease_that_the_node_confirmed() {
         }
         c.disconnect(0);
         let delayed = c.now.after(DELAY);
-        assert!(c.state.nodes_to_recover(delayed).is_empty());
+        assert!(!c.state.has_due_recovery(node(0), delayed));
         assert_eq!(
-            c.state
-                .nodes_to_recover(delayed.after(LEASE_WAIT))
-                .contains(&node(0)),
+            c.state.has_due_recovery(node(0), delayed.after(LEASE_WAIT)),
             is_confirmed
         );
     }

@@ -127,12 +127,11 @@ impl State {
         Some(node.since.after(delay.max(confirmed)).after(LEASE_WAIT))
     }
 
-    /// The nodes with data that a policy should recover now.
-    pub fn nodes_to_recover(&self, now: TimeMs) -> std::collections::BTreeSet<NodeId> {
-        let due = self
-            .backed_up_subjects()
-            .filter(|it| self.is_recovery_due(it, now));
-        due.filter_map(|it| self.data_node(it)).collect()
+    /// Whether a policy should now recover one of the node's volumes.
+    pub fn has_due_recovery(&self, node: NodeId, now: TimeMs) -> bool {
+        self.volumes_on(node).any(|it| {
+            it.is_available() && self.is_recovery_due(&DataSubject::Volume(it.key.clone()), now)
+        })
     }
 
     /// The online nodes whose guards are out of date, with the guards that they need.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use prism_protocol::rpc;
 use prism_state::{DataPlan, State};
-use prism_types::{NodeId, Rejection, TimeMs};
+use prism_types::{Millis, NodeId, NodeState, Rejection, TimeMs};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Backups;
@@ -19,7 +19,7 @@ const RECOVERY_RETRY: Duration = Duration::from_secs(60);
 pub(crate) async fn watch(service: Arc<Backups>) {
     let (control, mut tried) = (&service.control, BTreeMap::<NodeId, Instant>::new());
     let mut changed = control.changed();
-    let mut is_outdated = true;
+    let (mut is_outdated, mut outages) = (true, Outages::new());
     loop {
         sleep(INTERVAL).await;
         if is_outdated || changed.has_changed().unwrap_or(false) {
@@ -27,9 +27,17 @@ pub(crate) async fn watch(service: Arc<Backups>) {
             is_outdated = update_guards(&service, None).await;
         }
         tried.retain(|_, at| at.elapsed() < RECOVERY_RETRY);
-        let now = control.now();
-        for node in control.read(|state| state.nodes_to_recover(now)).await {
-            if tried.contains_key(&node) {
+        outages = control.read(|state| current_outages(state, &outages)).await;
+        for (&(node, since), noticed) in &outages {
+            // A clock that jumps, or differs from the previous leader's, must not shorten a lease.
+            let now = control
+                .now()
+                .min(since.after(Millis(noticed.elapsed().as_secs() * 1_000)));
+            if tried.contains_key(&node)
+                || !control
+                    .read(|state| state.has_due_recovery(node, now))
+                    .await
+            {
                 continue;
             }
             tried.insert(node, Instant::now());
@@ -38,6 +46,19 @@ pub(crate) async fn watch(service: Arc<Backups>) {
             }
         }
     }
+}
+
+/// When this leader noticed each outage of a node with leased data, by node and recorded start.
+type Outages = BTreeMap<(NodeId, TimeMs), Instant>;
+
+fn current_outages(state: &State, known: &Outages) -> Outages {
+    let offline = state.nodes().map(|it| it.record()).filter(|it| {
+        it.state == NodeState::Offline && it.offers.data_guards.values().any(Option::is_some)
+    });
+    offline
+        .map(|it| (it.id, it.since))
+        .map(|key| (key, known.get(&key).copied().unwrap_or_else(Instant::now)))
+        .collect()
 }
 
 /// Updates one node, or by default all. Returns whether any was out of date.

@@ -121,6 +121,12 @@ pub(super) fn put_policy(
     policy.retention.check().map_err(invalid)?;
     check_hook(policy.hook.as_deref())?;
     state.find_repository(Some(policy.repository.as_str()))?;
+    if let BackupScope::Subject(subject) = scope
+        && policy.recover_after.is_some()
+        && let Some(why) = state.automatic_recovery_obstacle(subject)
+    {
+        return Err(invalid(why));
+    }
     let exists = match scope {
         BackupScope::Subject(DataSubject::Volume(key)) => state.volume(key).is_some(),
         BackupScope::Subject(DataSubject::Replica {

@@ -204,6 +204,30 @@ pub trait HostFiles: Send + Sync + 'static {
     /// `Invalid` for a corrupt or malicious image. No partial files remain.
     fn image_load(&self, path: &Path, name: Option<&str>) -> Result<String, RuntimeError>;
 
+    /// Returns the directory of the layers, and the images that did not come from a registry.
+    ///
+    /// # Errors
+    /// `Unavailable` on a disk error.
+    fn stored_images(
+        &self,
+    ) -> Result<(std::path::PathBuf, Vec<prism_types::StoredImage>), RuntimeError> {
+        Ok(Default::default())
+    }
+
+    /// Adds another node's image. `copies` has the name and the directory of each missing layer.
+    ///
+    /// # Errors
+    /// Fails if a layer is missing, or on a disk error.
+    fn install_image(
+        &self,
+        _image: &prism_types::StoredImage,
+        _copies: &[(String, std::path::PathBuf)],
+    ) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Invalid(
+            "this node stores no images".to_owned(),
+        ))
+    }
+
     /// Removes an image and its unshared layers.
     ///
     /// # Errors

@@ -50,6 +50,7 @@ mod signal;
 mod states;
 mod stop_order;
 mod storage;
+mod stored_image;
 mod time;
 mod trace;
 mod workload;
@@ -99,6 +100,7 @@ pub use signal::signal_number;
 pub use states::{InstanceState, JobState, NodeState, TaskState};
 pub use stop_order::{QualifiedName, ServiceRelations, StopOrder};
 pub use storage::{DiskOrigin, NodeStorage, PoolSpace, StoredDisk};
+pub use stored_image::StoredImage;
 pub use time::{BootMs, Millis, TimeMs, parse_duration};
 pub use trace::TraceContext;
 pub use workload::{

@@ -11,6 +11,8 @@
 //! tmp/                         work in progress, cleared by the next lock holder
 //! ```
 
+mod copies;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};

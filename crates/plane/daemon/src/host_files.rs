@@ -255,6 +255,20 @@ impl HostFiles for EngineFiles {
         }
     }
 
+    fn stored_images(
+        &self,
+    ) -> Result<(std::path::PathBuf, Vec<prism_types::StoredImage>), RuntimeError> {
+        self.images.stored_images().map_err(image_error)
+    }
+
+    fn install_image(
+        &self,
+        image: &prism_types::StoredImage,
+        copies: &[(String, std::path::PathBuf)],
+    ) -> Result<(), RuntimeError> {
+        self.images.install(image, copies).map_err(image_error)
+    }
+
     fn image_remove(&self, name: &str) -> Result<(), RuntimeError> {
         self.run(&FileOp::RemoveImage(self.store.clone(), name.to_owned()))
             .map(drop)

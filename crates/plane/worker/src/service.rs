@@ -354,6 +354,11 @@ impl NodeRpc for Service {
             Snapshot { sandbox } => self.snapshot(sandbox),
             Snapshots { sandbox } => self.snapshots(sandbox),
             ImageLoad { path, name } => self.image_load(path, name),
+            BackupDirectory {} => self.blocking(|s| crate::data_tasks::cluster_files::directory(s)),
+            StoredImages {} => self.blocking(|s| crate::data_tasks::cluster_files::images(s)),
+            InstallImage { image, layers } => self.blocking(move |s| {
+                crate::data_tasks::cluster_files::install_image(s, &image, layers)
+            }),
             Images {} => self.images(),
             Channel { sandbox, call } => crate::channels::call(self.shared.clone(), sandbox, call),
             SnapshotCall { call } => self.snapshot_call(call),

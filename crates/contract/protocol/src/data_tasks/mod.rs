@@ -22,7 +22,7 @@ pub enum DataRef {
     Volume(String),
     /// A VM's disks or a sandbox's files.
     Instance(InstanceId),
-    /// The absolute path of a directory that the node's own server has prepared. Only a source.
+    /// The absolute path of an image layer, or of a directory in [`crate::rpc::BackupDirectory`].
     Directory(String),
 }
 

@@ -114,6 +114,12 @@ node_calls! {
     RetainMetrics { workloads: Vec<WorkloadId> } -> (), since STREAMS;
     /// Returns a workload's metrics by minute, oldest first.
     ReadMetrics { workload: WorkloadId, start: TimeMs } -> Vec<MetricSample>, since STREAMS;
+    /// Creates the directory in which a server keeps the files of cluster backups, and returns its path.
+    BackupDirectory -> String, since STREAMS;
+    /// Returns the directory of the image layers, and the loaded images.
+    StoredImages -> (String, Vec<prism_types::StoredImage>), since STREAMS;
+    /// Adds a loaded image, given the staged copy of each layer that the node lacks.
+    InstallImage { image: Box<prism_types::StoredImage>, layers: Vec<(String, Id)> } -> (), since STREAMS;
 }
 
 impl NodeRequest {

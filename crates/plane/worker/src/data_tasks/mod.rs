@@ -1,5 +1,6 @@
 //! Manages data tasks. Each has a thread that supervises its child process.
 
+pub(crate) mod cluster_files;
 pub(crate) mod freeze;
 mod hook;
 mod instance_data;
@@ -170,10 +171,7 @@ pub(crate) fn commit(shared: &Arc<WorkerShared>, commit: &CopyCommit) -> Result<
             let staged = copy.map(|copy| copy.dir.join("data"));
             instance_data::commit(shared, commit, staged.as_deref())
         }
-        DataRef::Directory(_) => Err(Rejection::new(
-            Reason::Invalid,
-            "a directory cannot be replaced",
-        )),
+        DataRef::Directory(path) => cluster_files::commit(shared, path.as_ref(), copy),
     }?;
     work.mark_obsolete().map_err(io_rejection)?;
     drop(work);

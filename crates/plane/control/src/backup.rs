@@ -13,7 +13,7 @@ use crate::{Control, blob_backup, program_backup};
 /// Number of items read from the store per page.
 const PAGE_SIZE: usize = 256;
 
-fn read_failed(why: &StoreError) -> Rejection {
+pub(crate) fn read_failed(why: &StoreError) -> Rejection {
     let why = format!("cannot read the cluster state for a backup: {why}; try again");
     Rejection::retryable(Reason::NotLeader, why)
 }
@@ -87,7 +87,7 @@ pub(crate) fn write_failed(why: std::io::Error) -> Rejection {
     Rejection::retryable(Reason::Pressure, why)
 }
 
-fn copy<W: Write>(pin: SnapshotPin, writer: &mut Writer<W>) -> Result<(), Rejection> {
+pub(crate) fn copy<W: Write>(pin: SnapshotPin, writer: &mut Writer<W>) -> Result<(), Rejection> {
     for prefix in BACKUP_PREFIXES {
         let mut range = KeyRange::prefix(*prefix);
         loop {

@@ -70,8 +70,8 @@ fn agent_warnings(state: &State) -> Vec<String> {
 }
 
 /// `files` are the program files that the backup contains.
-pub(crate) fn restore_warnings(state: &State, files: &Digests) -> Vec<String> {
-    let data = omitted(state).map(|kinds| {
+pub(crate) fn restore_warnings(state: &State, files: &Digests, is_file: bool) -> Vec<String> {
+    let data = omitted(state).filter(|_| is_file).map(|kinds| {
         format!("the backup omitted {kinds}; keep a copy of the old data directories, because nodes delete the files of unknown work after a week")
     });
     let has_fences = state

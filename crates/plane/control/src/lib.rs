@@ -10,6 +10,7 @@ mod agent_handover;
 mod agent_signals;
 mod autoscaler;
 mod backup;
+mod backup_directory;
 mod backup_gaps;
 mod blob_backup;
 mod blobs;
@@ -54,6 +55,7 @@ pub use activity::{
 };
 pub use agent_calls::AgentHandler;
 pub use agent_signals::AgentSignal;
+pub use backup_directory::DirectoryBackup;
 pub use backup_gaps::backup_warning;
 pub use certificates::{
     AcmeHost, CertificateId, CertificateState, CertificateStatus, IssuedCertificate,

@@ -87,7 +87,7 @@ fn is_batch(pieces: &[ContentRange]) -> bool {
 }
 
 /// Calls the leader's own node.
-fn call<C: NodeCall>(control: &Control, call: C) -> Result<C::Response, Rejection> {
+pub(crate) fn call<C: NodeCall>(control: &Control, call: C) -> Result<C::Response, Rejection> {
     let own = control
         .sessions()
         .iter()
@@ -109,7 +109,7 @@ fn damaged() -> Rejection {
     )
 }
 
-fn read(
+pub(crate) fn read(
     control: &Control,
     namespace: &Name,
     batch: &[ContentRange],
@@ -125,7 +125,7 @@ fn read(
 }
 
 /// Fetches a tree to the leader, and returns the digests and sizes of its manifest and files.
-fn contents(
+pub(crate) fn contents(
     control: &Control,
     namespace: &Name,
     tree: &str,

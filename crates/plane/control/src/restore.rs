@@ -17,6 +17,7 @@ use prism_types::{Fence, Reason, Rejection, TimeMs};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use crate::backup_directory::DirectoryRestore;
 use crate::handle::{already_stopped, stopped_in_flight};
 use crate::leader::Leader;
 use crate::program_backup::{self, Digests};
@@ -100,7 +101,11 @@ async fn wait_for_own_node(control: &Control) {
 }
 
 /// Validates the whole backup, retaining the parts that are not read again. Stores the agent data of a valid backup.
-fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup, Rejection> {
+fn load(
+    mut source: Box<dyn Source>,
+    control: &Control,
+    directory: Option<DirectoryRestore>,
+) -> Result<VerifiedBackup, Rejection> {
     source.rewind().map_err(invalid)?;
     let mut reader = Reader::open(&mut source).map_err(invalid)?;
     let header = reader.head().clone();
@@ -144,7 +149,8 @@ fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup
             state.push((key, value));
         }
     }
-    let state = State::load(state).map_err(invalid)?;
+    let mut state = State::load(state).map_err(invalid)?;
+    let is_file = directory.is_none();
     if has_objects || !files.is_empty() {
         Handle::current().block_on(wait_for_own_node(control));
     }
@@ -156,8 +162,11 @@ fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup
         source.rewind().map_err(invalid)?;
         program_backup::import(control, &mut source)?;
     }
+    if let Some(directory) = directory {
+        files = directory.import(control, &mut state)?;
+    }
     Ok(VerifiedBackup {
-        warnings: crate::backup_gaps::restore_warnings(&state, &files),
+        warnings: crate::backup_gaps::restore_warnings(&state, &files, is_file),
         source,
         header,
         state,
@@ -177,12 +186,21 @@ impl Control {
         source: Box<dyn Source>,
         origin: Option<Origin>,
     ) -> BoxFuture<'_, Result<RestoreOutcome, Rejection>> {
+        self.restore_with(source, origin, None)
+    }
+
+    pub(crate) fn restore_with(
+        &self,
+        source: Box<dyn Source>,
+        origin: Option<Origin>,
+        directory: Option<DirectoryRestore>,
+    ) -> BoxFuture<'_, Result<RestoreOutcome, Rejection>> {
         Box::pin(async move {
             self.read(prism_state::is_restorable).await?;
             let (blobs, control) = (self.blobs(), self.clone());
             // Nothing references the restored agent data until the last commit.
             let _suspension = blobs.suspend_collection().await;
-            let backup = prism_spawn::blocking(move || load(source, &control));
+            let backup = prism_spawn::blocking(move || load(source, &control, directory));
             let backup = backup.await.unwrap_or_else(|_| Err(internal_error()))?;
             let (reply_to, result) = oneshot::channel();
             let request = RestoreRequest {

@@ -17,7 +17,7 @@ const UPDATE_PAUSE: Duration = Duration::from_secs(1);
 const REPEAT: Duration = Duration::from_secs(600);
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 
-fn collect(state: &State) -> RetainedInputs {
+pub(crate) fn collect(state: &State) -> RetainedInputs {
     let mut inputs = RetainedInputs::default();
     for (_, revision) in state.retained_revisions() {
         inputs.add(&revision.spec);

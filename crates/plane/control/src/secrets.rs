@@ -45,7 +45,7 @@ impl Control {
         Err(lacking)
     }
 
-    async fn keys_in_use(&self) -> Vec<SealingKey> {
+    pub(crate) async fn keys_in_use(&self) -> Vec<SealingKey> {
         let ids: BTreeSet<u64> = self
             .read(|s| {
                 s.secrets()
@@ -63,7 +63,7 @@ impl Control {
     }
 
     /// Sends a key to all connected servers. Returns how many stored it.
-    async fn replicate_key(&self, key: &SealingKey) -> usize {
+    pub(crate) async fn replicate_key(&self, key: &SealingKey) -> usize {
         let call = DataCall::KeepKey(key.id(), RedactedBytes(Bytes::copy_from_slice(&key.0)));
         let nodes = self.data_servers().await;
         let calls: Vec<_> = nodes

@@ -66,6 +66,11 @@ impl Area for Backups {
         for old in builder.state.repositories().chain(target.repositories()) {
             let record = RepositoryRecord {
                 is_listed: false,
+                restored_from: builder
+                    .state
+                    .repository(&old.name)
+                    .and_then(|it| it.restored_from.clone()),
+                created: builder.state.repository(&old.name).unwrap_or(old).created,
                 ..old.clone()
             };
             changes.push(BackupChange::Repository(Box::new(record)).into());

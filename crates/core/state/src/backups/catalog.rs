@@ -87,10 +87,10 @@ impl State {
         backup.cluster == self.cluster().unwrap_or_default()
     }
 
-    /// This cluster's newest backup of a subject, or else the newest of any cluster.
+    /// [`Self::latest_related_backup`], or else the newest backup of any cluster.
     pub fn latest_backup(&self, subject: &DataSubject) -> Option<&BackupRecord> {
         let all = self.backups_of(subject);
-        all.iter().rfind(|it| self.owns_backup(it)).or(all.last())
+        self.latest_related_backup(subject).or(all.last())
     }
 
     /// Finds a backup by a prefix of its ID, or else returns the latest.

@@ -87,6 +87,13 @@ impl State {
         if self.backups.policies.is_empty() {
             return Vec::new();
         }
+        self.backup_subjects()
+            .iter()
+            .filter_map(|it| self.backup_status(it, now))
+            .collect()
+    }
+
+    pub(super) fn backup_subjects(&self) -> BTreeSet<DataSubject> {
         let mut subjects = BTreeSet::from([DataSubject::Cluster]);
         subjects.extend(
             self.volumes()
@@ -107,9 +114,6 @@ impl State {
             }));
         }
         subjects
-            .iter()
-            .filter_map(|it| self.backup_status(it, now))
-            .collect()
     }
 
     /// The backups to request now, longest wait first, and the time at which the next is due.

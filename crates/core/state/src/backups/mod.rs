@@ -12,6 +12,7 @@ mod queue;
 mod repository;
 mod retention;
 mod subject;
+mod whole_cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,7 @@ pub use policy::{BackupPolicy, BackupScope, BackupTiming};
 pub use repository::{RepositoryLocation, RepositoryRecord};
 pub use retention::BackupRetention;
 pub use subject::DataSubject;
+pub use whole_cluster::RestorePoint;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct BackupTable {

@@ -90,6 +90,9 @@ pub struct RepositoryRecord {
     pub updated: TimeMs,
     /// Whether the catalog includes the backups that the repository already had.
     pub is_listed: bool,
+    /// Set if the cluster was restored from this repository.
+    #[serde(default)]
+    pub restored_from: Option<crate::RestorePoint>,
 }
 
 impl RepositoryRecord {

@@ -4,6 +4,7 @@ mod operations;
 mod repositories;
 mod retention;
 mod schedules;
+mod whole_cluster;
 
 use prism_state::*;
 use prism_types::{Bytes, Id, Millis, Reason, Rejection, TimeMs};

@@ -51,6 +51,7 @@ pub(super) fn put_repository(
         created: old.map_or(updated, |old| old.created),
         updated,
         is_listed: false,
+        restored_from: old.and_then(|old| old.restored_from.clone()),
     })));
     event(
         d,

@@ -210,6 +210,47 @@ wire! {
         pub ended: Option<u32>,
         /// Number of restored events.
         pub events: Option<u32>,
+        /// The result of a restore from a repository.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub report: Option<ClusterDataReport>,
+    }
+
+    /// Request to restore a whole cluster from a repository.
+    #[request]
+    pub struct RepositoryRestoreBody {
+        /// A directory on the server, or a bucket's URL.
+        pub location: String,
+        /// The repository's passphrase.
+        pub passphrase: String,
+        /// A bucket's settings, such as `AWS_ACCESS_KEY_ID`.
+        pub variables: Option<std::collections::BTreeMap<String, String>>,
+        /// A prefix of the cluster backup's ID. Default: the newest.
+        pub backup: Option<String>,
+        /// Restore volumes only once this many nodes are connected. Default: 1.
+        pub nodes: Option<u32>,
+        /// Leave out the backup schedules.
+        pub drill: Option<bool>,
+    }
+
+    /// The result of backing up or restoring a whole cluster.
+    #[derive(Default)]
+    pub struct ClusterDataReport {
+        /// The data that was copied or left out.
+        pub items: Vec<ClusterDataItem>,
+        /// IDs of a backup's operations.
+        pub operations: Vec<String>,
+        /// Other problems.
+        pub warnings: Vec<String>,
+    }
+
+    /// One part of a cluster's data.
+    pub struct ClusterDataItem {
+        /// Names the data.
+        pub name: String,
+        /// When it was backed up.
+        pub time: Option<TimeMs>,
+        /// Why it was not copied.
+        pub error: Option<String>,
     }
 
     /// Capacity and allocation across the cluster.
@@ -405,5 +446,16 @@ wire! {
         pub reasons: Vec<String>,
         /// Time of the last heartbeat.
         pub last_heartbeat: Option<TimeMs>,
+    }
+}
+
+impl ClusterDataItem {
+    /// Creates an item from the time of its backup, or an error.
+    pub fn new(name: String, result: Result<TimeMs, String>) -> Self {
+        Self {
+            name,
+            time: result.as_ref().ok().copied(),
+            error: result.err(),
+        }
     }
 }

@@ -59,10 +59,10 @@ pub use access::{
 };
 pub use changes::{ChangeNotice, ChangeTopic};
 pub use cluster::{
-    ClusterInfo, ClusterResources, ConditionView, DrainBody, DrainView, DriverView,
-    GossipHolderView, GossipKeyInstall, GossipKeyView, GossipKeysView, GossipState, LabelsBody,
-    MemberView, MissingNode, NodeCounts, NodeFactsView, NodeHealth, NodeReadings, NodeResources,
-    NodeView, PeerView, RestoreView,
+    ClusterDataItem, ClusterDataReport, ClusterInfo, ClusterResources, ConditionView, DrainBody,
+    DrainView, DriverView, GossipHolderView, GossipKeyInstall, GossipKeyView, GossipKeysView,
+    GossipState, LabelsBody, MemberView, MissingNode, NodeCounts, NodeFactsView, NodeHealth,
+    NodeReadings, NodeResources, NodeView, PeerView, RepositoryRestoreBody, RestoreView,
 };
 pub use clusters::{
     ClusterCapacity, RemoteClusterBody, RemoteClusterList, RemoteClusterView, RemoteJobView,

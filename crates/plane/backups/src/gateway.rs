@@ -55,6 +55,14 @@ impl BackupService for Backups {
         Box::pin(catalog::read_all(self, repository))
     }
 
+    fn restore_cluster(
+        &self,
+        body: prism_api::RepositoryRestoreBody,
+        origin: Option<prism_state::Origin>,
+    ) -> BackupFuture<'_, prism_api::RestoreView> {
+        Box::pin(crate::cluster::restore(self, body, origin))
+    }
+
     fn progress(&self, operation: Id) -> Option<OperationProgress> {
         self.progress.lock().get(&operation).cloned()
     }

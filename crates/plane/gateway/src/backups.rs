@@ -62,6 +62,13 @@ pub trait BackupService: std::fmt::Debug + Send + Sync {
     /// Updates the catalog from a stored repository's contents.
     fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()>;
 
+    /// Performs the next step of restoring the whole cluster from a repository.
+    fn restore_cluster(
+        &self,
+        body: prism_api::RepositoryRestoreBody,
+        origin: Option<prism_state::Origin>,
+    ) -> BackupFuture<'_, prism_api::RestoreView>;
+
     /// The progress of an operation, while it runs.
     fn progress(&self, operation: Id) -> Option<OperationProgress>;
 

@@ -11,6 +11,7 @@ mod api_jobs;
 mod app;
 mod areas;
 pub mod backups;
+pub mod cluster_data;
 mod config;
 mod handler;
 #[doc(hidden)]

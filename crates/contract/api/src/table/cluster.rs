@@ -6,8 +6,8 @@ use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::{ParamKind, Payload};
 use crate::row::{LIST, OFFSET, delete, get, param, post};
 use crate::{
-    ClusterInfo, ClusterResources, GossipKeyInstall, GossipKeysView, HealthView, MemberView, Page,
-    PeerView, RestoreView, Role, Untyped,
+    ClusterDataReport, ClusterInfo, ClusterResources, GossipKeyInstall, GossipKeysView, HealthView,
+    MemberView, Page, PeerView, RestoreView, Role, Untyped,
 };
 
 declare_routes! {
@@ -81,6 +81,12 @@ declare_routes! {
         .verb(Verb::Read)
         .role(Role::Admin);
 
+    /// Back up the cluster's own data and all volumes to the named repository
+    ClusterRepositoryBackup() -> ClusterDataReport = post("/api/v1/cluster/backup/{name}", Noun::Cluster)
+        .role(Role::Admin)
+        .query(&[param("detach", ParamKind::Flag, "Do not wait for the operations")])
+        .needs_disk();
+
     /// Restore a backup into a new, empty cluster, in one request or in chunks
     ClusterRestore(Untyped) -> RestoreView = post("/api/v1/cluster/restore", Noun::Cluster)
         .role(Role::Admin)
@@ -88,6 +94,11 @@ declare_routes! {
         .query(&[
             OFFSET,
             param("more", ParamKind::Flag, "More chunks follow this one"),
+            param(
+                "repository",
+                ParamKind::Flag,
+                "Restore from a repository. The body is JSON with `location`, `passphrase` and optionally `variables`, `backup`, `nodes` and `drill`. Repeat the request until `restored` is true",
+            ),
         ])
         .needs_disk();
 }

@@ -52,9 +52,38 @@ async fn blocking<T: Send + 'static>(
 /// Dispatches a backup or restore request.
 pub(crate) async fn handle(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {
+        Op::ClusterRepositoryBackup => back_up_to_repository(app, request).await,
+        Op::ClusterRestore if request.query.flag("repository") => {
+            let step = app
+                .backups()?
+                .restore_cluster(request.json()?, request.origin());
+            response::json(&step.await?)
+        }
         Op::ClusterRestore => restore(app, request).await,
         _ => backup(app, request).await,
     }
+}
+
+async fn back_up_to_repository(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    app.backups()?;
+    let (control, name) = (&app.control, request.param("name")?);
+    let plan = control
+        .read(|s| {
+            s.find_repository(Some(name))
+                .map(|it| s.plan_cluster_backup(&it.name))
+        })
+        .await?;
+    let (mut results, mut report) = (
+        crate::cluster_data::DataResults::default(),
+        prism_api::ClusterDataReport::default(),
+    );
+    let ids = results.request(control, plan, request.origin()).await?;
+    report.operations = ids.iter().map(ToString::to_string).collect();
+    if !request.query.flag("detach") {
+        results.wait(control, ids).await?;
+    }
+    results.add_to(&mut report);
+    response::json(&report)
 }
 
 async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -193,5 +222,6 @@ fn view(received: u64) -> RestoreView {
         retried: None,
         ended: None,
         events: None,
+        report: None,
     }
 }

@@ -31,7 +31,7 @@ use crate::middleware::sandbox_credential;
 
 pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     OpenApi | OpenApiVersioned => ready(Ok(openapi(app))),
-    ClusterBackup | ClusterRestore => backups::handle(app, &request),
+    ClusterBackup | ClusterRepositoryBackup | ClusterRestore => backups::handle(app, &request),
     CaGet => ca::get(app),
     CaDeny | CaAllow | CaIssue | CaRotate => ca::handle(app, request),
     ChangeFeed => ready(Ok(changes::serve(app, &request))),

@@ -1,5 +1,7 @@
 //! `backup` and `restore`: save the cluster's state to a file and load it again.
 
+mod repository;
+
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -26,14 +28,22 @@ Examples:
   prismctl backup cluster.prism
   prismctl backup cluster.prism --passphrase-file key
   prismctl backup --check cluster.prism
+  prismctl backup --repository main
 
-A backup is a consistent snapshot of all jobs, sweeps, results, events,
+A backup file is a consistent copy of all jobs, sweeps, results, events,
 namespaces and quotas, taken while the cluster runs. It excludes tokens, members
 and keys. It includes job inputs, so store it securely or encrypt it with a
 passphrase. --check verifies a whole file and needs no server.")]
 pub struct BackupArgs {
     /// Backup file to create, readable only by its owner
-    file: PathBuf,
+    #[arg(required_unless_present = "repository")]
+    file: Option<PathBuf>,
+    /// Back up everything to this repository, with keys, uploads, images and volumes
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "check", "passphrase_file"])]
+    repository: Option<String>,
+    /// Do not wait for a backup to a repository
+    #[arg(long, conflicts_with = "file")]
+    detach: bool,
     /// Verify an existing backup instead of creating one
     #[arg(long)]
     pub check: bool,
@@ -48,18 +58,42 @@ pub struct BackupArgs {
 Examples:
   prismctl restore cluster.prism
   prismctl restore cluster.prism --passphrase-file key
+  prismctl restore --repository s3://backups --passphrase-file key
 
 The cluster must be new: one server with no jobs, sandboxes, namespaces or
 members. It keeps its own ID and tokens. Finished work is restored, running
 tasks are retried, and sandboxes are not restarted. Agents park before each step
 that may have run since the backup; see `agent release`. An interrupted restore
-leaves the cluster either empty or fully restored.")]
+leaves the cluster either empty or fully restored. Repeat a restore from a
+repository to get the images and volumes that are still missing.")]
 pub struct RestoreArgs {
     /// Backup file to restore
-    file: PathBuf,
+    #[arg(required_unless_present = "repository")]
+    file: Option<PathBuf>,
+    /// Restore everything from this directory on the server, or bucket URL
+    #[arg(
+        long,
+        value_name = "LOCATION",
+        conflicts_with = "file",
+        requires = "passphrase_file"
+    )]
+    repository: Option<String>,
+    /// Cluster backup in the repository [default: the newest]
+    #[arg(long, value_name = "ID", conflicts_with = "file")]
+    backup: Option<String>,
+    /// Wait until the cluster has this many nodes before placing volumes
+    #[arg(long, value_name = "N", conflicts_with = "file")]
+    nodes: Option<u32>,
+    /// Leave out the backup schedules, for a test beside the live cluster
+    #[arg(long, conflicts_with = "file")]
+    drill: bool,
     /// File containing the passphrase of an encrypted backup
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+}
+
+fn required(file: Option<&Path>) -> Result<&Path, Failure> {
+    file.ok_or_else(|| Failure::usage("name a backup file"))
 }
 
 fn unreadable(path: &Path, why: impl std::fmt::Display) -> Failure {
@@ -141,9 +175,10 @@ fn print_summary(
 /// # Errors
 /// Fails if the file is unreadable or invalid.
 pub fn check(args: &BackupArgs, out: &CliOutput) -> CliResult {
+    let path = required(args.file.as_deref())?;
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
-    let summary = verify_file(&args.file, passphrase.as_deref())?;
-    print_summary(&args.file, passphrase.is_some(), &summary, out)?;
+    let summary = verify_file(path, passphrase.as_deref())?;
+    print_summary(path, passphrase.is_some(), &summary, out)?;
     Ok(Exit::Ok)
 }
 
@@ -191,7 +226,10 @@ impl Sink {
 /// # Errors
 /// Fails if the request or the write fails. No file is left behind.
 pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let path = &args.file;
+    if let Some(name) = &args.repository {
+        return repository::backup(name, args.detach, server, out).await;
+    }
+    let path = required(args.file.as_deref())?;
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     if path == Path::new("-") {
         return Err(Failure::usage(
@@ -231,23 +269,27 @@ pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliR
 /// # Errors
 /// Fails if the backup is invalid or the server rejects it.
 pub async fn restore(args: &RestoreArgs, server: &Server, out: &CliOutput) -> CliResult {
+    if let Some(location) = &args.repository {
+        return repository::restore(location, args, server, out).await;
+    }
+    let path = required(args.file.as_deref())?;
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
-    if args.file.as_os_str() == "-" || fs::metadata(&args.file).is_ok_and(|meta| !meta.is_file()) {
+    if path.as_os_str() == "-" || fs::metadata(path).is_ok_and(|meta| !meta.is_file()) {
         let why = "the backup must be a regular file so that it can be verified before the upload";
-        return Err(unreadable(&args.file, why)
+        return Err(unreadable(path, why)
             .next("save it to a file first; use docker cp to copy it into a container"));
     }
-    let summary = verify_file(&args.file, passphrase.as_deref())?;
-    let file = File::open(&args.file).map_err(|e| unreadable(&args.file, e))?;
+    let summary = verify_file(path, passphrase.as_deref())?;
+    let file = File::open(path).map_err(|e| unreadable(path, e))?;
     let content = content(file, passphrase.as_deref());
-    let mut content = content.map_err(|e| unreadable(&args.file, e))?;
+    let mut content = content.map_err(|e| unreadable(path, e))?;
     let mut offset = 0;
     let restored = loop {
         let mut chunk = Vec::new();
         let read = (&mut content)
             .take(CHUNK_BYTES as u64)
             .read_to_end(&mut chunk);
-        let read = read.map_err(|e| unreadable(&args.file, e))? as u64;
+        let read = read.map_err(|e| unreadable(path, e))? as u64;
         let more = offset + read < summary.size && read > 0;
         let sent = server.client().restore(offset, Bytes::from(chunk), more);
         let view = sent.await?;

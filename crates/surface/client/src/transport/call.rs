@@ -58,7 +58,7 @@ impl Call {
         };
         let idempotent = match request.op {
             // The last chunk runs the restore.
-            Op::ClusterRestore => is_set("more"),
+            Op::ClusterRestore => is_set("more") || is_set("repository"),
             _ => !request.route().policy.no_retry,
         };
         Self {

@@ -1,0 +1,161 @@
+//! Backs up the cluster's own data, and restores a whole cluster from a repository.
+//!
+//! The leader keeps one directory up to date, and each backup is a snapshot of it. Only servers can
+//! open the cluster's part of a repository, so workers' images pass through that directory too.
+
+mod images;
+mod restore;
+mod volumes;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use prism_protocol::data_tasks::DataRef;
+use prism_protocol::{NodeRpc, rpc};
+use prism_state::{DataSubject, OperationOutcome};
+use prism_types::{Bytes, Id, Name, NodeId, Reason, Rejection, StoredImage};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use crate::data::DataSource;
+use crate::{Backups, Operation};
+
+pub(crate) use restore::restore;
+
+const MANIFEST: &str = "manifest.json";
+
+/// Later versions must be able to read it.
+#[derive(Serialize, Deserialize)]
+struct Manifest {
+    /// The repository's name in the state.
+    repository: Name,
+    images: Vec<StoredImage>,
+    /// Describes the data that the backup lacks.
+    missing: Vec<String>,
+}
+
+impl Manifest {
+    fn read(dir: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(dir.join(MANIFEST))?)?)
+    }
+}
+
+fn disk_error(error: io::Error) -> Rejection {
+    let reason = match error.kind() {
+        io::ErrorKind::StorageFull => Reason::Pressure,
+        _ => Reason::Internal,
+    };
+    Rejection::new(
+        reason,
+        format!("cannot use the cluster backup's files on the leader: {error}"),
+    )
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Rejection> {
+    prism_spawn::blocking(work)
+        .await
+        .unwrap_or_else(|e| Err(io::Error::other(e)))
+        .map_err(disk_error)
+}
+
+fn not_connected() -> Rejection {
+    Rejection::retryable(Reason::Lost, "the node is not connected; try again")
+}
+
+fn connected(service: &Backups, node: NodeId) -> Result<Arc<dyn NodeRpc>, Rejection> {
+    service.control.node(node).ok_or_else(not_connected)
+}
+
+fn directory_ref(dir: &Path) -> DataRef {
+    DataRef::Directory(dir.display().to_string())
+}
+
+fn new_id(service: &Backups) -> Id {
+    let (time, entropy) = service.control.new_id_parts();
+    Id::new(time, entropy)
+}
+
+/// The leader's node, and its directory for cluster backups.
+async fn workspace(service: &Backups) -> Result<(NodeId, PathBuf), Rejection> {
+    let deadline = tokio::time::Instant::now() + crate::RECONNECT_TIMEOUT;
+    while service.control.own_node_id().is_none() && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(crate::POLL_INTERVAL).await;
+    }
+    let node = service.control.own_node_id().ok_or_else(not_connected)?;
+    let dir = connected(service, node)?
+        .call(rpc::BackupDirectory {})
+        .await?;
+    Ok((node, dir.into()))
+}
+
+/// Objects are written without a sync, so those of an unfinished backup cannot be trusted.
+fn begin(dir: &Path, unfinished: &Path) -> io::Result<()> {
+    if unfinished.try_exists()? {
+        for part in ["agents", "uploads"] {
+            prism_fs::if_found(fs::remove_dir_all(dir.join(part)))?;
+        }
+    }
+    prism_fs::replace(unfinished, b"")?;
+    prism_fs::private_dir(dir)?;
+    fs::create_dir_all(dir.join(images::LAYERS))
+}
+
+pub(crate) async fn back_up(op: &Operation) -> Result<OperationOutcome, Rejection> {
+    /// The thread of a cancelled backup may still be writing.
+    static WRITING: Mutex<()> = Mutex::const_new(());
+
+    let service = &op.service;
+    let repository = op
+        .record
+        .kind
+        .target_repository()
+        .expect("a cluster backup has a repository");
+    service.access(repository, None, false).await?;
+    let (node, root) = workspace(service).await?;
+    let (dir, unfinished) = (root.join("current"), root.join("unfinished"));
+    op.set_phase("copying the state and uploads");
+    let guard = WRITING.lock().await;
+    let (control, path, marker) = (service.control.clone(), dir.clone(), unfinished.clone());
+    let (written, previous, _guard) = blocking(move || {
+        begin(&path, &marker)?;
+        Ok((
+            control.backup_to_directory(&path),
+            Manifest::read(&path),
+            guard,
+        ))
+    })
+    .await?;
+    let mut written = written?;
+    op.set_phase("copying images");
+    let previous = previous.map(|it| it.images).unwrap_or_default();
+    let images = images::collect(service, &dir, previous, &mut written).await?;
+    let manifest = Manifest {
+        repository: repository.clone(),
+        images,
+        missing: written.missing.clone(),
+    };
+    let path = dir.clone();
+    blocking(move || {
+        prism_fs::replace(&path.join(MANIFEST), &serde_json::to_vec(&manifest)?)?;
+        images::remove_unused(&path, &manifest.images)
+    })
+    .await?;
+    let source = DataSource {
+        subject: DataSubject::Cluster,
+        data: directory_ref(&dir),
+        size_limit: Bytes(0),
+    };
+    let mut outcome = crate::backup::write(op, repository, node, vec![source], None).await?;
+    // The capture has synced the file system.
+    fs::remove_file(unfinished).map_err(disk_error)?;
+    outcome.warnings.extend(
+        written
+            .missing
+            .iter()
+            .map(|it| format!("the backup lacks {it}")),
+    );
+    Ok(outcome)
+}

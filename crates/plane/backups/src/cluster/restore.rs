@@ -1,0 +1,339 @@
+//! Restores a cluster in two repeatable steps: first its state, which restarts the leader, and then
+//! its nodes' data. In between, volumes count as lost, so nothing starts without them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use prism_api::{ClusterDataItem, ClusterDataReport, RepositoryRestoreBody, RestoreView};
+use prism_gateway::backups::RepositoryCredentials;
+use prism_protocol::data_tasks::{
+    BackupInfo, CopyCommit, DataTaskSpec, RepositoryAccess, StagedCopy,
+};
+use prism_state::{
+    BackupCommand, DataSubject, Origin, RepositoryLocation, RepositoryRecord, RestorePoint, State,
+};
+use prism_types::{Name, NodeId, Reason, Rejection};
+use tokio::sync::Mutex;
+
+use super::{Manifest, blocking, directory_ref, images, new_id, volumes, workspace};
+use crate::metadata::SnapshotMetadata;
+use crate::{Backups, POLL_INTERVAL, RECONNECT_TIMEOUT};
+
+const DOWNLOAD_PREFIX: &str = "restore-";
+
+/// Performs the next step.
+pub(crate) async fn restore(
+    service: &Backups,
+    body: RepositoryRestoreBody,
+    origin: Option<Origin>,
+) -> Result<RestoreView, Rejection> {
+    static RESTORING: Mutex<()> = Mutex::const_new(());
+
+    let (_guard, control) = (RESTORING.lock().await, &service.control);
+    control.confirm().await?;
+    let node = workspace(service).await?.0.to_string();
+    let location = control
+        .read(|s| RepositoryLocation::parse(&body.location, &s.find_node(&node)?.record().name))
+        .await?;
+    let begun = control
+        .read(|s| {
+            s.restore_point()
+                .map(|(it, point)| (it.clone(), point.clone()))
+        })
+        .await;
+    let Some((repository, point)) = begun else {
+        control.read(prism_state::is_restorable).await?;
+        return Box::pin(restore_state(service, &location, body, origin)).await;
+    };
+    if !is_same_place(&repository, &location)
+        || !point
+            .backup
+            .starts_with(body.backup.as_deref().unwrap_or_default())
+    {
+        let message = format!(
+            "this cluster was restored from backup {:.8} in {}; restore another backup into a new cluster",
+            point.backup, repository.location
+        );
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
+    let nodes = Vec::from_iter(control.data_nodes().await.into_iter().map(|it| it.id));
+    let mut report = ClusterDataReport::default();
+    if nodes.len() < body.nodes.unwrap_or(1) as usize {
+        return Ok(view(&point, report));
+    }
+    if let Some(origin) = origin {
+        let note = prism_state::AccessCommand::RecordAudit {
+            subject: prism_state::Subject::Cluster,
+            outcome: prism_types::Outcome::Applied,
+        };
+        control
+            .record_audit(prism_state::Command::Access(note), origin)
+            .await?;
+    }
+    report.items.push(ClusterDataItem::new(
+        "the cluster".to_owned(),
+        Ok(point.time),
+    ));
+    match Box::pin(restore_images(service, &repository.name, &point, &nodes)).await {
+        Ok(items) => report.items.extend(items),
+        Err(error) => report.items.push(ClusterDataItem::new(
+            "images".to_owned(),
+            Err(error.message),
+        )),
+    }
+    Box::pin(volumes::recover(service, &point, &mut report)).await?;
+    Ok(RestoreView {
+        restored: true,
+        ..view(&point, report)
+    })
+}
+
+/// A bare directory is on the leader's node, and the leader may have changed since the first step.
+fn is_same_place(repository: &RepositoryRecord, location: &RepositoryLocation) -> bool {
+    use RepositoryLocation::Directory;
+    match (&repository.location, location) {
+        (Directory { path: old, .. }, Directory { path: new, .. }) => old == new,
+        (old, new) => old == new,
+    }
+}
+
+fn view(point: &RestorePoint, report: ClusterDataReport) -> RestoreView {
+    RestoreView {
+        received: 0,
+        restored: false,
+        cluster: point.clusters.first().map(ToString::to_string),
+        revision: None,
+        jobs: None,
+        retried: None,
+        ended: None,
+        events: None,
+        report: Some(report),
+    }
+}
+
+async fn restore_state(
+    service: &Backups,
+    location: &RepositoryLocation,
+    body: RepositoryRestoreBody,
+    origin: Option<Origin>,
+) -> Result<RestoreView, Rejection> {
+    let (control, node) = (&service.control, workspace(service).await?.0);
+    let credentials = RepositoryCredentials {
+        passphrase: body.passphrase,
+        variables: body.variables.unwrap_or_default(),
+    };
+    let mut access = service.passphrase_access(location, &credentials).await?;
+    access.secret = service.unlock(access.clone(), false).await?;
+    let listed = control
+        .run_data_task(node, DataTaskSpec::List(access.clone()))
+        .await?;
+    let point = choose(
+        listed.backups.iter().filter_map(restore_point).collect(),
+        body.backup.as_deref(),
+    )?;
+    let (dir, manifest) = download(service, access, &point).await?;
+    for image in &manifest.images {
+        // Restored jobs need their images at once. The second step retries and reports failures.
+        let _ = images::install(service, node, &dir, image).await;
+    }
+    // The backup's schedules know the repository by its old name.
+    let name = manifest.repository;
+    let put = crate::repository::prepare(service, &name, &body.location, credentials).await?;
+    let alias = |s: &State| {
+        s.repositories()
+            .find(|it| it.location == *location && it.name != name)
+            .map(|it| it.name.clone())
+    };
+    if let Some(alias) = control.read(alias).await {
+        service
+            .propose(BackupCommand::RemoveRepository(alias))
+            .await?;
+    }
+    service.propose(put).await?;
+    let (stored, is_drill) = (point.clone(), body.drill == Some(true));
+    let prepare = Box::new(move |state: &mut State| state.prepare_restore(&name, stored, is_drill));
+    let outcome = control.restore_directory(dir, prepare, origin).await?;
+    let report = ClusterDataReport {
+        warnings: [listed.warnings, outcome.warnings].concat(),
+        ..ClusterDataReport::default()
+    };
+    Ok(RestoreView {
+        revision: Some(outcome.header.revision),
+        jobs: Some(outcome.jobs),
+        retried: Some(outcome.retried),
+        ended: Some(outcome.ended),
+        events: Some(outcome.events),
+        ..view(&point, report)
+    })
+}
+
+fn restore_point(info: &BackupInfo) -> Option<RestorePoint> {
+    let metadata: SnapshotMetadata = serde_json::from_str(&info.metadata).ok()?;
+    (metadata.subject == DataSubject::Cluster).then_some(RestorePoint {
+        backup: info.snapshot.clone(),
+        time: metadata.time,
+        clusters: vec![info.cluster.parse().ok()?],
+    })
+}
+
+/// Never guesses between clusters, because the newest backup may be that of a test copy.
+fn choose(mut points: Vec<RestorePoint>, id: Option<&str>) -> Result<RestorePoint, Rejection> {
+    points.retain(|it| it.backup.starts_with(id.unwrap_or_default()));
+    points.sort_by_key(|it| it.time);
+    if id.is_none() {
+        points = BTreeMap::from_iter(points.into_iter().map(|it| (it.clusters[0], it)))
+            .into_values()
+            .collect();
+    }
+    if points.len() > 1 {
+        let choices = Vec::from_iter(points.iter().map(|it| {
+            format!(
+                "{:.8} (cluster {}, {})",
+                it.backup,
+                it.clusters[0],
+                it.time.utc()
+            )
+        }));
+        return Err(Rejection::new(
+            Reason::Invalid,
+            format!(
+                "several backups could be meant; choose one with --backup: {}",
+                choices.join(", ")
+            ),
+        ));
+    }
+    points.pop().ok_or_else(|| Rejection::new(Reason::NotFound, match id {
+Some(id) => format!("the repository has no cluster backup {id:?}"),
+None => "the repository has no cluster backup; for single volumes, use `prismctl repository add` and `prismctl volume restore`".to_owned(),
+}))
+}
+
+async fn download(
+    service: &Backups,
+    access: RepositoryAccess,
+    point: &RestorePoint,
+) -> Result<(PathBuf, Manifest), Rejection> {
+    let (node, root) = workspace(service).await?;
+    let dir = root.join(format!("{DOWNLOAD_PREFIX}{}", point.backup));
+    if !dir.exists() {
+        remove_downloads(service).await?;
+        let copy = StagedCopy {
+            id: new_id(service),
+            data: directory_ref(&dir),
+        };
+        service
+            .control
+            .run_data_task(
+                node,
+                DataTaskSpec::Restore(access, point.backup.clone(), copy.clone()),
+            )
+            .await?;
+        service
+            .control
+            .commit_copy(
+                node,
+                CopyCommit {
+                    copy,
+                    size: None,
+                    replace: false,
+                },
+            )
+            .await?;
+    }
+    blocking(move || Manifest::read(&dir).map(|it| (dir, it))).await
+}
+
+async fn remove_downloads(service: &Backups) -> Result<(), Rejection> {
+    let root = workspace(service).await?.1;
+    let trash = root.join(format!("{DOWNLOAD_PREFIX}{}", new_id(service)));
+    blocking(move || {
+        for (_, dir) in
+            Vec::from_iter(prism_fs::entries(&root).filter(|it| it.0.starts_with(DOWNLOAD_PREFIX)))
+        {
+            // A partly removed download must not pass for a complete one.
+            std::fs::rename(dir, &trash)?;
+            std::fs::remove_dir_all(&trash)?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Like `image load`, puts each image on every node.
+async fn restore_images(
+    service: &Backups,
+    repository: &Name,
+    point: &RestorePoint,
+    nodes: &[NodeId],
+) -> Result<Vec<ClusterDataItem>, Rejection> {
+    let (dir, manifest) = download(
+        service,
+        service.access(repository, None, false).await?,
+        point,
+    )
+    .await?;
+    let mut items = Vec::from_iter(
+        manifest
+            .missing
+            .into_iter()
+            .map(|it| ClusterDataItem::new(it, Err("not in the backup".to_owned()))),
+    );
+    let mut installed = Vec::new();
+    for image in &manifest.images {
+        let mut result = Ok(point.time);
+        for node in nodes {
+            match images::install(service, *node, &dir, image).await {
+                Ok(()) => installed.extend((!image.is_replaced).then_some((*node, &image.name))),
+                Err(error) => result = Err(format!("node {node}: {}", error.message)),
+            }
+        }
+        items.push(ClusterDataItem::new(
+            format!("image {}", image.name),
+            result,
+        ));
+    }
+    remove_downloads(service).await?;
+    // A volume goes only to a node that has reported its users' images.
+    let is_reported = |s: &State| {
+        installed.iter().all(|(node, name)| {
+            s.node(*node)
+                .is_none_or(|it| it.record().facts.images.contains(*name))
+        })
+    };
+    let deadline = tokio::time::Instant::now() + RECONNECT_TIMEOUT;
+    while !service.control.read(is_reported).await && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(items)
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_types::{Id, TimeMs};
+
+    use super::*;
+
+    fn point(backup: &str, cluster: Id, time: u64) -> RestorePoint {
+        RestorePoint {
+            backup: backup.to_owned(),
+            time: TimeMs(time),
+            clusters: vec![cluster],
+        }
+    }
+
+    #[test]
+    fn the_newest_backup_is_the_default() {
+        let points = vec![point("b", Id(1), 2), point("a", Id(1), 1)];
+        assert_eq!(choose(points, None).unwrap().backup, "b");
+    }
+
+    #[test]
+    fn the_user_chooses_between_clusters() {
+        let points = vec![point("a1", Id(1), 1), point("b1", Id(2), 2)];
+        assert_eq!(
+            choose(points.clone(), None).unwrap_err().reason,
+            Reason::Invalid
+        );
+        assert_eq!(choose(points, Some("a")).unwrap().backup, "a1");
+    }
+}

@@ -1,0 +1,120 @@
+//! Runs the operations of a whole cluster's backup or restore, and collects their results.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use prism_api::{ClusterDataItem, ClusterDataReport};
+use prism_control::Control;
+use prism_state::{BackupCommand, DataPlan, DataSubject, OperationRecord, Origin};
+use prism_types::{Id, Reason, Rejection, TimeMs};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The time of each subject's data, or why it was not copied.
+#[derive(Debug, Default)]
+pub struct DataResults {
+    subjects: BTreeMap<DataSubject, Result<TimeMs, String>>,
+    warnings: Vec<String>,
+}
+
+impl DataResults {
+    /// Queues a plan's operations. One that is refused does not stop the others.
+    ///
+    /// # Errors
+    /// Fails if the leader changes.
+    pub async fn request(
+        &mut self,
+        control: &Control,
+        plan: DataPlan,
+        origin: Option<Origin>,
+    ) -> Result<Vec<Id>, Rejection> {
+        self.subjects
+            .extend(plan.skipped.into_iter().map(|(it, why)| (it, Err(why))));
+        let mut ids = Vec::new();
+        for request in plan.requests {
+            let (time, entropy) = control.new_id_parts();
+            let (id, subjects) = (Id::new(time, entropy), request.subjects.clone());
+            let command = BackupCommand::Request(id, Box::new(request));
+            match control
+                .propose_for(command.into(), None, origin.clone())
+                .await
+            {
+                Ok(_) => ids.push(id),
+                Err(error) if error.reason == Reason::NotLeader => return Err(error),
+                Err(error) => self.subjects.extend(
+                    subjects
+                        .into_iter()
+                        .map(|it| (it, Err(error.message.clone()))),
+                ),
+            }
+        }
+        Ok(ids)
+    }
+
+    /// Waits until the operations have finished.
+    ///
+    /// # Errors
+    /// Fails if the leader changes. The operations continue.
+    pub async fn wait(&mut self, control: &Control, mut ids: Vec<Id>) -> Result<(), Rejection> {
+        while !ids.is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            control.confirm().await?;
+            control
+                .read(|state| {
+                    ids.retain(|id| match state.operation(*id) {
+                        Some(it) if it.state.is_final() => {
+                            self.record(it);
+                            false
+                        }
+                        other => other.is_some(),
+                    })
+                })
+                .await;
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, operation: &OperationRecord) {
+        let result = match &operation.error {
+            Some(error) => Err(error.message.clone()),
+            None => Ok(operation
+                .outcome
+                .data_time
+                .or(operation.started)
+                .unwrap_or_default()),
+        };
+        self.subjects.extend(
+            operation
+                .subjects
+                .iter()
+                .map(|it| (it.clone(), result.clone())),
+        );
+        self.warnings.extend(
+            operation
+                .outcome
+                .warnings
+                .iter()
+                .map(|it| format!("{}: {it}", operation.describe())),
+        );
+    }
+
+    /// Drops the failures, before another attempt.
+    pub fn forget_failures(&mut self) {
+        self.subjects.retain(|_, it| it.is_ok());
+    }
+
+    /// Adds the results to a report.
+    pub fn add_to(self, report: &mut ClusterDataReport) {
+        report.warnings.extend(self.warnings);
+        for (subject, result) in self.subjects {
+            let namespace = subject
+                .namespace()
+                .map(|it| format!(" ({it})"))
+                .unwrap_or_default();
+            report.items.push(ClusterDataItem::new(
+                format!("{subject}{namespace}"),
+                result,
+            ));
+        }
+    }
+}

@@ -327,6 +327,7 @@ fn automatic_recovery_waits_for_a_lease_that_the_node_confirmed() {
             timing: BackupTiming::Every(DELAY),
             retention: BackupRetention::default(),
             hook: None,
+            hook_may_access_host: true,
             recover_after: Some(DELAY),
             updated: c.now,
         };

@@ -22,6 +22,13 @@ pub(crate) async fn run(
     // The node must know that its data is recoverable before the first backup exists.
     op.service.wait_for_node(node).await;
     Box::pin(crate::moves::update_guards(&op.service, Some(node))).await;
+    if let Some(hook) = hook {
+        control
+            .read(|state| {
+                prism_gateway::backups::check_scheduled_hook(state, &op.record.subjects, hook)
+            })
+            .await?;
+    }
     write(op, repository, node, sources, hook).await
 }
 

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use prism_control::Control;
-use prism_state::BackupCommand;
+use prism_state::{BackupCommand, DataSubject, State};
 use prism_types::{Id, Name, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 
-pub use crate::api_instances::workloads::writer_host_access;
+use crate::api_instances::workloads::writer_host_access;
 use crate::app::App;
 
 /// A call to the service.
@@ -77,6 +77,27 @@ pub trait BackupService: std::fmt::Debug + Send + Sync {
 
     /// Supplies the archive of an import operation, and waits until the operation has finished.
     fn import(&self, operation: Id, archive: ArchiveStream) -> BackupFuture<'_, ()>;
+}
+
+/// Checks a schedule's hook before it runs, because the data's users may have changed.
+///
+/// # Errors
+/// `forbidden` if the schedule's author could not exec in one of them.
+pub fn check_scheduled_hook(
+    state: &State,
+    subjects: &[DataSubject],
+    hook: &str,
+) -> Result<(), Rejection> {
+    let mut policies = subjects.iter().filter_map(|it| state.backup_policy_for(it));
+    if policies.any(|it| it.hook.as_deref() == Some(hook) && !it.hook_may_access_host)
+        && let Some(why) = subjects.iter().find_map(|it| writer_host_access(state, it))
+    {
+        let message = format!(
+            "the hook cannot run: {why}; set the schedule with a token created with --allow-plain"
+        );
+        return Err(Rejection::new(Reason::Forbidden, message));
+    }
+    Ok(())
 }
 
 impl App {

@@ -39,6 +39,7 @@ fn a_stacks_schedule_captures_a_replicas_volumes_together() {
         timing: BackupTiming::Every(Millis::DAY),
         retention: Default::default(),
         hook: None,
+        hook_may_access_host: true,
         recover_after: None,
         updated: cluster.now,
     };

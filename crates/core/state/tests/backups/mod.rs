@@ -49,6 +49,7 @@ fn schedule(edit: impl FnOnce(&mut BackupPolicy)) -> BackupCommand {
             monthly: 0,
         },
         hook: None,
+        hook_may_access_host: true,
         recover_after: None,
         updated: TimeMs(0),
     };

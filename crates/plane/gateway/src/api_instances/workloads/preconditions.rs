@@ -100,7 +100,10 @@ pub(super) fn check_host_access(
 }
 
 /// How a workload that writes to the data accesses its host, if any does.
-pub fn writer_host_access(state: &State, subject: &prism_state::DataSubject) -> Option<String> {
+pub(crate) fn writer_host_access(
+    state: &State,
+    subject: &prism_state::DataSubject,
+) -> Option<String> {
     if let prism_state::DataSubject::Replica {
         namespace,
         workload,

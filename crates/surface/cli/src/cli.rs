@@ -105,9 +105,12 @@ pub enum Command {
     /// Pull, load, list and remove container images
     #[command(subcommand)]
     Image(verb::image::ImageCommand),
-    /// Create, list and remove named volumes
+    /// Create, back up, restore and move named volumes
     #[command(subcommand)]
     Volume(verb::volume::VolumeCommand),
+    /// Add, list and remove backup repositories
+    #[command(subcommand)]
+    Repository(verb::repository::RepositoryCommand),
     /// Store passwords and keys for jobs and sandboxes
     Secret(verb::secret::SecretArgs),
     /// Notify a URL when work finishes or fails
@@ -178,10 +181,14 @@ impl Command {
                 let load = !matches!(c, verb::image::ImageCommand::Ls(_));
                 ("image", true, (None, load))
             }
-            Self::Volume(c) => (
-                "volume",
+            Self::Volume(c) => ("volume", true, (None, c.changes())),
+            Self::Repository(c) => (
+                "repository",
                 true,
-                (None, !matches!(c, verb::volume::VolumeCommand::Ls(_))),
+                (
+                    None,
+                    !matches!(c, verb::repository::RepositoryCommand::Ls(_)),
+                ),
             ),
             Self::Schedule(c) => ("schedule", true, c.about()),
             Self::Webhook(c) => (

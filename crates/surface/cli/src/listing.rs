@@ -129,7 +129,7 @@ pub async fn show_json(
 ) -> Result<(), Failure> {
     // The last path segment names the listed resource.
     let path = request.route().path;
-    let noun = path.rsplit('/').next().unwrap_or("items");
+    let noun = path.rsplit('/').next().unwrap_or("items").replace('-', " ");
     print_or_watch(out, watch, async || {
         let (mut rows, mut lines, mut all) = (table(&[])?, String::new(), Vec::new());
         let mut is_empty = true;

@@ -82,6 +82,25 @@ impl LiveProgress {
         }
     }
 
+    /// Displays a line of text instead of a bar.
+    pub fn show_text(&mut self, line: &str) {
+        let line = text::escape(line);
+        if self.terminal {
+            self.redraw(&[text::fit(&line, columns().saturating_sub(1))]);
+        } else if self.last.as_ref().is_none_or(|(at, before)| {
+            before.note.as_ref() != Some(&line) && at.elapsed() >= LOG_LINE_INTERVAL
+        }) {
+            let _ = writeln!(crate::stdio::stderr(), "{line}");
+            self.last = Some((
+                Instant::now(),
+                Progress {
+                    note: Some(line),
+                    ..Progress::default()
+                },
+            ));
+        }
+    }
+
     /// Erases the progress display, so that other text can follow.
     pub fn clear(&mut self) {
         if self.lines > 0 {

@@ -108,7 +108,7 @@ fn unwritable(path: &Path, why: impl std::fmt::Display) -> Failure {
     Failure::failed(Fault::Output, message)
 }
 
-fn passphrase(path: Option<&Path>) -> Result<Option<String>, Failure> {
+pub(super) fn passphrase(path: Option<&Path>) -> Result<Option<String>, Failure> {
     let Some(path) = path else { return Ok(None) };
     let text = fs::read_to_string(path).map_err(|e| unreadable(path, e))?;
     Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))

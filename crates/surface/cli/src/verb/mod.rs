@@ -25,6 +25,7 @@ pub mod peer_key;
 pub mod pool;
 pub mod recover;
 mod repin;
+pub mod repository;
 pub mod run;
 pub mod sandbox;
 pub mod schedule;

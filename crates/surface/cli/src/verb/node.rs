@@ -6,12 +6,13 @@ use std::time::Duration;
 use clap::Subcommand;
 use prism_api::{
     DrainBody, DrainView, DriverView, LabelsBody, NodeReadings, NodeView, Op, RECENT_TROUBLE,
-    routes,
+    VolumeDestination, routes,
 };
 use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
 
 use super::sandbox::node_storage::note_data_on_node;
+use super::volume::progress::{finish_all, print_document};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::listing::{ListArgs, WatchArgs, show};
@@ -55,9 +56,28 @@ wait but not the drain. Undo with: prismctl node uncordon NODE")]
         /// Node name or ID
         node: String,
         /// How long running work may continue; `none` for no limit, `0` to stop it now
-        #[arg(long, default_value = "1h", value_name = "DURATION")]
+        #[arg(
+            long,
+            default_value = "1h",
+            default_value_if("move_volumes", "true", "none"),
+            value_name = "DURATION"
+        )]
         deadline: String,
+        /// Also move volumes, VM disks and sandboxes' files; the deadline then defaults to `none`
+        #[arg(long)]
+        move_volumes: bool,
         /// Return without waiting for the node to drain
+        #[arg(short, long)]
+        detach: bool,
+    },
+    /// Restore a lost node's volumes on other nodes, losing writes since their latest backups
+    Recover {
+        /// Name or ID of the offline or removed node
+        node: String,
+        /// Restore on this node [default: any suitable node]
+        #[arg(long, value_name = "NODE")]
+        to: Option<String>,
+        /// Return without waiting for the volumes
         #[arg(short, long)]
         detach: bool,
     },
@@ -101,6 +121,7 @@ impl NodeCommand {
             Self::Ls(_) | Self::Top(_) => (None, false),
             Self::Info { node } => (Some(node.clone()), false),
             Self::Drain { node, .. }
+            | Self::Recover { node, .. }
             | Self::Cordon { node }
             | Self::Label { node, .. }
             | Self::Uncordon { node }
@@ -127,7 +148,9 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             node,
             deadline,
             detach,
-        } => drain(server, out, &node, deadline, detach).await?,
+            move_volumes,
+        } => drain(server, out, &node, deadline, move_volumes, detach).await?,
+        NodeCommand::Recover { node, to, detach } => recover(node, to, detach, server, out).await?,
         NodeCommand::Cordon { node } => {
             let response = server.request(routes::NodeCordon.at(&*node)).await?;
             print_changed(&response, out)?;
@@ -160,6 +183,19 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
         NodeCommand::Rm { node } => remove(&node, server, out).await?,
     }
     Ok(Exit::Ok)
+}
+
+async fn recover(
+    node: String,
+    to: Option<String>,
+    detach: bool,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let request = routes::NodeRecover.at(node).json(&VolumeDestination { to });
+    let mut response = server.request(request).await?;
+    let result = finish_all(&mut response, detach, server, out).await;
+    result.and(print_document(&response, out))
 }
 
 async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
@@ -231,15 +267,27 @@ async fn drain(
     out: &CliOutput,
     node: &str,
     deadline: String,
+    move_volumes: bool,
     detach: bool,
 ) -> Result<(), Failure> {
     let body = DrainBody {
         deadline: Some(deadline),
     };
-    let request = routes::NodeDrain.at(node).json(&body);
+    let request = if move_volumes {
+        let mut moves = server
+            .request(routes::NodeMoveVolumes.at(node).json(&body))
+            .await?;
+        let moved = finish_all(&mut moves, detach, server, out).await;
+        moved.map_err(|why| why.append("the node is still draining"))?;
+        routes::NodeGet.at(node).untyped()
+    } else {
+        routes::NodeDrain.at(node).json(&body).untyped()
+    };
     let impact = ImpactReport::of(Op::NodeDrain, node, server).await?;
     let mut response = server.request(request).await?;
-    impact.print(out);
+    if !(move_volumes && detach) {
+        impact.print(out);
+    }
     let mut last_progress = String::new();
     loop {
         let n: NodeView = typed(&response)?;

@@ -1,5 +1,11 @@
 //! `volume`: manage named directories that outlive tasks.
 
+mod archive;
+mod lists;
+mod operations;
+pub mod progress;
+mod schedule;
+
 use clap::Subcommand;
 use prism_api::{Op, VolumeCreate, VolumeView, routes};
 use prism_types::{Bytes, Name};
@@ -8,16 +14,21 @@ use crate::exit::{CliResult, Exit};
 use crate::impact::ImpactReport;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::Server;
+use crate::server::{Server, now};
 
-/// Create, list and remove named volumes.
+/// Create, back up, restore and move named volumes.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl volume create cache --size 20Gi
   prismctl volume ls
+  prismctl volume schedule db --every 6h --keep 10
+  prismctl volume restore db --as db-copy
+  prismctl volume move db --to n2
 
-Work with `volumes: [{name: cache, at: /cache}]` runs on the node that has it.")]
+Work with `volumes: [{name: cache, at: /cache}]` runs on the node that has it.
+Backups need a repository: see `prismctl repository`. Ctrl-C stops waiting for a
+backup, restore or move; `volume cancel` stops the operation.")]
 pub enum VolumeCommand {
     /// Create or resize a managed volume
     Create {
@@ -48,6 +59,45 @@ pub enum VolumeCommand {
         /// Volume name
         name: Name,
     },
+    /// Back up a volume at one instant, while it is in use
+    Backup(operations::BackupArgs),
+    /// List backups, newest first
+    Backups(lists::HistoryArgs),
+    /// Replace a volume's files with a backup, or restore it as a new volume
+    Restore(operations::RestoreArgs),
+    /// Save a volume's files as a tar archive
+    Export(archive::ExportArgs),
+    /// Create a volume from a tar archive, or replace all its files
+    Import(archive::ImportArgs),
+    /// Move a volume and its workloads to another node
+    Move(operations::MoveArgs),
+    /// List running and recent backups, restores and moves
+    Operations(lists::HistoryArgs),
+    /// Cancel an operation and wait until it has stopped
+    Cancel {
+        /// Operation ID
+        id: String,
+    },
+    /// Set the backup schedule of a volume, a stack or the cluster
+    Schedule(schedule::ScheduleArgs),
+    /// List backup schedules
+    Schedules(WatchArgs),
+    /// Remove a backup schedule and keep its backups
+    Unschedule(schedule::ScopeArgs),
+}
+
+impl VolumeCommand {
+    /// Whether the subcommand modifies state.
+    pub fn changes(&self) -> bool {
+        !matches!(
+            self,
+            Self::Ls(_)
+                | Self::Get { .. }
+                | Self::Backups(_)
+                | Self::Operations(_)
+                | Self::Schedules(_)
+        )
+    }
 }
 
 /// Runs a `volume` subcommand.
@@ -73,6 +123,9 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
             if let Some(message) = &volume.message {
                 out.note(message);
             }
+            if let Some(error) = volume.backup.and_then(|it| it.error) {
+                out.note(&format!("the latest backup failed: {error}"));
+            }
         }
         VolumeCommand::Rm { node, name } => {
             let preview = ImpactReport::request(Op::VolumeRemove, name.as_str());
@@ -88,6 +141,20 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
             impact.print(out);
             out.note(&format!("removed volume {name}"));
         }
+        VolumeCommand::Backup(args) => return operations::back_up(args, server, out).await,
+        VolumeCommand::Restore(args) => return operations::restore(args, server, out).await,
+        VolumeCommand::Move(args) => return operations::relocate(args, server, out).await,
+        VolumeCommand::Export(args) => return archive::export(args, server, out).await,
+        VolumeCommand::Import(args) => return archive::import(args, server, out).await,
+        VolumeCommand::Backups(args) => lists::backups(args, server, out).await?,
+        VolumeCommand::Operations(args) => lists::operations(args, server, out).await?,
+        VolumeCommand::Schedule(args) => schedule::set(args, server, out).await?,
+        VolumeCommand::Unschedule(args) => schedule::remove(args, server, out).await?,
+        VolumeCommand::Cancel { id } => return operations::cancel(id, server, out).await,
+        VolumeCommand::Schedules(watch) => {
+            let request = routes::BackupScheduleList;
+            show(server, out, request, 1_000_000, watch, schedule::table).await?;
+        }
     }
     Ok(Exit::Ok)
 }
@@ -102,6 +169,7 @@ fn table(items: Vec<VolumeView>) -> Table {
         ("kind", Column::Cut),
         ("state", Column::Whole),
         ("users", Column::Cut),
+        ("backup", Column::Whole),
     ]);
     for volume in items {
         let kind = match (volume.owner, &volume.namespace) {
@@ -124,6 +192,10 @@ fn table(items: Vec<VolumeView>) -> Table {
                 .map(|state| state.to_string())
                 .unwrap_or_default(),
             volume.users.unwrap_or_default().join(", "),
+            volume
+                .backup
+                .map(|it| lists::backup_age(&it, now()))
+                .unwrap_or_default(),
         ]);
     }
     table

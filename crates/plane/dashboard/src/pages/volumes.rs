@@ -1,15 +1,58 @@
 //! Lists volumes with their state and users.
 
+mod backups;
+mod tables;
+
 use axum::Router;
-use axum::routing::get;
-use prism_api::{VolumeView, routes};
+use axum::routing::{get, post};
+use prism_api::{BackupHealth, VolumeView, routes};
 
 use crate::api::PageRequest;
-use crate::ui::{Cell, Column, Layout, Table};
+use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone};
 use crate::{PageContext, PageResult, format};
 
 pub(crate) fn routes() -> Router {
-    Router::new().route("/ui/volumes", get(list))
+    Router::new()
+        .route("/ui/volumes", get(list))
+        .route("/ui/volumes/backups", get(backups::latest))
+        .route("/ui/volumes/backups/{name}", get(backups::of_volume))
+        .route("/ui/volumes/backups/{name}/{action}", post(backups::start))
+        .route("/ui/volumes/operations", get(backups::operations))
+        .route("/ui/volumes/operations/{id}/cancel", post(backups::cancel))
+        .route("/ui/volumes/schedules", get(backups::schedules))
+}
+
+fn layout(cx: &PageContext, title: &str) -> Layout {
+    let mut tabs = Tabs::new("Volume pages");
+    for (label, suffix) in [
+        ("Volumes", ""),
+        ("Backups", "/backups"),
+        ("Backup schedules", "/schedules"),
+        ("Operations", "/operations"),
+    ] {
+        tabs = tabs.tab(
+            label,
+            cx.url(&format!("/ui/volumes{suffix}")),
+            label == title,
+        );
+    }
+    Layout::new(title).tabs(tabs)
+}
+
+fn backups_path(volume: &str) -> String {
+    format!("/ui/volumes/backups/{}", crate::urls::segment(volume))
+}
+
+fn last_backup(cx: &PageContext, health: &BackupHealth) -> Cell {
+    let age = health
+        .last
+        .map_or_else(|| Cell::text("Never"), |at| Cell::ago(cx, at));
+    match (&health.error, health.next) {
+        (Some(error), _) => age.tone(Tone::Bad).note(format!("Failed: {error}")),
+        _ if health.overdue => age.tone(Tone::Warning).note("Overdue"),
+        (None, Some(next)) => age.note(format!("Next {}", cx.ago(next))),
+        (None, None) => age.note("Not scheduled"),
+    }
 }
 
 async fn list(cx: PageContext) -> PageResult {
@@ -20,6 +63,7 @@ async fn list(cx: PageContext) -> PageResult {
         Column::text("Node"),
         Column::number("Used").secondary(),
         Column::number("Size").secondary(),
+        Column::wide("Last backup"),
         Column::wide("Users"),
     ];
     let mut table = Table::new(&cx, "Volumes", columns)
@@ -33,20 +77,31 @@ async fn list(cx: PageContext) -> PageResult {
             volume.node,
             scope.unwrap_or_default()
         );
-        table.row(key, cells(volume));
+        table.row(key, cells(&cx, volume));
     }
     // The page is not live, because each listing makes the nodes measure their volumes.
-    Layout::new("Volumes").render(&cx, &table)
+    layout(&cx, "Volumes").render(&cx, &table)
 }
 
-fn cells(volume: &VolumeView) -> Vec<Cell> {
+fn cells(cx: &PageContext, volume: &VolumeView) -> Vec<Cell> {
+    let name = match (&volume.namespace, &volume.owner) {
+        (Some(namespace), None) => Cell::link(
+            &volume.name,
+            cx.url_in(&backups_path(&volume.name), namespace),
+        ),
+        _ => Cell::text(&volume.name),
+    };
     let users = format::join(volume.users.iter().flatten());
     vec![
-        Cell::text(&volume.name).note(volume.namespace.as_deref().unwrap_or("Offered by the node")),
+        name.note(volume.namespace.as_deref().unwrap_or("Offered by the node")),
         volume.state.map_or_else(Cell::empty, Cell::state),
         Cell::text(&volume.node),
         Cell::optional(volume.used.map(format::bytes)),
         Cell::optional(volume.size.map(|size| format::bytes(size.0))),
+        volume
+            .backup
+            .as_ref()
+            .map_or_else(Cell::empty, |it| last_backup(cx, it)),
         Cell::text(users).note(volume.message.as_deref().unwrap_or_default()),
     ]
 }

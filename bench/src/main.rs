@@ -37,6 +37,7 @@ mod store_commit;
 mod streams;
 mod task_overhead;
 mod task_throughput;
+mod volume_backup;
 mod worker_scale;
 mod workload_burst;
 mod workload_start;
@@ -179,6 +180,11 @@ const BENCHES: &[Bench] = &[
         name: "task-throughput",
         about: "throughput of sandboxed and unsandboxed /bin/true tasks, compared with a bare loop",
         run: task_throughput::run,
+    },
+    Bench {
+        name: "volume-backup",
+        about: "backups and restores compared with restic; a move's downtime compared with rsync; freeze time and memory",
+        run: volume_backup::run,
     },
     Bench {
         name: "worker-scale",

@@ -184,6 +184,22 @@ fn streams_are_compared_with_openssh_or_report_why_not() {
 }
 
 #[test]
+fn volume_backups_are_compared_with_restic_and_rsync_or_report_why_not() {
+    let metrics = &check("volume-backup", &[], &[])["metrics"];
+    let is_skipped = metrics["skipped"].is_string();
+    for data in [&metrics["large_files"], &metrics["small_files"]] {
+        for step in ["first_backup", "changed_backup", "restore", "move"] {
+            assert_ne!(data[step]["ratio"].is_number(), is_skipped, "{metrics}");
+        }
+        assert_ne!(
+            data["first_backup"]["freeze_ms"].is_number(),
+            is_skipped,
+            "{metrics}"
+        );
+    }
+}
+
+#[test]
 fn failover_with_stored_jobs_and_agents_loses_nothing() {
     let metrics = &check("failover", &["median_ms"], &[])["metrics"];
     assert_eq!(metrics["large_state"]["lost"], 0, "{metrics}");

@@ -68,4 +68,5 @@ mod tls;
 mod upgrade;
 mod vault;
 mod verify;
+mod volume_backups;
 mod workloads;

@@ -73,7 +73,7 @@ impl TestRun {
             ("prism-e2e", "observability") => Suite::Observability,
             ("prism-e2e", "pools") => Suite::Pools,
             ("prism-e2e", "services") => Suite::Services,
-            ("prism-e2e", "stacks") => Suite::Stacks,
+            ("prism-e2e", "stacks" | "volume_backups") => Suite::Stacks,
             ("prism-e2e", "programs") => Suite::Programs,
             ("prism-e2e", "http_api") => Suite::Clients,
             (

@@ -206,7 +206,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "stacks",
-        about: "Compose stacks on both engines",
+        about: "Compose stacks on both engines; volume backups and moves",
         phase: GroupPhase::Concurrent,
         long_only: false,
         skip_reason: host::stacks,

@@ -144,7 +144,16 @@ pub fn e2b(session: &Session<'_>) -> Option<String> {
 /// Requires Docker and the programs of `examples/stack`.
 pub fn stacks(session: &Session<'_>) -> Option<String> {
     docker(session)
-        .or_else(|| missing(&["git", "nginx", "openssl", "pg_ctlcluster", "redis-server"]))
+        .or_else(|| {
+            missing(&[
+                "git",
+                "jq",
+                "nginx",
+                "openssl",
+                "pg_ctlcluster",
+                "redis-server",
+            ])
+        })
         .or_else(|| user_sandboxes(session))
 }
 

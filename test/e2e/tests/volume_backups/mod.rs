@@ -1,0 +1,89 @@
+//! Tests backups, moves and recovery of volumes. Each script has its own network namespace. Needs root.
+
+use std::path::Path;
+
+use prism_e2e::TestEnv;
+
+use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
+use crate::services::{HELPERS, SHUTDOWN};
+use crate::workloads::script;
+
+const RESTIC: &str = "/opt/prism-test/restic/bin/restic";
+const MINIO: &str = "/opt/prism-test/servers/bin/minio";
+
+fn run(account: &str, name: &str) {
+    if !Path::new(RESTIC).exists() {
+        prism_test_kit::skip!("no {RESTIC}; sudo scripts/setup-test-host installs it");
+    }
+    // The ordinary account may be unable to read the checkout.
+    let prepare = format!(
+        "cp '{}'/* .",
+        TestEnv::repo("test/e2e/tests/volume_backups")
+    );
+    let lines =
+        format!("{HELPERS}restic={RESTIC} minio={MINIO}\n. ./helpers.sh\n. ./{name}.sh{SHUTDOWN}");
+    on_machine_as(account, &prepare, &script(&lines));
+}
+
+#[test]
+fn prism_and_restic_restore_owners_links_and_holes() {
+    run(AS_ROOT, "restore");
+}
+
+#[test]
+fn an_ordinary_account_backs_up_and_restores() {
+    run(AS_USER, "restore");
+}
+
+#[test]
+fn archives_are_compatible_with_gnu_tar() {
+    run(AS_ROOT, "archives");
+}
+
+#[test]
+fn an_ordinary_account_exports_and_imports() {
+    run(AS_USER, "archives");
+}
+
+#[test]
+fn bad_input_leaves_the_volume_untouched() {
+    run(AS_ROOT, "bad-input");
+}
+
+#[test]
+fn a_move_and_a_drain_keep_every_write() {
+    run(AS_ROOT, "move");
+}
+
+#[test]
+fn an_ordinary_account_moves_and_drains() {
+    run(AS_USER, "move");
+}
+
+#[test]
+fn a_lost_node_is_recovered_and_never_serves_its_stale_copy() {
+    run(AS_ROOT, "node-loss");
+}
+
+#[test]
+fn a_killed_backup_thaws_the_service() {
+    run(AS_ROOT, "killed");
+}
+
+#[test]
+fn an_ordinary_accounts_killed_backup_thaws_the_service() {
+    run(AS_USER, "killed");
+}
+
+#[test]
+fn a_schedule_runs_its_hook_and_expires_old_backups() {
+    run(AS_ROOT, "schedule");
+}
+
+#[test]
+fn the_example_stack_survives_moves_and_the_loss_of_every_disk() {
+    if !Path::new(MINIO).exists() {
+        prism_test_kit::skip!("no {MINIO}; sudo scripts/setup-test-host installs it");
+    }
+    run(AS_ROOT, "stack");
+}

@@ -59,6 +59,11 @@ fn a_backup_restores_the_journal_and_directory() {
 }
 
 #[test]
+fn a_repository_recovers_a_whole_cluster() {
+    run(AS_ROOT, "repository.sh");
+}
+
+#[test]
 fn a_restored_tree_has_its_programs_and_waits_for_decisions() {
     run(AS_ROOT, "restored.sh");
 }

@@ -354,8 +354,8 @@ impl NodeRpc for Service {
             Snapshot { sandbox } => self.snapshot(sandbox),
             Snapshots { sandbox } => self.snapshots(sandbox),
             ImageLoad { path, name } => self.image_load(path, name),
-            BackupDirectory {} => self.blocking(|s| crate::data_tasks::cluster_files::directory(s)),
-            StoredImages {} => self.blocking(|s| crate::data_tasks::cluster_files::images(s)),
+            BackupDirectory {} => self.blocking(crate::data_tasks::cluster_files::directory),
+            StoredImages {} => self.blocking(crate::data_tasks::cluster_files::images),
             InstallImage { image, layers } => self.blocking(move |s| {
                 crate::data_tasks::cluster_files::install_image(s, &image, layers)
             }),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use prism_control::DirectoryBackup;
+use prism_protocol::StreamItem;
 use prism_protocol::data_tasks::{DataRef, DataTaskSpec, StagedCopy};
 use prism_protocol::rpc;
 use prism_state::State;
@@ -148,7 +149,9 @@ async fn fetch(
         let mut file = File::create(&partial).map_err(disk_error)?;
         let partial = PartialFile(partial);
         while let Some(item) = output.next().await {
-            let chunk = item?;
+            let StreamItem::Data(chunk) = item? else {
+                continue;
+            };
             file = blocking(move || file.write_all(&chunk).map(|()| file)).await?;
         }
         // A layer that was removed meanwhile may have been read only in part.

@@ -236,6 +236,7 @@ async fn download(
                     copy,
                     size: None,
                     replace: false,
+                    generation: 0,
                 },
             )
             .await?;

@@ -36,6 +36,21 @@ pub async fn backups() -> Vec<Op> {
     let mut a = Auditor::without_node(config()).await;
     let backup = a.check(Op::ClusterBackup, "", "").await;
     a.check_restore(&backup.body).await;
+    let repository = prism_state::BackupCommand::PutRepository {
+        name: "main".parse().unwrap(),
+        location: prism_state::RepositoryLocation::Directory {
+            node: "absent".parse().unwrap(),
+            path: None,
+        },
+        sealed: vec![1],
+    };
+    a.server
+        .control
+        .propose(repository.into(), None)
+        .await
+        .unwrap();
+    a.check(Op::ClusterRepositoryBackup, "main?detach=true", "")
+        .await;
     a.finish().await
 }
 

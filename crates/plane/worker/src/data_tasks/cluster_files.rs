@@ -5,7 +5,7 @@ use std::path::Path;
 use prism_protocol::{NodeError, not_found};
 use prism_types::{Id, Reason, Rejection, StoredImage};
 
-use super::work_dir::{CompleteCopy, WorkDir, sweep_in_background};
+use super::work_dir::{CompleteCopy, WorkDir, sweep};
 use crate::service::data::io_rejection;
 use crate::session::WorkerShared;
 
@@ -50,7 +50,7 @@ pub(crate) fn images(shared: &WorkerShared) -> Result<(String, Vec<StoredImage>)
 }
 
 pub(crate) fn install_image(
-    shared: &std::sync::Arc<WorkerShared>,
+    shared: &WorkerShared,
     image: &StoredImage,
     layers: Vec<(String, Id)>,
 ) -> Result<(), NodeError> {
@@ -67,7 +67,7 @@ pub(crate) fn install_image(
     }
     let result = shared.files.install_image(image, &copies);
     drop(locks);
-    sweep_in_background(shared);
+    sweep(shared);
     shared.offers_changed.notify_one();
     result.map_err(std::io::Error::other).map_err(io_rejection)
 }

@@ -47,3 +47,15 @@ step_has() { same "$(agent get "$1" --step "$2" -o json | jq -rc "$3")" "$4"; }
 # waits_in AGENT STEP
 waits_in() { soon step_has "$1" "$2" .state WAITING; soon has "$1" '[.state, .instance]' '["WAITING",null]'; }
 blobs() { find "$1/data/worker" -path '*/agent-data/default/*' -type f; }
+
+# Loads the image `tools`, with BusyBox, curl, a user other than root and the file /version.
+load_image() (
+    cd "$(mktemp -d)"; mkdir -p root/bin; cp /bin/busybox root/bin; root/bin/busybox --install root/bin
+    cp --parents /usr/bin/curl $(ldd /usr/bin/curl | grep -o '/[^ ]*') root; echo "$1" > root/version
+    tar -cf layer.tar --owner=0 --group=0 -C root .
+    digest() { sha256sum "$1" | cut -c-64; }
+    printf '{"config": {"User": "1000"}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%s"]}}' "$(digest layer.tar)" > config
+    config=$(digest config).json; mv config "$config"
+    printf '[{"Config": "%s", "Layers": ["layer.tar"]}]' "$config" > manifest.json
+    tar -cf image.tar manifest.json "$config" layer.tar; prismctl image load image.tar --name tools
+)

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures::StreamExt;
 use prism_protocol::data_tasks::{DataOutcome, DataTaskSpec};
-use prism_state::{OperationOutcome, Transfer};
-use prism_types::{NodeId, Rejection};
+use prism_state::{OperationOutcome, State, Transfer};
+use prism_types::{NodeId, Reason, Rejection};
 use tokio::time::timeout;
 
 use super::steps::{size_limit, timed_out};
@@ -54,13 +54,21 @@ pub(crate) async fn import(op: &Operation) -> Result<OperationOutcome, Rejection
     if !op.record.committed {
         let staged = Box::pin(unpack(op, transfer.target)).await?;
         (outcome.bytes, outcome.warnings) = (staged.bytes, staged.warnings);
-        // Holes count here but not against the limit, so this is no reason to refuse the archive.
+        // Holes count here but not against the limit, so only a quota is a reason to refuse.
         let limit = op
             .service
             .control
             .read(|state| size_limit(state, &op.record, 0))
             .await;
         if let Some(limit) = limit.filter(|it| (1..outcome.bytes).contains(&it.0)) {
+            let quota = |state: &State| state.namespace(&op.record.namespace()?)?.quota.disk;
+            if op.service.control.read(quota).await.is_some() {
+                let message = format!(
+                    "the files need {} bytes, but the volume's size is {limit}; raise it with --size",
+                    outcome.bytes
+                );
+                return Err(Rejection::new(Reason::Invalid, message));
+            }
             outcome.warnings.push(format!("the files are larger than the volume's size of {limit}; raise it, or its users will be stopped"));
         }
     }

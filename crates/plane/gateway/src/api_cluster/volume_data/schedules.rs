@@ -156,15 +156,10 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 }
 
 fn warn_of_obstacles(state: &State, request: &ApiRequest, scope: &BackupScope) {
-    let warnings = state
-        .data_in_scope(scope)
-        .into_iter()
-        .filter_map(|subject| {
-            let why = state.automatic_recovery_obstacle(&subject)?;
-            Some(format!(
-                "{subject} cannot be recovered automatically: {why}"
-            ))
-        });
+    let subjects = state.data_in_scope(scope);
+    let warnings = subjects
+        .iter()
+        .filter_map(|it| state.automatic_recovery_obstacle(it));
     for warning in warnings.take(WARNINGS_MAX) {
         request.effect.warn(&warning);
     }

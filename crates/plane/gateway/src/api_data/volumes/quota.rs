@@ -20,8 +20,9 @@ fn growth(state: &State, kind: &OperationKind, subject: &DataSubject) -> Option<
         OperationKind::Restore { backup, .. } => {
             let backup = state.backup(backup)?;
             match backup.size_limit.0 {
-                0 if old.is_none() => backup.bytes,
-                limit => limit.max(old_size),
+                _ if old.is_some() && (old_size == 0 || old_size >= backup.bytes) => old_size,
+                0 => backup.bytes,
+                limit => limit,
             }
         }
         _ => return None,

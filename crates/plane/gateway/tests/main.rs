@@ -22,4 +22,5 @@ mod slow;
 mod tls;
 mod unit;
 mod vault_secrets;
+mod volume_data;
 mod workloads;

@@ -236,7 +236,11 @@ async fn authorisation_matches_the_route_table_for_every_role_and_namespace() {
                         && route.scope == RouteScope::Namespaced
                         && !matches!(
                             route.resource_type,
-                            Noun::Secrets | Noun::Webhooks | Noun::Schedules | Noun::Agents
+                            Noun::Secrets
+                                | Noun::Webhooks
+                                | Noun::Schedules
+                                | Noun::Agents
+                                | Noun::Volumes
                         )
                     {
                         let text = message(&response, &subject);

@@ -96,3 +96,16 @@ fails 'volume db is lost' prismctl volume create db --size 9Mi; soon states LOST
 fails --accept-data-loss deploy; deploy --accept-data-loss; states AVAILABLE"#;
     bash(&[DATABASE, script].concat());
 }
+
+#[test]
+fn an_archive_of_several_chunks_survives_import_backup_restore_and_export() {
+    bash(
+        r#"server; mkdir source; head -c 9000000 /dev/urandom > source/big
+tar -C source -c --owner 0 --group 0 . | prismctl volume import db - --size 32Mi
+echo 'a long passphrase' > key; prismctl repository add r "$PWD/backups" --passphrase-file key
+prismctl volume backup db; prismctl volume restore db --as copy
+prismctl volume export copy copy.tar; head -c 5000000 copy.tar > cut.tar
+fails failed prismctl volume import copy cut.tar
+mkdir result; prismctl volume export copy - | tar -C result -xi; cmp source/big result/big"#,
+    );
+}

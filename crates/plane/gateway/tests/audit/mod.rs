@@ -7,6 +7,7 @@ mod data;
 mod fakes;
 mod instances;
 mod jobs;
+mod volume_data;
 
 use std::panic::AssertUnwindSafe;
 
@@ -33,6 +34,8 @@ async fn every_writing_route_is_audited_as_designed() {
         instances::workloads().boxed_local(),
         jobs::jobs_and_sweeps().boxed_local(),
         jobs::schedules().boxed_local(),
+        volume_data::operations().boxed_local(),
+        volume_data::schedules().boxed_local(),
     ];
     let (mut checked, mut failures) = (Vec::new(), 0);
     for scenario in scenarios {

@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test file uses its own part")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
+pub mod backups;
 pub mod data;
 mod facets;
 pub mod http;

@@ -78,6 +78,10 @@ pub(super) fn hello() -> Hello {
 
 /// Runs the worker's end of the session.
 pub async fn run_session(end: WorkerEnd, stop: CancellationToken) {
+    run_session_as(hello(), end, stop).await;
+}
+
+pub(super) async fn run_session_as(hello: Hello, end: WorkerEnd, stop: CancellationToken) {
     let WorkerEnd {
         to_control,
         mut from_control,
@@ -90,7 +94,7 @@ pub async fn run_session(end: WorkerEnd, stop: CancellationToken) {
         },
         credits: 10_000,
     };
-    let _ = to_control.send(ToControl::Hello(Box::new(hello()))).await;
+    let _ = to_control.send(ToControl::Hello(Box::new(hello))).await;
     let _ = to_control.send(heartbeat()).await;
     let mut ticks = tokio::time::interval(Duration::from_millis(200));
     loop {

@@ -1,0 +1,169 @@
+//! The routes for backups and volume operations.
+
+use prism_api::Role;
+use prism_types::{Noun, Scope};
+use serde_json::{Value, json};
+
+use crate::harness::backups::{REPOSITORY, config};
+use crate::harness::{HttpResponse, Request, Server, without_node};
+
+struct Api {
+    server: Server,
+    token: String,
+}
+
+impl Api {
+    async fn start() -> Self {
+        let server = without_node(config()).await;
+        server.connect().await;
+        server.node.data.enable();
+        let token = server.token(Role::Admin).await;
+        let api = Self { server, token };
+        api.put("volumes/db", r#"{"size": "8Mi"}"#).await.ok();
+        api.put("repositories/r", REPOSITORY).await.ok();
+        api
+    }
+
+    async fn send(&self, request: Request) -> HttpResponse {
+        self.server.send(request.token(&self.token)).await
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        self.send(Request::get(&format!("/api/v1/{path}")))
+            .await
+            .ok()
+            .json()
+    }
+
+    async fn put(&self, path: &str, body: &str) -> HttpResponse {
+        self.send(Request::put(&format!("/api/v1/{path}"), body))
+            .await
+    }
+
+    async fn post(&self, path: &str, body: &str) -> HttpResponse {
+        self.send(Request::post(&format!("/api/v1/{path}"), body))
+            .await
+    }
+
+    /// Starts an operation and returns its path.
+    async fn operation(&self, path: &str) -> String {
+        let started = self.post(path, "{}").await.ok().json();
+        format!("volume-operations/{}", started["id"].as_str().unwrap())
+    }
+}
+
+#[tokio::test]
+async fn backups_are_paged_newest_first() {
+    let api = Api::start().await;
+    let first = api.get("backups?volume=db&limit=2").await;
+    assert_eq!(first["items"][0]["time"], 3);
+    let rest = api
+        .get(&format!(
+            "backups?volume=db&cursor={}",
+            first["next"].as_str().unwrap()
+        ))
+        .await;
+    assert_eq!(rest["items"][0]["time"], 1);
+}
+
+#[tokio::test]
+async fn a_volume_shows_its_latest_backup() {
+    let api = Api::start().await;
+    assert_eq!(api.get("volumes/db").await["backup"]["last"], 3);
+}
+
+#[tokio::test]
+async fn a_retried_restore_returns_its_operation_although_it_used_up_the_quota() {
+    let api = Api::start().await;
+    api.put("namespaces/default", r#"{"disk": "16Mi"}"#)
+        .await
+        .ok();
+    let request = || {
+        Request::post("/api/v1/volumes/db/restore", r#"{"new_name": "a"}"#)
+            .header("idempotency-key", "k")
+    };
+    let first = api.send(request()).await.ok().json();
+    assert_eq!(api.send(request()).await.ok().json()["id"], first["id"]);
+}
+
+#[tokio::test]
+async fn unfinished_operations_count_towards_the_quota() {
+    let api = Api::start().await;
+    api.put("namespaces/default", r#"{"disk": "20Mi"}"#)
+        .await
+        .ok();
+    let size = r#"{"size": "8Mi"}"#;
+    api.post("volumes/a/import", size).await.ok();
+    for refused in [
+        api.post("volumes/b/import", "{}").await,
+        api.post("volumes/b/import", size).await,
+        api.put("volumes/b", size).await,
+        api.post("volumes/db/restore", r#"{"new_name": "b"}"#).await,
+    ] {
+        assert!(refused.text().contains("quota"), "{}", refused.text());
+    }
+    api.post("volumes/db/restore", "{}").await.ok();
+}
+
+#[tokio::test]
+async fn hooks_and_stopping_need_permissions_on_workloads() {
+    let mut api = Api::start().await;
+    let scope = Scope {
+        nouns: Some([Noun::Volumes].into()),
+        ..Scope::default()
+    };
+    api.token = api.server.scoped_token(Role::Submitter, scope).await.1;
+    api.post("volumes/db/backup", r#"{"hook": "x"}"#)
+        .await
+        .error(403);
+    api.put(
+        "volumes/db/backup-schedule",
+        r#"{"every": "1h", "hook": "x"}"#,
+    )
+    .await
+    .error(403);
+    api.post("volumes/db/restore", r#"{"stop": true}"#)
+        .await
+        .error(403);
+    api.post("volumes/db/backup", "").await.ok();
+}
+
+#[tokio::test]
+async fn another_namespace_sees_no_backups_or_operations() {
+    let mut api = Api::start().await;
+    let export = api.operation("volumes/db/export").await;
+    api.put("volumes/db/backup-schedule", r#"{"every": "1h"}"#)
+        .await
+        .ok();
+    api.server.namespace("lab").await;
+    let scope = Scope {
+        namespaces: Some(["lab".parse().unwrap()].into()),
+        ..Scope::default()
+    };
+    api.token = api.server.scoped_token(Role::Admin, scope).await.1;
+    for list in ["backups", "backup-schedules", "volume-operations"] {
+        assert_eq!(api.get(list).await["items"], json!([]));
+    }
+    api.send(Request::get(&format!("/api/v1/{export}/archive")))
+        .await
+        .error(404);
+    api.post(&format!("{export}/cancel"), "").await.error(404);
+}
+
+#[tokio::test]
+async fn an_import_ignores_repeated_chunks_and_refuses_gaps() {
+    let api = Api::start().await;
+    let import = api.operation("volumes/new/import").await;
+    for (query, chunk, status) in [
+        ("more=true", "abc", 204),
+        ("more=true", "abc", 204),
+        ("more=true", "xyz", 409),
+        ("offset=4", "e", 409),
+        ("offset=3", "de", 204),
+        ("offset=3", "de", 204),
+    ] {
+        let response = api.post(&format!("{import}/archive?{query}"), chunk).await;
+        assert_eq!(response.status, status, "{query} {chunk}");
+    }
+    assert_eq!(api.get(&format!("{import}?wait=10s")).await["bytes"], 5);
+}

@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod disk_copies;
 mod event;
 mod facets;
 mod listeners;
@@ -23,6 +24,7 @@ use std::pin::Pin;
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{DriverOffer, InstanceId, Millis, ResolvedImage};
 
+pub use disk_copies::{CopyKind, DiskCopy, DiskCopyFacet};
 pub use event::{DriverEvent, EventSink};
 pub use facets::{
     AgentFacet, ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, FreezeFacet,
@@ -179,6 +181,11 @@ pub trait Driver: Debug + Send + Sync + 'static {
 
     /// Snapshots that are restored in place, if supported.
     fn disk_snapshots(&self) -> Option<&dyn DiskSnapshotFacet> {
+        None
+    }
+
+    /// Copies of pool disks, if supported.
+    fn disk_copies(&self) -> Option<&dyn DiskCopyFacet> {
         None
     }
 

@@ -117,6 +117,8 @@ pub enum Input {
         /// The state of its guest.
         status: DriverStatus,
     },
+    /// The files of a stopped sandbox have arrived from another node, with its record there.
+    MovedIn(Box<crate::SavedInstance>),
     /// A health probe has finished.
     Probed {
         /// The instance.

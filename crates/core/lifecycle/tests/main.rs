@@ -9,6 +9,7 @@ mod drift;
 mod events;
 mod guests;
 mod health;
+mod moves;
 mod node;
 mod orders;
 mod pausing;

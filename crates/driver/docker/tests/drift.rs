@@ -95,3 +95,19 @@ fn events_resume_after_an_engine_restart() {
     rig.fixture.on_container(&["kill"]);
     rig.wait_exit(FIRST, since);
 }
+
+#[test]
+fn a_freeze_is_not_undone_as_drift() {
+    let rig = open();
+    start(&rig);
+    let mut capture = || {
+        wait_status(&rig, "paused");
+        rig.call(rig.driver.inventory()).unwrap();
+    };
+    let (facet, limit) = (
+        rig.driver.freezing().unwrap(),
+        std::time::Duration::from_secs(60),
+    );
+    assert_eq!(facet.while_frozen(FIRST, limit, &mut capture), Ok(true));
+    wait_status(&rig, "running");
+}

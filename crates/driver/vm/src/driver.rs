@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_driver::{
-    ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult, EventSink,
-    Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, StagedInstance, Usage,
+    ConsoleFacet, DiskCopyFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture,
+    DriverResult, EventSink, Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, StagedInstance,
+    Usage,
 };
 use prism_spec::{ImageRef, InstanceSpec, VmSpec};
 use prism_types::{InstanceId, Millis};
@@ -174,6 +175,10 @@ impl Driver for VmDriver {
     }
 
     fn console(&self) -> Option<&dyn ConsoleFacet> {
+        Some(&*self.host)
+    }
+
+    fn disk_copies(&self) -> Option<&dyn DiskCopyFacet> {
         Some(&*self.host)
     }
 

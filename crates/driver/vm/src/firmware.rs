@@ -15,8 +15,10 @@ const DESCRIPTOR_DIRS: [&str; 3] = [
     "/usr/share/qemu/firmware",
 ];
 
+pub(crate) const VARS_FILE: &str = "uefi-vars";
+
 pub(crate) fn vars_path(state_dir: &Path) -> PathBuf {
-    state_dir.join("uefi-vars")
+    state_dir.join(VARS_FILE)
 }
 
 /// Selects the firmware, and gives the VM its own variable store at first use.

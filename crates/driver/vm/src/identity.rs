@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{VmHost, files};
 
-const IDENTITY_FILE: &str = "identity.json";
+pub(crate) const IDENTITY_FILE: &str = "identity.json";
 const PATH_DISKS_DIR: &str = "path-disks";
 
 #[derive(Serialize, Deserialize)]
@@ -45,6 +45,30 @@ impl VmIdentity {
         };
         files::write_json(&path, &identity)?;
         Ok(identity)
+    }
+
+    /// Checks the identity in a copy of a disk, if it has one, and drops the other node's settings.
+    pub(crate) fn accept(dir: &Path, boot_disk: PathBuf, keeps_port: bool) -> DriverResult<()> {
+        let path = dir.join(IDENTITY_FILE);
+        let Some(Self { uuid, ssh_port, .. }) = files::read_json::<Self>(&path)? else {
+            return Ok(());
+        };
+        if uuid.split('-').map(str::len).ne([8, 4, 4, 4, 12])
+            || hex::decode(uuid.replace('-', "")).is_err()
+        {
+            return Err(DriverError::Invalid(format!(
+                "{IDENTITY_FILE} has an invalid UUID"
+            )));
+        }
+        let ssh_port = if keeps_port { ssh_port } else { 0 };
+        files::write_json(
+            &path,
+            &Self {
+                uuid,
+                boot_disk,
+                ssh_port,
+            },
+        )
     }
 
     /// A locally administered unicast address.

@@ -17,6 +17,7 @@ use crate::{Entry, Kind, OwnerMap, at, xattrs};
 pub struct Tree {
     pub(crate) root: Arc<File>,
     pub(crate) owners: OwnerMap,
+    is_view: bool,
 }
 
 impl Tree {
@@ -29,7 +30,23 @@ impl Tree {
         Ok(Self {
             root: Arc::new(root),
             owners,
+            is_view: false,
         })
+    }
+
+    /// A view gathers files from several places: each link stands for the file that it points to,
+    /// without its owner and attributes. Never use this on a directory that a workload can change.
+    #[must_use]
+    pub fn with_view(self, is_view: bool) -> Self {
+        Self { is_view, ..self }
+    }
+
+    fn open_path(&self, path: &[u8]) -> Result<File, Errno> {
+        if !self.is_view {
+            return beneath::open(&self.root, path, OFlags::RDONLY);
+        }
+        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
+        fs::openat(&*self.root, path, flags, fs::Mode::empty()).map(File::from)
     }
 
     /// Lists the root and then its contents, depth first and sorted by name.
@@ -45,8 +62,7 @@ impl Tree {
     pub fn open(&self, entry: &Entry) -> io::Result<Option<File>> {
         let open = || {
             beneath::validate(&entry.path)?;
-            let Some(file) = if_present(beneath::open(&self.root, &entry.path, OFlags::RDONLY))?
-            else {
+            let Some(file) = if_present(self.open_path(&entry.path))? else {
                 return Ok(None);
             };
             let found = Entry::from_stat(Vec::new(), &fs::fstat(&file)?);
@@ -92,7 +108,12 @@ impl Walk {
             _ => (parent.to_vec(), beneath::open_dir(&self.tree.root, parent)?),
         };
         let dir = &self.parent.insert(opened).1;
-        let stat = fs::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        let stat = match self.tree.is_view {
+            // A view without one of its files is incomplete, so the file must not be skipped.
+            true => fs::statat(dir, name, AtFlags::empty())
+                .map_err(|e| if e == Errno::NOENT { Errno::NOLINK } else { e })?,
+            false => fs::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW)?,
+        };
         if FileType::from_raw_mode(stat.st_mode) == FileType::Socket {
             return Err(Errno::NXIO);
         }
@@ -103,7 +124,10 @@ impl Walk {
                 target => target?.into_bytes(),
             };
         }
-        if !is_complete(&mut entry) {
+        let is_complete = is_complete(&mut entry);
+        if self.tree.is_view {
+            (entry.uid, entry.gid) = (0, 0);
+        } else if !is_complete {
             entry.xattrs = xattrs::read(&beneath::proc_path(dir, name), self.tree.owners)?;
             self.tree.owners.translate(&mut entry);
         }

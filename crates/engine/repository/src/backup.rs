@@ -29,6 +29,8 @@ const SEGMENT_BYTES: u64 = 128 << 20;
 pub struct Source {
     /// The directory.
     pub root: PathBuf,
+    /// See [`Tree::with_view`].
+    pub is_view: bool,
     /// Converts its owners to the IDs that the workload sees.
     pub owners: OwnerMap,
     /// A missing or empty directory on the same file system, for copies of changing files.
@@ -115,6 +117,7 @@ impl Repository {
         let mut uploads = Vec::new();
         for source in sources {
             let capture = Tree::new(&source.root, source.owners)
+                .map(|tree| tree.with_view(source.is_view))
                 .and_then(|tree| Capture::begin(tree, &source.spool, CaptureMode::Changes))
                 .map_err(local)?;
             let parent = earlier.iter().rfind(|Snapshot { labels, .. }| {

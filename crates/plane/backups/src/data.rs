@@ -1,6 +1,6 @@
 //! Translates an operation's subjects for the data tasks of a node.
 
-use prism_protocol::data_tasks::DataRef;
+use prism_protocol::data_tasks::{DataRef, ReplicaDisks};
 use prism_state::{DataSubject, State};
 use prism_types::{Bytes, NodeId, Reason, Rejection};
 
@@ -14,7 +14,7 @@ pub(crate) struct DataSource {
 pub(crate) fn data_ref(state: &State, subject: &DataSubject) -> Result<DataRef, Rejection> {
     let data = match subject {
         DataSubject::Volume(key) => Some(DataRef::Volume(key.clone())),
-        DataSubject::Sandbox { id, .. } => Some(DataRef::Instance(*id)),
+        DataSubject::Sandbox { id, .. } => Some(DataRef::Sandbox(*id)),
         DataSubject::Replica {
             namespace,
             workload,
@@ -22,14 +22,16 @@ pub(crate) fn data_ref(state: &State, subject: &DataSubject) -> Result<DataRef, 
         } => state
             .workload_named(namespace, workload)
             .and_then(|workload| {
-                state
-                    .instances_of(workload.id)
-                    .rfind(|it| it.workload_slot() == Some((workload.id, *slot)))
-            })
-            .map(|it| DataRef::Instance(it.id)),
+                Some(DataRef::Disks(Box::new(ReplicaDisks {
+                    workload: workload.id,
+                    slot: *slot,
+                    spec: state.workload_spec(workload.id)?.clone(),
+                    disks: state.replica_disks(subject),
+                })))
+            }),
         DataSubject::Cluster => None,
     };
-    data.ok_or_else(|| Rejection::new(Reason::NotFound, format!("{subject} has no instance")))
+    data.ok_or_else(|| Rejection::new(Reason::NotFound, format!("{subject} does not exist")))
 }
 
 /// Finds the node that has all of an operation's subjects.

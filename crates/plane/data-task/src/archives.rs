@@ -20,7 +20,7 @@ pub(crate) fn export(
     mut link: &WorkerLink,
     output: UnixStream,
 ) -> io::Result<Totals> {
-    let tree = crate::open_tree(&source.dir)?;
+    let tree = crate::open_tree(source)?;
     let mut output = BufWriter::with_capacity(BUFFER_BYTES, output);
     let (size, hash) = size_and_hash(&tree)?;
     link.set_total(size);

@@ -153,6 +153,7 @@ fn sources(plan: &TaskPlan, request: &BackupRequest) -> Result<Vec<Source>, Node
         };
         sources.push(Source {
             root: paths.dir.clone(),
+            is_view: paths.is_view,
             owners: OwnerMap::for_tree(&paths.dir).map_err(io_rejection)?,
             spool: paths.spool.clone(),
             labels: Labels {

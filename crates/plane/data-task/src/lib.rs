@@ -8,6 +8,7 @@
 mod archives;
 mod backups;
 mod link;
+mod plain_files;
 mod transfer;
 
 use std::fs::File;
@@ -19,7 +20,7 @@ use std::sync::atomic::Ordering;
 
 use prism_file_tree::{OwnerMap, Totals, Tree};
 use prism_protocol::NodeError;
-use prism_protocol::data_tasks::child::{COMMAND, HAS_COMMAND, TaskEvent, TaskPlan};
+use prism_protocol::data_tasks::child::{COMMAND, HAS_COMMAND, SourcePaths, TaskEvent, TaskPlan};
 use prism_protocol::data_tasks::{DataOutcome, DataRef, DataTaskSpec};
 use prism_types::{Reason, Rejection};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -59,7 +60,12 @@ fn serve_worker() -> io::Result<()> {
                 format!("cannot enter the sandboxes' user namespace: {e}"),
             )
         })
-        .and_then(|()| run(&plan, &link, data));
+        .and_then(|()| run(&plan, &link, data))
+        .and_then(|outcome| {
+            plain_files::secure(&plan)
+                .map(|()| outcome)
+                .map_err(io_rejection)
+        });
     link.send(&TaskEvent::Finished(Box::new(outcome)))
 }
 
@@ -74,7 +80,7 @@ fn enter_user_namespace(path: &Path) -> io::Result<()> {
 fn run(plan: &TaskPlan, link: &WorkerLink, data: UnixStream) -> Result<DataOutcome, NodeError> {
     let totals = match (&plan.spec, plan.sources.first(), &plan.staging) {
         (DataTaskSpec::Send(sent), Some(source), _) => {
-            transfer::send(&source.dir, matches!(sent, DataRef::Volume(_)), link, data)
+            transfer::send(source, matches!(sent, DataRef::Volume(_)), link, data)
         }
         (DataTaskSpec::Receive(_), _, Some(dir)) => transfer::receive(dir, link, data),
         (DataTaskSpec::Export(_), Some(source), _) => archives::export(source, link, data),
@@ -93,8 +99,8 @@ fn tree_outcome(totals: Totals) -> DataOutcome {
     }
 }
 
-fn open_tree(dir: &Path) -> io::Result<Tree> {
-    Tree::new(dir, OwnerMap::for_tree(dir)?)
+fn open_tree(source: &SourcePaths) -> io::Result<Tree> {
+    Ok(Tree::new(&source.dir, OwnerMap::for_tree(&source.dir)?)?.with_view(source.is_view))
 }
 
 fn io_rejection(error: io::Error) -> NodeError {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use prism_file_tree::{OwnerMap, Pass, Totals, TreeSender};
 use prism_protocol::data_tasks::DataPhase;
-use prism_protocol::data_tasks::child::{SIDE_FILES, TaskEvent};
+use prism_protocol::data_tasks::child::{SIDE_FILES, SourcePaths, TaskEvent};
 
 use crate::link::WorkerLink;
 
@@ -18,12 +18,12 @@ const SMALL_PASS_BYTES: u64 = 4 << 20;
 const SMALL_PASS_ENTRIES: u64 = 256;
 
 pub(crate) fn send(
-    dir: &Path,
+    source: &SourcePaths,
     has_side_files: bool,
     link: &WorkerLink,
     mut peer: UnixStream,
 ) -> io::Result<Totals> {
-    let tree = crate::open_tree(dir)?;
+    let (tree, dir) = (crate::open_tree(source)?, &source.dir);
     link.set_total(
         tree.walk()
             .map_while(Result::ok)

@@ -38,6 +38,7 @@ pub use crate::staging::subpath_guard::{SubpathGuard, VolumeKeys, writer_name};
 pub use crate::staging::volume_files::{LockedVolume, mount_source};
 pub use crate::staging::volume_setup::VolumeSetup;
 pub use crate::staging::volumes::remove_data;
+pub use crate::storage::copies::{finish_install, prepare_install};
 pub use crate::storage::owner::claim_disks;
 pub use crate::storage::space::measure;
 pub use crate::storage::{open, remove};

@@ -376,8 +376,12 @@ impl NodeRpc for Service {
             ReadDataTask { task, offset } => data_tasks::read(&self.shared, task, offset),
             ConnectDataTask { task, route } => data_tasks::connect(&self.shared, task, route),
             CommitCopy { commit } => {
-                let shared = self.shared.clone();
-                self.blocking(move |_| data_tasks::commit(&shared, &commit))
+                let (shared, executor) = (self.shared.clone(), self.executor.clone());
+                self.blocking(move |_| data_tasks::commit(&shared, &executor, &commit))
+            },
+            RemoveOldCopy { data } => {
+                let executor = self.executor.clone();
+                self.blocking(move |s| data_tasks::remove_old_copy(s, &executor, &data))
             },
             SetDataGuards { guards } => {
                 self.blocking(move |s| crate::data_guards::set(s, guards).map_err(data::io_rejection))
@@ -590,6 +594,7 @@ impl Service {
                 s.drivers
                     .files(spec)
                     .is_ok_and(|files| files.has_disk(sandbox))
+                    || crate::instances::moved::archive(s, sandbox).is_some()
             };
             match s
                 .table

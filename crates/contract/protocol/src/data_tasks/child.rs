@@ -42,6 +42,8 @@ pub struct TaskPlan {
 pub struct SourcePaths {
     /// The files.
     pub dir: PathBuf,
+    /// Whether the worker built `dir`, with links that stand for the files they point to.
+    pub is_view: bool,
     /// An unused path for copies of files that change during a capture.
     pub spool: PathBuf,
     /// Whether anything could write to the files when the task started.

@@ -5,7 +5,10 @@ pub mod child;
 mod repository;
 mod status;
 
-use prism_types::{Bytes, Id, InstanceId};
+use std::sync::Arc;
+
+use prism_spec::InstanceSpec;
+use prism_types::{Bytes, Id, InstanceId, StoredDisk, WorkloadId};
 use serde::{Deserialize, Serialize};
 
 use crate::RedactedBytes;
@@ -20,10 +23,35 @@ pub use status::{DataOutcome, DataPhase, DataProgress, DataTaskStatus};
 pub enum DataRef {
     /// A managed volume, by key.
     Volume(String),
-    /// A VM's disks or a sandbox's files.
-    Instance(InstanceId),
+    /// A sandbox's files. They can only be moved.
+    Sandbox(InstanceId),
+    /// The pool disks of a VM replica, as one directory for each disk.
+    Disks(Box<ReplicaDisks>),
     /// The absolute path of an image layer, or of a directory in [`crate::rpc::BackupDirectory`].
     Directory(String),
+}
+
+impl DataRef {
+    /// Whether both name the same data, even if a VM's spec has changed in between.
+    pub fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Disks(a), Self::Disks(b)) => (a.workload, a.slot) == (b.workload, b.slot),
+            _ => self == other,
+        }
+    }
+}
+
+/// Describes a replica's disks to a node that may never have run it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaDisks {
+    /// The workload.
+    pub workload: WorkloadId,
+    /// The replica number.
+    pub slot: u32,
+    /// The workload's current spec.
+    pub spec: Arc<InstanceSpec>,
+    /// The spec's pool disks, followed by those that earlier revisions left.
+    pub disks: Vec<StoredDisk>,
 }
 
 /// A new version of some data, which stays beside it until it is committed or discarded.

@@ -91,6 +91,8 @@ node_calls! {
     CommitCopy { commit: Box<CopyCommit> } -> (), since STREAMS;
     /// Removes a staged copy and cancels its task, if they exist.
     DiscardCopy { copy: Id } -> (), since STREAMS;
+    /// Deletes the node's outdated copy of a replica's disks or a sandbox's files, unless it is in use.
+    RemoveOldCopy { data: crate::data_tasks::DataRef } -> (), since STREAMS;
     /// Replaces the node's data guards. Its offers list them once they are in effect.
     SetDataGuards { guards: prism_types::offer::DataGuards } -> (), since STREAMS;
     /// Lists the logs of some workloads and agents, or of all. Waits up to 20 s while the

@@ -133,6 +133,7 @@ impl InstanceManager {
                     instance.record.pause_target = Some(paused)
                 });
             }
+            Input::MovedIn(record) => self.on_moved_in(*record, now),
             Input::Tick => self.on_tick(now),
         }
         std::mem::take(&mut self.effects)

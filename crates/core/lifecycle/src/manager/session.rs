@@ -92,6 +92,22 @@ impl InstanceManager {
         }
     }
 
+    /// Replaces an outdated copy's record, unless that copy is running or being deleted.
+    pub(super) fn on_moved_in(&mut self, mut record: SavedInstance, now: NodeTime) {
+        let id = record.id;
+        let is_busy = |it: &SavedInstance| it.is_active() || it.desired == DesiredState::Deleted;
+        if is_busy(&record) || self.record(id).is_some_and(is_busy) {
+            return;
+        }
+        if !self.instances.contains_key(&id) {
+            self.insert(SavedInstance::new(id, Arc::clone(&record.spec)));
+        }
+        self.session.unclaimed.remove(&id);
+        self.session.unknown.remove(&id);
+        (record.desired, record.exit_unconfirmed) = (DesiredState::Stopped, false);
+        self.update(id, now, |instance| instance.record = record);
+    }
+
     pub(super) fn on_order(&mut self, order: InstanceOrder, now: NodeTime) {
         let id = order.id;
         if order.generation != 0 && order.generation < self.ordered_generation(id) {

@@ -2,6 +2,7 @@
 //! into use. It is stored in the operation's record, so its hold cannot outlast the operation.
 
 pub(crate) mod decide;
+mod disks;
 mod hold;
 mod plan;
 mod recovery;

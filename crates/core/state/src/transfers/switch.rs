@@ -105,13 +105,13 @@ pub(super) fn apply(
             id: user.id,
         };
         if record.subjects.contains(&files) {
-            instance::store(
-                d,
-                InstanceRecord {
-                    node: Some(transfer.target),
-                    ..user.clone()
-                },
-            );
+            let moved = InstanceRecord {
+                node: Some(transfer.target),
+                ..user.clone()
+            };
+            // A handshake since the install would have marked the new copy for expiry.
+            instance::send_order(d, &moved);
+            instance::store(d, moved);
         } else if user.is_workload() && (!user.state.is_final() || user.is_evicted()) {
             // A program that exited by itself keeps its record, so that it does not run again.
             replica::delete(

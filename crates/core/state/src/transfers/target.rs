@@ -186,6 +186,9 @@ impl TargetSearch<'_> {
             if state.data_node(subject) == Some(record.id) {
                 return Some("already has it".to_owned());
             }
+            if let Some(why) = state.disk_obstacle(subject, record.id) {
+                return Some(why);
+            }
             if let DataSubject::Volume(key) = subject
                 && state
                     .volume_on(key, record.id)

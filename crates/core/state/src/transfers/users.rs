@@ -198,7 +198,7 @@ impl State {
     }
 
     /// The node that has the data, or else the one that lost it.
-    pub(super) fn last_data_node(&self, subject: &DataSubject) -> Option<NodeId> {
+    pub fn last_data_node(&self, subject: &DataSubject) -> Option<NodeId> {
         self.data_node(subject).or_else(|| match subject {
             DataSubject::Volume(key) => Some(self.volume(key)?.node),
             DataSubject::Replica {

@@ -2,6 +2,7 @@
 //!
 //! A pool disk's directory holds the file `disk`, its `origin.json` and its snapshots.
 
+mod copies;
 mod qemu_img;
 pub(crate) mod snapshots;
 

@@ -15,7 +15,8 @@ use crate::roots::{StorageRoots, StoredPaths};
 
 /// Bounds the pool space that one VM can take beyond its disks.
 const MAX_SNAPSHOTS: usize = 16;
-const COPIES_DIR: &str = "snapshots";
+pub(super) const INDEX_FILE: &str = "snapshots.json";
+pub(super) const COPIES_DIR: &str = "snapshots";
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -47,7 +48,7 @@ pub(crate) struct SnapshotStore {
 
 impl SnapshotStore {
     pub(crate) fn open(roots: &StorageRoots, state_dir: &Path) -> DriverResult<Self> {
-        let path = state_dir.join("snapshots.json");
+        let path = state_dir.join(INDEX_FILE);
         Ok(Self {
             roots: roots.clone(),
             index: roots.read::<SnapshotIndex>(&path)?.unwrap_or_default(),
@@ -57,6 +58,21 @@ impl SnapshotStore {
 
     fn save(&self) -> DriverResult<()> {
         self.roots.write(&self.path, &self.index)
+    }
+
+    /// Points the index of moved disks at their new directories, which have the same names.
+    pub(super) fn relocate(mut self, dirs: &[&Path]) -> DriverResult<()> {
+        for path in self.index.paths_mut() {
+            let name = path.parent().and_then(Path::file_name);
+            let dir = dirs.iter().find(|dir| dir.file_name() == name);
+            let moved = dir.zip(path.file_name()).map(|(dir, file)| dir.join(file));
+            *path = moved.ok_or_else(|| {
+                DriverError::Invalid(
+                    "a snapshot needs a disk that is missing; remove the snapshot".to_owned(),
+                )
+            })?;
+        }
+        self.save()
     }
 
     fn position(&self, name: &str) -> DriverResult<usize> {
@@ -178,7 +194,7 @@ fn replacement(file: &Path) -> PathBuf {
     file.with_extension("restored")
 }
 
-fn copy(from: &Path, to: &Path) -> DriverResult<()> {
+pub(super) fn copy(from: &Path, to: &Path) -> DriverResult<()> {
     files::remove(to)?;
     private_dir(to.parent().unwrap_or(to))
         .and_then(|()| copy_sparse(&File::open(from)?, &File::create_new(to)?))

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
+use std::os::unix::fs::FileExt;
 
 use prism_spec::DiskFormat;
 
@@ -11,6 +12,13 @@ const QCOW2_DATA_FILE: u64 = 1 << 2;
 /// Ends the first sector of both MBR and GPT disks.
 const BOOT_SIGNATURE: [u8; 2] = [0x55, 0xaa];
 pub(crate) const SECTOR: u64 = 512;
+
+/// Removes the backing file's name from a qcow2 header.
+pub(crate) fn clear_backing_name(file: &File) -> io::Result<()> {
+    // The name's offset and length.
+    file.write_all_at(&[0; 12], 8)?;
+    file.sync_data()
+}
 
 /// The first sector and the length of a file.
 pub(crate) struct DiskHeader {

@@ -61,7 +61,7 @@ impl ImageCache {
         image: &VmImage,
         is_wanted: &dyn Fn() -> bool,
     ) -> DriverResult<BaseImage> {
-        let name = format!("{}-{}", image.digest.algorithm(), image.digest.hex());
+        let name = file_name(&image.digest);
         let objects = self.objects();
         let path = objects.path(&name);
         let _guard = self.locks.lock(path.clone());
@@ -82,6 +82,11 @@ impl ImageCache {
         }
         self.mark_used(&name);
         inspect(&path, image, &self.roots)
+    }
+
+    /// The file of an image, if it is cached.
+    pub(crate) fn find(&self, digest: &ImageDigest) -> Option<PathBuf> {
+        Some(self.objects().path(&file_name(digest))).filter(|path| path.exists())
     }
 
     fn objects(&self) -> ObjectDir {
@@ -140,6 +145,10 @@ impl BaseImage {
         self.roots.write(&entry, &disk.to_path_buf())?;
         files::sync(&dir)
     }
+}
+
+fn file_name(digest: &ImageDigest) -> String {
+    format!("{}-{}", digest.algorithm(), digest.hex())
 }
 
 fn users_dir(image: &Path) -> PathBuf {

@@ -83,6 +83,7 @@ impl Fixture {
 
     pub fn source(&self, name: &str) -> Source {
         Source {
+            is_view: false,
             root: self.path(name),
             owners: OwnerMap::current(),
             spool: self.path(&format!("{name}.spool")),

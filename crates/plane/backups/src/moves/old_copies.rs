@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_protocol::DataCall;
+use prism_protocol::{DataCall, rpc};
 use prism_state::{
     Command, DataSubject, OperationRecord, State, Transfer, TransferStep, VolumeCommand,
     VolumeState,
@@ -58,7 +58,7 @@ pub(crate) async fn clean_up(op: &Operation) {
 /// Removes a node's copy, but only while another node has the current one.
 async fn remove(op: &Operation, subject: &DataSubject, node: NodeId) -> Result<(), Rejection> {
     let DataSubject::Volume(key) = subject else {
-        return Ok(());
+        return Box::pin(remove_instance_data(op, subject, node)).await;
     };
     let control = &op.service.control;
     let is_redundant = |state: &State| {
@@ -89,6 +89,36 @@ async fn remove(op: &Operation, subject: &DataSubject, node: NodeId) -> Result<(
         return Err(error);
     }
     let is_gone = |state: &State, _: &OperationRecord| state.volume_on(key, node).is_none();
+    match op.wait_until(NODE_TIMEOUT, &is_gone).await {
+        true => Ok(()),
+        false => Err(timed_out("the removal of the old copy")),
+    }
+}
+
+async fn remove_instance_data(
+    op: &Operation,
+    subject: &DataSubject,
+    node: NodeId,
+) -> Result<(), Rejection> {
+    let control = &op.service.control;
+    // Repeating the step orders this after a switch whose outcome was unknown, and fails if it happened.
+    if let Some(transfer) = op.transfer().await {
+        op.advance(transfer.step).await?;
+    }
+    control.confirm().await?;
+    let outdated = |state: &State| {
+        state.last_data_node(subject).filter(|it| *it != node)?;
+        crate::data::data_ref(state, subject).ok()
+    };
+    let Some(data) = control.read(outdated).await else {
+        return Ok(());
+    };
+    let service = control.node(node).ok_or_else(|| {
+        Rejection::new(Reason::Lost, "the node with the old copy is not connected")
+    })?;
+    service.call(rpc::RemoveOldCopy { data }).await?;
+    let is_gone =
+        |state: &State, _: &OperationRecord| state.replica_disks_on(subject, node).is_empty();
     match op.wait_until(NODE_TIMEOUT, &is_gone).await {
         true => Ok(()),
         false => Err(timed_out("the removal of the old copy")),

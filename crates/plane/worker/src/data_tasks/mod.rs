@@ -27,11 +27,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::instances::{ExecutorInbox, moved};
 use crate::service::data::io_rejection;
 use crate::session::WorkerShared;
 use socket::DataSocket;
 use work_dir::WorkDir;
 
+pub(crate) use instance_data::remove_old_copy;
 pub(crate) use socket::{connect, read, write};
 pub(crate) use work_dir::sweep_in_background;
 
@@ -103,7 +105,7 @@ impl DataTasks {
 
     /// Call it before removing or replacing data, so that no task reports a partial copy as complete.
     pub(crate) fn stop_readers(&self, data: &DataRef) {
-        self.stop_if(&|task| task.spec.sources().contains(data));
+        self.stop_if(&|task| task.spec.sources().iter().any(|it| it.is_same(data)));
     }
 
     fn stop_if(&self, test: &dyn Fn(&TaskState) -> bool) {
@@ -162,15 +164,19 @@ pub(crate) async fn start(
 }
 
 /// Makes a staged copy the live data. Blocking.
-pub(crate) fn commit(shared: &Arc<WorkerShared>, commit: &CopyCommit) -> Result<(), NodeError> {
+pub(crate) fn commit(
+    shared: &Arc<WorkerShared>,
+    executor: &ExecutorInbox,
+    commit: &CopyCommit,
+) -> Result<(), NodeError> {
     let work = WorkDir::lock(shared, commit.copy.id.to_string());
     let copy = work.complete_copy().map_err(io_rejection)?;
+    let staged = copy.as_ref().map(|copy| copy.dir.join("data"));
     match &commit.copy.data {
         DataRef::Volume(key) => volume_commit::commit(shared, key, commit, copy.as_ref()),
-        DataRef::Instance(..) => {
-            let staged = copy.map(|copy| copy.dir.join("data"));
-            instance_data::commit(shared, commit, staged.as_deref())
-        }
+        DataRef::Disks(vm) => instance_data::commit(shared, vm, commit, staged.as_deref()),
+        DataRef::Sandbox(id) => sources::require_no_writer(shared, &commit.copy.data)
+            .and_then(|()| moved::install(shared, executor, *id, staged.as_deref())),
         DataRef::Directory(path) => cluster_files::commit(shared, path.as_ref(), copy),
     }?;
     work.mark_obsolete().map_err(io_rejection)?;

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 
 use super::process::{TICK, TaskProcess};
 use super::work_dir::{self, WorkDir};
-use super::{TaskState, freeze, hook, sources};
+use super::{TaskState, freeze, hook, instance_data, sources};
 use crate::service::data::io_rejection;
 use crate::session::WorkerShared;
 
@@ -61,11 +61,15 @@ fn run(
     let (mut spools, mut staging) = (Vec::new(), None);
     for (index, source) in task.spec.sources().iter().enumerate() {
         let work = WorkDir::lock(shared, format!("{}-{index}", task.id));
+        let spool = work
+            .create(&sources::work_root(shared, source)?)
+            .map_err(io_rejection)?;
+        let view = spool.with_file_name("view");
+        let dir = sources::directory(shared, &task.spec, source, &view)?;
         plan.sources.push(SourcePaths {
-            dir: sources::directory(shared, source)?,
-            spool: work
-                .create(&sources::work_root(shared, source)?)
-                .map_err(io_rejection)?,
+            is_view: dir == view,
+            dir,
+            spool,
             has_writer: sources::require_no_writer(shared, source).is_err(),
         });
         spools.push(work);
@@ -81,11 +85,14 @@ fn run(
     let warning =
         Handle::current().block_on(hook::run(service, task, hook::find_instance(shared, task)))?;
     let process = TaskProcess::spawn(&plan, data).map_err(process_error)?;
-    let mut outcome = supervise(shared, task, process)?;
+    let mut outcome = supervise(shared, task, &plan, process)?;
     if let DataTaskSpec::Send(source) = &task.spec {
         sources::require_no_writer(shared, source)?;
     }
-    if let Some(work) = staging {
+    if let Some((work, dir)) = staging.zip(plan.staging) {
+        outcome
+            .warnings
+            .extend(instance_data::accept(shared, &task.spec, &dir)?);
         work.mark_complete(task.id).map_err(io_rejection)?;
     }
     outcome.warnings.extend(warning);
@@ -111,6 +118,7 @@ fn process_error(error: io::Error) -> NodeError {
 fn supervise(
     shared: &Arc<WorkerShared>,
     task: &TaskState,
+    plan: &TaskPlan,
     mut process: TaskProcess,
 ) -> Result<DataOutcome, NodeError> {
     // On every return, the writers are thawed before the process is awaited.
@@ -137,7 +145,14 @@ fn supervise(
                     frozen = Some(Millis(since.elapsed().as_millis() as u64));
                 }
             }
-            Some(TaskEvent::AwaitContinue) => await_continue(shared, task, &mut process)?,
+            Some(TaskEvent::AwaitContinue) => {
+                await_continue(shared, task, &mut process)?;
+                for (data, paths) in task.spec.sources().iter().zip(&plan.sources) {
+                    if paths.is_view {
+                        instance_data::fill_view(shared, &task.spec, data, &paths.dir)?;
+                    }
+                }
+            }
             Some(TaskEvent::Finished(outcome)) => {
                 return match *outcome {
                     Ok(outcome) => Ok(DataOutcome { frozen, ..outcome }),

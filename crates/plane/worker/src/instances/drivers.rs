@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use prism_driver::{
-    AgentFacet, ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult,
-    ExecFacet, FilesFacet, Fingerprint, FreezeFacet, PauseFacet, SnapshotFacet,
+    AgentFacet, ConsoleFacet, DiskCopyFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture,
+    DriverResult, ExecFacet, FilesFacet, Fingerprint, FreezeFacet, PauseFacet, SnapshotFacet,
 };
 use prism_spec::InstanceSpec;
 use prism_telemetry::{catalog, global};
@@ -245,6 +245,11 @@ impl DriverSet {
     ) -> DriverResult<&dyn DiskSnapshotFacet> {
         let facet = self.find(spec)?.ready()?.disk_snapshots();
         facet.ok_or_else(|| unsupported(spec, "disk snapshots"))
+    }
+
+    pub(crate) fn disk_copies(&self, spec: &InstanceSpec) -> DriverResult<&dyn DiskCopyFacet> {
+        let facet = self.find(spec)?.driver.disk_copies();
+        facet.ok_or_else(|| unsupported(spec, "copies of its disks"))
     }
 
     pub(crate) fn snapshots(&self, spec: &InstanceSpec) -> DriverResult<&dyn SnapshotFacet> {

@@ -10,6 +10,7 @@ mod handle;
 mod instrument;
 mod members;
 mod monitor;
+pub(crate) mod moved;
 mod operations;
 mod ports;
 pub(crate) mod probes;

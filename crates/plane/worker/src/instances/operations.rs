@@ -114,6 +114,9 @@ pub(super) async fn destroy(
     }
     shared.channels.close_all(id);
     secrets::remove(&shared.config, id.0);
+    if let Some(archive) = super::moved::archive(&shared, id) {
+        prism_fs::if_found(tokio::fs::remove_file(archive).await).map_err(|e| e.to_string())?;
+    }
     let mut removed = Ok(());
     // A driver that is registered again later removes the files as leftovers.
     if let Ok(registered) = shared.drivers.find(&record.spec) {

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
-use super::{MAIN_LOG, agents, fetch, log_owner, log_target, members};
+use super::{MAIN_LOG, agents, fetch, log_owner, log_target, members, moved};
 use crate::data_tasks::write_gate;
 use crate::service::{fetch_snapshot, snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
@@ -30,20 +30,8 @@ pub(super) async fn run(
     let (id, spec) = (request.id, &*request.spec);
     let cancelled = || format!("the {} was stopped before it started", super::noun(spec));
     let registered = shared.drivers.find(spec).map_err(|e| e.to_string())?;
-    // An outage of the driver must not use up the instance's retries.
-    if !registered.is_reachable() {
-        let reachable = cancel.run_until_cancelled(registered.until_reachable());
-        reachable.await.ok_or_else(cancelled)?;
-    }
-    registered.check_privilege(spec)?;
-    crate::storage::check_host_access(&shared.config, spec)?;
-    let mut trees = StagedInputs::default();
-    if !spec.is_sandbox() {
-        let _span = Span::child("instance.fetch");
-        let fetched =
-            cancel.run_until_cancelled(Box::pin(fetch::run(&shared, registered, &record)));
-        trees = fetched.await.ok_or_else(cancelled)??;
-    }
+    let trees = check_and_fetch(&shared, registered, &record, &cancel).await?;
+    let trees = trees.ok_or_else(cancelled)?;
     if spec.fetch_only {
         return Ok(());
     }
@@ -63,7 +51,9 @@ pub(super) async fn run(
     }
     let router_losses = shared.membership.router_losses();
     let (source, queue) = choose_queue(&shared, registered, &record);
-    let needs_io = spec.needs_staging() || spec.snapshot().is_some() || staged.service.is_some();
+    let has_moved = matches!(staged.disk, DiskSource::Snapshot(_));
+    let needs_io =
+        has_moved || spec.needs_staging() || spec.snapshot().is_some() || staged.service.is_some();
     let mut permit = if needs_io || !spec.is_sandbox() {
         let permit = cancel.run_until_cancelled(queue.acquire());
         permit.await.ok_or_else(cancelled)?.ok()
@@ -92,6 +82,9 @@ pub(super) async fn run(
     drop(permit);
     if request.fresh {
         save_record(&shared, &inbox, &record, pinned_image).await?;
+    } else if has_moved {
+        let removed = blocking(&shared, move |shared| moved::remove_archive(shared, id)).await?;
+        removed.map_err(|e| format!("cannot save the sandbox's files: {e}"))?;
     }
     let started = registered.driver.start(id, request.generation).await;
     if shared.membership.router_losses() != router_losses {
@@ -115,6 +108,32 @@ async fn await_lease(
     admitted
         .filter(|_| !cancel.is_cancelled())
         .ok_or_else(|| "the instance was stopped before it started".to_owned())
+}
+
+/// Returns `None` if the start was cancelled.
+async fn check_and_fetch(
+    shared: &Arc<WorkerShared>,
+    registered: &Arc<RegisteredDriver>,
+    record: &SavedInstance,
+    cancel: &CancellationToken,
+) -> Result<Option<StagedInputs>, OperationError> {
+    let spec = &*record.spec;
+    // An outage of the driver must not use up the instance's retries.
+    if !registered.is_reachable() {
+        let reachable = cancel.run_until_cancelled(registered.until_reachable());
+        if reachable.await.is_none() {
+            return Ok(None);
+        }
+    }
+    registered.check_privilege(spec)?;
+    crate::storage::check_host_access(&shared.config, spec)?;
+    let mut trees = Some(StagedInputs::default());
+    if !spec.is_sandbox() {
+        let _span = Span::child("instance.fetch");
+        let fetched = cancel.run_until_cancelled(Box::pin(fetch::run(shared, registered, record)));
+        trees = fetched.await.transpose()?;
+    }
+    Ok(trees)
 }
 
 async fn stage_agent(
@@ -189,7 +208,9 @@ fn without_attachments(
 ) -> StagedInstance {
     let disk = match request.fresh {
         true => DiskSource::Empty,
-        false => DiskSource::Existing,
+        false => {
+            moved::archive(shared, request.id).map_or(DiskSource::Existing, DiskSource::Snapshot)
+        }
     };
     let log = if request.spec.is_sandbox() {
         "init"

@@ -35,6 +35,9 @@ pub(crate) fn mark(shared: &WorkerShared, ids: &BTreeSet<InstanceId>) -> io::Res
 
 /// The marker is an empty file if the driver cannot link to the disk.
 fn create_marker(shared: &WorkerShared, id: InstanceId, path: &Path) -> io::Result<()> {
+    if let Some(archive) = super::moved::archive(shared, id) {
+        return std::os::unix::fs::symlink(std::path::absolute(archive)?, path);
+    }
     let files = shared
         .table
         .get(id)

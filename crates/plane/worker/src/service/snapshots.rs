@@ -111,7 +111,7 @@ pub(super) fn take(
     }
     let archive = dir.join(format!("{id}.tar.zst"));
     let saved = if kind == SnapshotKind::Disk {
-        facet.save(sandbox, &archive).map_err(rejection)?
+        crate::instances::moved::save(shared, &instance, &archive).map_err(rejection)?
     } else {
         running_or_paused(shared, sandbox)?;
         let saved = match is_fork {

@@ -3,6 +3,7 @@
 //!
 //! Disks are not managed volumes, because other work could then mount one and edit its header.
 
+pub(crate) mod copies;
 pub(crate) mod owner;
 pub(crate) mod space;
 
@@ -76,6 +77,8 @@ pub(crate) fn stage(
     let Some(replica) = record.replica.filter(|_| record.spec.has_pool_disks()) else {
         return Ok(BTreeMap::new());
     };
+    copies::finish_install(&shared.config, (replica.workload, replica.slot))
+        .map_err(|e| format!("cannot finish replacing the disks: {e}"))?;
     let dirs = record.spec.pool_disks().map(|disk| {
         let stored = StoredDisk {
             workload: replica.workload,
@@ -167,12 +170,14 @@ pub fn remove(config: &Config, workload: WorkloadId) -> io::Result<()> {
 pub fn remove_all_disks(data_dir: &Path) -> io::Result<()> {
     for record in records(data_dir) {
         delete(data_dir, &record.disk, &record.dir)?;
+        let _usually_missing = fs::remove_dir_all(record.dir.with_file_name(copies::STAGING_DIR));
         let _fails_until_empty = record.dir.parent().map(fs::remove_dir);
     }
     Ok(())
 }
 
 fn delete(data_dir: &Path, disk: &StoredDisk, dir: &Path) -> io::Result<()> {
+    copies::forget(data_dir, disk, dir)?;
     match fs::remove_dir_all(dir) {
         Err(e) if e.kind() == ErrorKind::NotFound => {
             tracing::warn!(dir = %dir.display(), "a removed disk was not found; if its pool is unmounted, delete it by hand");

@@ -3,8 +3,10 @@
 use std::fs;
 
 use prism_fs::entries;
-use prism_types::{Bytes, DiskOrigin, NodeId, StoredDisk, WorkloadId};
-use prism_worker::internals::{claim_disks, measure, open, remove};
+use prism_types::{Bytes, DiskOrigin, Id, NodeId, StoredDisk, WorkloadId};
+use prism_worker::internals::{
+    claim_disks, finish_install, measure, open, prepare_install, remove,
+};
 use prism_worker::{Config, other_disk_owner, remove_all_disks};
 use tempfile::TempDir;
 
@@ -130,4 +132,49 @@ fn shared_disks_belong_to_the_existing_directory_that_ran_last() {
     assert_eq!(other_disk_owner(&new), None);
     fs::remove_dir_all(new).unwrap();
     assert_eq!(other_disk_owner(&old), None);
+}
+
+/// Commits a copy of two disks, of which the second is in `pool`.
+fn prepare_copy(dir: &TempDir, config: &Config, pool: &str) -> std::io::Result<()> {
+    let second = StoredDisk {
+        name: "data".parse().unwrap(),
+        pool: pool.parse().unwrap(),
+        ..disk(1, 10)
+    };
+    for name in ["root", "data"] {
+        prism_fs::replace(&dir.path().join("copy").join(name).join("disk"), b"new")?;
+    }
+    prepare_install(
+        config,
+        Id(7),
+        &[disk(1, 10), second],
+        &dir.path().join("copy"),
+        &|from, to| fs::copy(from, to).map(drop),
+    )
+}
+
+#[test]
+fn a_committed_copy_is_installed_once_in_all_pools() {
+    let ((dir, config), replica) = (node(), (WorkloadId::new(1, 0), 0));
+    prepare_copy(&dir, &config, "slow").unwrap();
+    assert_eq!(finish_install(&config, replica).unwrap(), Some(Id(7)));
+    assert_eq!(measure(&config).disks.len(), 2);
+    let file = open(&config, disk(1, 10)).unwrap().join("disk");
+    assert_eq!(fs::read(&file).unwrap(), b"new");
+    prism_fs::replace(&file, b"later").unwrap();
+    assert_eq!(finish_install(&config, replica).unwrap(), Some(Id(7)));
+    assert_eq!(fs::read(&file).unwrap(), b"later");
+}
+
+#[test]
+fn a_copy_that_fails_in_one_pool_replaces_no_disk() {
+    let (dir, config) = node();
+    let file = open(&config, disk(1, 10)).unwrap().join("disk");
+    fs::write(&file, "old").unwrap();
+    prepare_copy(&dir, &config, "missing").unwrap_err();
+    assert_eq!(
+        finish_install(&config, (WorkloadId::new(1, 0), 0)).unwrap(),
+        None
+    );
+    assert_eq!(fs::read(&file).unwrap(), b"old");
 }

@@ -54,9 +54,16 @@ pub(crate) async fn handle(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
     match request.route.op {
         Op::ClusterRepositoryBackup => back_up_to_repository(app, request).await,
         Op::ClusterRestore if request.query.flag("repository") => {
-            let step = app
-                .backups()?
-                .restore_cluster(request.json()?, request.origin());
+            let body: prism_api::RepositoryRestoreBody = request.json()?;
+            let mut variables = body.variables.iter().flatten();
+            if let Some((name, _)) =
+                variables.find(|it| !prism_api::BUCKET_VARIABLES.contains(&it.0.as_str()))
+            {
+                return Err(ApiError::invalid(format!(
+                    "variables: {name:?} is not a bucket setting"
+                )));
+            }
+            let step = app.backups()?.restore_cluster(body, request.origin());
             response::json(&step.await?)
         }
         Op::ClusterRestore => restore(app, request).await,

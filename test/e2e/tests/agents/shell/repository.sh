@@ -7,7 +7,7 @@ echo 'test -e /data/id || cat /proc/sys/kernel/random/uuid > /data/id
 echo $(cat /version /data/id) $WORD > /outside/seen; exec sleep 600' > serve.sh
 echo '{workload: db, image: tools, user: "0", command: [sh, serve.sh], files: [serve.sh], grace: 1s,
     secrets: [{name: word, env: WORD}], resources: {cpu: 50m, memory: 64Mi},
-    volumes: [{name: shared, at: /outside}, {name: data, at: /data, size: 16Mi}]}' > db.yaml
+    volumes: [{name: shared, at: /outside}, {name: data, at: /data, size: 16Mi, keep: true}]}' > db.yaml
 prismctl workload apply db.yaml; soon says '^loaded .+ secret$' cat outside/seen; mv outside/seen before
 
 echo 'a long passphrase' > key; echo 'another passphrase' > wrong

@@ -1,19 +1,19 @@
 //! `backup --repository` and `restore --repository`.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use prism_api::{ClusterDataReport, RepositoryRestoreBody, routes};
-use prism_types::TimeMs;
 use serde_json::json;
 
-use super::{RestoreArgs, passphrase};
+use super::RestoreArgs;
 use crate::exit::{CliResult, Exit};
+use crate::output::live::LiveProgress;
 use crate::output::{CliOutput, Format, Table, human};
-use crate::server::Server;
+use crate::server::{Server, now};
+use crate::verb::volume::progress::details;
 
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const PROGRESS: &str = "`prismctl volume operations` shows the progress";
 
 pub(super) async fn backup(
     name: &str,
@@ -21,14 +21,16 @@ pub(super) async fn backup(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    out.note(&format!("backing up to {name}; {PROGRESS}"));
     let request = routes::ClusterRepositoryBackup
         .at(name)
         .query("detach", detach);
-    let report = server
-        .client()
-        .call(request.extra_timeout(COPY_TIMEOUT))
-        .await?;
+    let report: ClusterDataReport = tokio::select! {
+        response = server.client().call(request.extra_timeout(COPY_TIMEOUT)) => response?,
+        never = show_progress(server, out) => match never {},
+    };
+    if detach && out.format == Format::Table {
+        out.print(&(report.operations.join("\n") + "\n"))?;
+    }
     print_report(&report, "backed up", out)
 }
 
@@ -38,10 +40,12 @@ pub(super) async fn restore(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
+    let key = args.passphrase_file.clone().unwrap_or_default();
+    let settings = crate::verb::repository::settings(location.to_owned(), &key)?;
     let body = json!(RepositoryRestoreBody {
-        location: location.to_owned(),
-        passphrase: passphrase(args.passphrase_file.as_deref())?.unwrap_or_default(),
-        variables: None,
+        location: settings.location,
+        passphrase: settings.passphrase,
+        variables: settings.variables,
         backup: args.backup.clone(),
         nodes: args.nodes,
         drill: Some(args.drill),
@@ -52,10 +56,10 @@ pub(super) async fn restore(
         let request = routes::ClusterRestore
             .query("repository", true)
             .bytes(body.to_string().into_bytes());
-        let view = server
-            .client()
-            .call(request.extra_timeout(COPY_TIMEOUT))
-            .await?;
+        let view = tokio::select! {
+            response = server.client().call(request.extra_timeout(COPY_TIMEOUT)) => response?,
+            never = show_progress(server, out) => match never {},
+        };
         let report = view.report.unwrap_or_default();
         if view.restored {
             let exit = print_report(&report, "restored", out)?;
@@ -66,9 +70,7 @@ pub(super) async fn restore(
         }
         print_warnings(&report, out);
         if std::mem::take(&mut is_first) {
-            out.note(&format!(
-                "restored the state; images and volumes are next, and {PROGRESS}"
-            ));
+            out.note("restored the state; images and volumes are next");
             if let Some(count @ 2..) = args.nodes {
                 out.note(&format!(
                     "waiting for {count} nodes; join the other machines now"
@@ -88,12 +90,6 @@ fn print_warnings(report: &ClusterDataReport, out: &CliOutput) {
 fn print_report(report: &ClusterDataReport, verb: &str, out: &CliOutput) -> CliResult {
     print_warnings(report, out);
     if out.format == Format::Table {
-        let now = TimeMs(
-            SystemTime::UNIX_EPOCH
-                .elapsed()
-                .unwrap_or_default()
-                .as_millis() as u64,
-        );
         for item in &report.items {
             let (name, time) = (&item.name, item.time.unwrap_or_default());
             out.print(&match &item.error {
@@ -101,7 +97,7 @@ fn print_report(report: &ClusterDataReport, verb: &str, out: &CliOutput) -> CliR
                 None => format!(
                     "{verb} {name} as of {} ({} old)\n",
                     human::timestamp(time),
-                    human::duration(now.since(time))
+                    human::duration(now().since(time))
                 ),
             })?;
         }
@@ -112,4 +108,20 @@ fn print_report(report: &ClusterDataReport, verb: &str, out: &CliOutput) -> CliR
         true => Exit::Failure,
         false => Exit::Ok,
     })
+}
+
+/// Shows a running operation until the future is dropped.
+async fn show_progress(server: &Server, out: &CliOutput) -> std::convert::Infallible {
+    let mut live = LiveProgress::new(out.live);
+    loop {
+        tokio::time::sleep(2 * POLL_INTERVAL).await;
+        if let Ok(page) = server
+            .client()
+            .call(routes::VolumeOperationList.query("limit", 1000))
+            .await
+            && let Some(op) = page.items.iter().find(|it| it.phase.is_some())
+        {
+            live.show_text(&format!("{}: {}", op.description, details(op, now())));
+        }
+    }
 }

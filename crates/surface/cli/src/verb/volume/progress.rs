@@ -14,7 +14,7 @@ use crate::server::{Server, now, typed};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The progress, result or error of an operation.
-pub(super) fn details(op: &VolumeOperationView, now: TimeMs) -> String {
+pub(crate) fn details(op: &VolumeOperationView, now: TimeMs) -> String {
     if let Some(message) = &op.message {
         return message.clone();
     }

@@ -75,6 +75,14 @@ impl BackupService for FakeBackups {
         Box::pin(async move { self.0.propose(command, None).await.map(drop) })
     }
 
+    fn restore_cluster(
+        &self,
+        _: prism_api::RepositoryRestoreBody,
+        _: Option<prism_state::Origin>,
+    ) -> BackupFuture<'_, prism_api::RestoreView> {
+        unreachable!("restoring a cluster needs real nodes")
+    }
+
     fn progress(&self, _: Id) -> Option<OperationProgress> {
         None
     }

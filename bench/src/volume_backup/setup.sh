@@ -6,7 +6,7 @@ python: none
 files: [writer.py]
 command: [python3, -S, writer.py]
 resources: {memory: 256Mi}
-volumes: ["data:/data"]
+volumes: [{name: data, at: /data}]
 health: {command: test -e /tmp/ready, start_interval: 100ms, start_period: 1m, interval: 1h}
 update: {min_healthy: 100ms}
 END

@@ -14,7 +14,7 @@ start_worker() { worker s1 w1; workers=(w1); }
 # start_web NODE [COMMAND]
 start_web() {
     volume create data --size 256Mi --node "$1"
-    apply "command: '${2:-exec $nap}', volumes: ['data:/data'], update: {min_healthy: 100ms},
+    apply "command: '${2:-exec $nap}', volumes: [{name: data, at: /data}], update: {min_healthy: 100ms},
         health: {command: 'true', start_interval: 50ms, start_period: 1m}"
 }
 

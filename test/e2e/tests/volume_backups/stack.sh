@@ -26,8 +26,7 @@ END
 for node in w1 w2; do prismctl node cordon $node; done
 (cd stack; DB_PASSWORD=$PGPASSWORD prismctl stack up --engine prism)
 for node in w1 w2; do prismctl node uncordon $node; done
-names() { volume ls -o json | jq -r '.items[].name'; }
-database=$(names | grep 'db$')
+database=$(volume ls -o json | jq -er '.items[] | select(.users == ["workload guestbook-db"]).name')
 fetch -d 'before the loss' 127.0.0.1:8080
 
 pgbench --initialize --quiet --scale=5; sql 'CREATE TABLE ledger (run int, client int)'
@@ -64,7 +63,6 @@ visits=$(fetch 127.0.0.1:8080 | field visits)
 # The backup also runs under load.
 with_keys add_repository s3://backups/prism
 acknowledged > before-backup
-for name in $(names); do volume backup "$name"; done
 prismctl backup --repository main
 makes_progress; touch stop; wait $load
 acknowledged > all; has_transactions all
@@ -76,9 +74,11 @@ for name in cluster namespaces/default; do
 done
 
 serve s1 --bootstrap --name=new-s1 --serf=10.81.0.1:7946; healthy s1 new-s1
+with_keys prismctl restore --repository s3://backups/prism --passphrase-file passphrase --nodes 3 & restore=$!
+soon prismctl stack get guestbook
 workers=(new-w1 new-w2)
 for node in w1 w2; do limited="nsenter --net=/run/netns/$node" worker s1 new-$node; done
-with_keys prismctl restore --repository s3://backups/prism --passphrase-file passphrase
+wait $restore
 soon is_ready; soon sql 'SELECT 1'; soon fetch 127.0.0.1:8080/healthz
 pg_amcheck --install-missing --heapallindexed --parent-check postgres
 has_transactions before-backup

@@ -344,3 +344,53 @@ fn automatic_recovery_waits_for_a_lease_that_the_node_confirmed() {
         );
     }
 }
+
+fn vm_replica() -> DataSubject {
+    DataSubject::Replica {
+        namespace: "default".parse().unwrap(),
+        workload: "web".parse().unwrap(),
+        slot: 0,
+    }
+}
+
+/// Registers a node for VMs. Once the workload exists, the node reports its disks.
+fn report_disks(c: &mut TestCluster, number: u32) {
+    let (disks, size) = (c.state.replica_disks(&vm_replica()), Bytes(1 << 40));
+    c.register_with(number, 4, |node| {
+        let space = prism_types::PoolSpace {
+            total: size,
+            free: size,
+        };
+        node.offers.kinds.insert("vm".to_owned());
+        node.offers
+            .storage
+            .pools
+            .insert("default".parse().unwrap(), space);
+        node.offers.storage.disks = disks;
+    });
+}
+
+#[test]
+fn a_vm_moves_but_not_onto_an_old_copy_of_its_disks() {
+    let mut c = TestCluster::new(&[4, 4]);
+    (0..2).for_each(|number| report_disks(&mut c, number));
+    let text = format!(
+        "workload: web\nkind: vm\nenv: {{PROGRAM: a}}\nimage: https://images.example/a.qcow2@sha256:{:064}",
+        0
+    );
+    c.roll_out(prism_spec::parse_workload_file("web.yaml", text.as_bytes()).unwrap());
+    let source = u32::from(c.ready_on(1) == 1);
+    report_disks(&mut c, source);
+    let command = |c: &TestCluster| request(c.state.plan_move(&vm_replica(), None).unwrap());
+    run_until(&mut c, command, Step::Hold);
+    c.run(advance(Step::Install));
+    report_disks(&mut c, 1 - source);
+    c.run(advance(Step::Switch));
+    c.settle();
+    assert_eq!(c.ready_on(1 - source), 1);
+    let back = Box::new(c.state.plan_move(&vm_replica(), None).unwrap());
+    assert_eq!(
+        refusal(&c, &BackupCommand::Request(Id(8), back).into()),
+        Some(Reason::NoPlacement)
+    );
+}

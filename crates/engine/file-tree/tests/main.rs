@@ -5,4 +5,5 @@ mod archives;
 mod capture;
 mod support;
 mod transfer;
+mod views;
 mod writing;

@@ -18,6 +18,12 @@ pub(crate) fn secure(plan: &TaskPlan) -> io::Result<()> {
     let mut pending = vec![root.clone()];
     while let Some(path) = pending.pop() {
         let found = path.symlink_metadata()?;
+        if path.file_name().is_some_and(|name| name.to_str().is_none()) {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the name of a disk's file is not UTF-8",
+            ));
+        }
         let mode = match found.is_dir() {
             true => 0o700,
             false if found.is_file() && found.nlink() == 1 => 0o600,

@@ -1,6 +1,7 @@
 //! Handlers for `/volumes`. A managed volume is a directory on one node, which advertises it to the
 //! cluster.
 
+mod disks;
 pub(crate) mod quota;
 mod remove;
 mod view;

@@ -17,7 +17,13 @@ const SIGKILL: i32 = 9;
 pub(super) fn find_instance(shared: &WorkerShared, task: &TaskState) -> Option<InstanceId> {
     let all = task.spec.sources();
     let mut writers = all.iter().flat_map(|data| sources::writers(shared, data));
-    writers.find(|id| crate::service::running(shared, *id).is_ok())
+    let is_vm = |id| {
+        shared
+            .table
+            .get(id)
+            .is_some_and(|it| it.spec.vm().is_some())
+    };
+    writers.find(|id| !is_vm(*id) && crate::service::running(shared, *id).is_ok())
 }
 
 /// Runs the task's hook, if it has one. Returns a warning if the hook was skipped.
@@ -37,7 +43,7 @@ pub(super) async fn run(
     };
     let Some(sandbox) = instance else {
         return Ok(Some(
-            "the hook was skipped because no running instance writes to the volume".to_owned(),
+            "the hook was skipped because no running instance that can run commands writes to the volume".to_owned(),
         ));
     };
     task.status

@@ -113,7 +113,7 @@ async fn await_lease(
 /// Returns `None` if the start was cancelled.
 async fn check_and_fetch(
     shared: &Arc<WorkerShared>,
-    registered: &Arc<RegisteredDriver>,
+    registered: &RegisteredDriver,
     record: &SavedInstance,
     cancel: &CancellationToken,
 ) -> Result<Option<StagedInputs>, OperationError> {

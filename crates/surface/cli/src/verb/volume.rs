@@ -45,8 +45,9 @@ pub enum VolumeCommand {
     Ls(WatchArgs),
     /// Show the state and users of a managed volume
     Get {
-        /// Volume name
-        name: Name,
+        /// Volume name, or WORKLOAD/REPLICA for a VM's disks
+        #[arg(value_parser = volume_or_replica)]
+        name: String,
         /// Show the copy on this node
         #[arg(long)]
         node: Option<String>,
@@ -56,8 +57,9 @@ pub enum VolumeCommand {
         /// Remove the copy on this node
         #[arg(long)]
         node: Option<String>,
-        /// Volume name
-        name: Name,
+        /// Volume name, or WORKLOAD/REPLICA for a VM's disks
+        #[arg(value_parser = volume_or_replica)]
+        name: String,
     },
     /// Back up a volume at one instant, while it is in use
     Backup(operations::BackupArgs),
@@ -129,7 +131,13 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
         }
         VolumeCommand::Rm { node, name } => {
             let preview = ImpactReport::request(Op::VolumeRemove, name.as_str());
-            let impact = ImpactReport::fetch(preview.maybe("node", node.as_ref()), server).await?;
+            // Only an unused copy of a VM's disks can be removed.
+            let impact = match name.contains('/') {
+                true => None,
+                false => {
+                    Some(ImpactReport::fetch(preview.maybe("node", node.as_ref()), server).await?)
+                }
+            };
             server
                 .request(
                     routes::VolumeRemove
@@ -138,7 +146,9 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
                         .extra_timeout(crate::project::upload::VERIFY_TIMEOUT),
                 )
                 .await?;
-            impact.print(out);
+            if let Some(impact) = impact {
+                impact.print(out);
+            }
             out.note(&format!("removed volume {name}"));
         }
         VolumeCommand::Backup(args) => return operations::back_up(args, server, out).await,
@@ -157,6 +167,14 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
         }
     }
     Ok(Exit::Ok)
+}
+
+fn volume_or_replica(text: &str) -> std::result::Result<String, <Name as std::str::FromStr>::Err> {
+    let replica = text
+        .split_once('/')
+        .filter(|(_, slot)| slot.parse::<u32>().is_ok());
+    replica.map_or(text, |(name, _)| name).parse::<Name>()?;
+    Ok(text.to_owned())
 }
 
 fn table(items: Vec<VolumeView>) -> Table {

@@ -16,7 +16,7 @@ pub(super) fn parse_name(text: &str) -> ApiResult<Name> {
 }
 
 /// The data that the path names. It need not exist.
-pub(super) async fn subject(app: &App, request: &ApiRequest) -> ApiResult<DataSubject> {
+pub(crate) async fn subject(app: &App, request: &ApiRequest) -> ApiResult<DataSubject> {
     parse_subject(app.namespace(request).await?, request.param("name")?)
 }
 

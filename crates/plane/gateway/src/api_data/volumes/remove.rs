@@ -12,6 +12,9 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    if request.param("name")?.contains('/') {
+        return Box::pin(super::disks::remove(app, request)).await;
+    }
     let (namespace, key) = namespace_and_key(app, request).await?;
     let _turn = app.volumes.lock().await;
     let volume = app.control.read(|s| removable(s, request, &key)).await?;

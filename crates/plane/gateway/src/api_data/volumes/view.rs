@@ -9,7 +9,7 @@ use prism_protocol::rpc;
 use prism_state::{DataSubject, NodeRecord, State, VolumeRecord, VolumeState, VolumeUser};
 use prism_types::{NodeState, TimeMs, VolumeAccess};
 
-use super::{namespace_and_key, select_copy};
+use super::{disks, namespace_and_key, select_copy};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
@@ -63,19 +63,30 @@ pub(super) fn view(
                 .map(ToString::to_string)
                 .collect(),
         ),
-        backup: (volume.state != VolumeState::Replaced).then(|| backup_health(state, volume, now)),
+        backup: (volume.state != VolumeState::Replaced).then(|| {
+            backup_health(
+                state,
+                DataSubject::Volume(volume.key.clone()),
+                volume.is_available(),
+                now,
+            )
+        }),
         message,
     }
 }
 
-fn backup_health(state: &State, volume: &VolumeRecord, now: TimeMs) -> BackupHealth {
-    let subject = DataSubject::Volume(volume.key.clone());
+pub(super) fn backup_health(
+    state: &State,
+    subject: DataSubject,
+    exists: bool,
+    now: TimeMs,
+) -> BackupHealth {
     let status = state.backup_status(&subject, now);
     BackupHealth {
         // A final backup belongs to a removed volume of the same name.
         last: state
             .latest_backup(&subject)
-            .filter(|it| !(it.is_final && volume.is_available()))
+            .filter(|it| !(it.is_final && exists))
             .map(|it| it.time),
         next: status.as_ref().map(|it| it.next),
         overdue: status.is_some_and(|it| it.is_overdue),
@@ -145,6 +156,11 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         s.volumes()
             .filter(|volume| is_meant(volume.namespace()))
             .map(|volume| usage.view(s, volume, &users, app.control.now()))
+            .chain(disks::views(
+                s,
+                &|it| is_meant(it.namespace.as_str()),
+                app.control.now(),
+            ))
             .chain(s.nodes().flat_map(|node| offered(node.record())))
             .collect()
     };
@@ -158,6 +174,9 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    if request.param("name")?.contains('/') {
+        return Box::pin(disks::get(app, request)).await;
+    }
     let (_, key) = namespace_and_key(app, request).await?;
     let volume = app.control.read(|s| select_copy(s, request, &key)).await?;
     let usage = VolumeUsage::read(app).await;

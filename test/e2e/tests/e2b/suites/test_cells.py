@@ -99,6 +99,8 @@ class TestRAndJava:
         "language, code, name, value",
         [
             ("r", r"""stop('"é\\')""", "simpleError", '"é\\'),
+            ("r", "tryCatch(warning('strict'), warning = stop)", "simpleError", "strict"),
+            ("r", "invokeRestart('abort')", "simpleError", "aborted"),
             ("r", "f(", "simpleError", "unexpected end"),
             ("java", "1 / 0", "java.lang.ArithmeticException", "by zero"),
             ("java", "missing + 1", "CompilationError", "missing"),

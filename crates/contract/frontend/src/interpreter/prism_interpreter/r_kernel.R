@@ -87,13 +87,18 @@ local(envir = new.env(parent = baseenv()), {
   }
 
   if (!l10n_info()$`UTF-8`) Sys.setlocale("LC_CTYPE", "C.UTF-8")
-  options(warn = 1, device = open_device)
+  # Error handlers miss stop() with another kind of condition, such as a warning. Rscript would then exit.
+  options(warn = 1, device = open_device, showErrorCalls = FALSE, error = quote(base::invokeRestart("fail_cell")))
   suspendInterrupts(repeat {
     emit(type = "idle")
     cell <- read_cell()
     # Drops an interrupt that arrived after its cell had finished.
     tryCatch(allowInterrupts(Sys.sleep(0)), interrupt = identity)
-    tryCatch(allowInterrupts(run(cell)), error = emit_error, interrupt = identity)
+    withRestarts(
+      tryCatch(allowInterrupts(run(cell)), error = emit_error, interrupt = identity),
+      fail_cell = function() emit_error(simpleError(trimws(geterrmessage()))),
+      abort = function() emit_error(simpleError("the cell was aborted"))
+    )
     tryCatch(emit_plots(), error = emit_error)
   })
 })

@@ -17,7 +17,6 @@ pub(crate) fn ignored_because(key: &str) -> Option<&'static str> {
         "cpu_period" => "Prism chooses the scheduling period",
         "cpu_rt_period" | "cpu_rt_runtime" => "Prism reserves no real-time CPU time",
         "dns_opt" => "resolver options are not passed to services",
-        "pull_refresh_after" => "only `pull_policy` decides when a tag is resolved",
         _ => return None,
     })
 }

@@ -1,6 +1,9 @@
 //! The file in which the service proxy lists its open TCP listeners for the node's relays.
 //!
 //! Each line is `ADDRESS NAMESPACE`. A proxy and a relay can be of different versions.
+//!
+//! The list is valid only while the proxy holds an exclusive `flock` on it. After a crash, other
+//! programs can take the listed ports.
 
 use std::net::SocketAddr;
 

@@ -10,5 +10,5 @@ pub mod process;
 mod tests;
 
 pub use atomic::{AtomicWrite, Durability, PendingFile, WriteStep, replace};
-pub use lock::{FileLock, is_locked, open_lock_file};
+pub use lock::{FileLock, is_locked, open_if_locked, open_lock_file};
 pub use paths::{TempPath, entries, if_found, private_dir, sync, sync_batch};

@@ -15,8 +15,14 @@ pub fn open_lock_file(path: &Path) -> io::Result<File> {
 
 /// Whether `path` is locked exclusively.
 pub fn is_locked(path: &Path) -> bool {
+    open_if_locked(path).is_some()
+}
+
+/// Opens `path` for reading if it is locked exclusively.
+pub fn open_if_locked(path: &Path) -> Option<File> {
     File::open(path)
-        .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        .ok()
+        .filter(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
 /// An exclusive lock, held until it is dropped.

@@ -1,12 +1,13 @@
 //! The listeners of published ports and routes, on ordinary sockets of the host.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use prism_fs::{AtomicWrite, Durability};
+use prism_fs::{AtomicWrite, Durability, FileLock};
 use prism_runtime::listener_list;
 use prism_services::{ListenerStatus, ServiceTable};
 use prism_spec::RouteTls;
@@ -101,8 +102,8 @@ struct OpenListener {
 #[derive(Default)]
 pub(crate) struct HostListeners {
     open: BTreeMap<ListenerKey, OpenListener>,
-    /// The content of [`files::LISTENERS`].
-    saved_list: Option<String>,
+    /// The content of [`files::LISTENERS`], and the lock that keeps it valid.
+    saved_list: Option<(String, FileLock)>,
     /// The settings that the route listeners were opened with.
     settings: ProxySettings,
 }
@@ -179,24 +180,33 @@ impl HostListeners {
     /// Lets relays distinguish these listeners from the node's other ports.
     async fn save_list(&mut self, proxy: &ProxyState) {
         let list = self.list(&proxy.upstreams.table());
-        if self.saved_list.as_ref() == Some(&list) {
+        if self
+            .saved_list
+            .as_ref()
+            .is_some_and(|(saved, _)| *saved == list)
+        {
             return;
         }
         let path = proxy.dir.join(files::LISTENERS);
-        let saved = blocking(move || {
-            let file = AtomicWrite::new(&path)
-                .via_extension("new")
-                .durability(Durability::None);
-            // An outdated list could name a port that another program takes.
-            file.write(list.as_bytes())
-                .inspect_err(|_| drop(std::fs::remove_file(&path)))?;
-            Ok(list)
-        });
+        let saved = blocking(move || write_locked(&path, &list).map(|lock| (list, lock)));
+        // A failure also unlocks the outdated list.
         self.saved_list = saved
             .await
             .inspect_err(|error| tracing::warn!("cannot save the list of listeners: {error}"))
             .ok();
     }
+}
+
+/// Locks the new file before it replaces the old one, so that relays always find a valid list.
+fn write_locked(path: &Path, list: &str) -> io::Result<FileLock> {
+    let pending = AtomicWrite::new(path)
+        .via_extension("new")
+        .durability(Durability::None)
+        .begin()?;
+    pending.file().write_all(list.as_bytes())?;
+    let lock = FileLock::acquire(pending.file().try_clone()?)?;
+    pending.commit()?;
+    Ok(lock)
 }
 
 /// An instance that needed no network may run without one, and adding a port does not restart it.

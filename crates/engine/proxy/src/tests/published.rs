@@ -248,3 +248,15 @@ async fn a_port_is_listed_for_relays_only_while_the_proxy_holds_it() {
     listeners.reconcile(&proxy).await;
     assert_eq!(list(), "");
 }
+
+#[tokio::test]
+async fn the_list_for_relays_is_locked_only_while_the_listeners_exist() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(crate::files::LISTENERS);
+    let proxy = ProxyState::new(dir.path().into(), NodeId::default(), 1024).unwrap();
+    let mut listeners = HostListeners::default();
+    listeners.reconcile(&proxy).await;
+    assert!(prism_fs::is_locked(&path));
+    drop(listeners);
+    assert!(!prism_fs::is_locked(&path));
+}

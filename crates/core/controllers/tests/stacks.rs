@@ -79,6 +79,7 @@ impl TestCluster {
             seed: Id::new(self.now.0, 0),
             expected_version: None,
             checked_services: Vec::new(),
+            compose_keys: Default::default(),
         }
     }
 

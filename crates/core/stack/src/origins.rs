@@ -78,6 +78,14 @@ impl ServiceKeys {
         keys
     }
 
+    /// The keys of every top-level field that has some.
+    pub fn by_field(&self) -> BTreeMap<&'static str, Vec<String>> {
+        self.0
+            .iter()
+            .map(|(field, keys)| (*field, keys.iter().cloned().collect()))
+            .collect()
+    }
+
     /// The keys that set `field`, such as `ports` for `publish[0]`. Keys of other services have
     /// their full path.
     pub fn behind(&self, field: &str) -> Vec<&str> {

@@ -86,6 +86,16 @@ async fn a_refusal_by_admission_names_the_service_and_key() {
 }
 
 #[tokio::test]
+async fn a_port_conflict_names_the_service_and_key() {
+    let client = TestClient::new().await;
+    let text = compose("ports: ['8080:80']");
+    apply_stack(&client, json!({"compose": text})).await.ok();
+    let second = Request::put("/api/v1/stacks/other", text);
+    let error = client.send(second).await.error(409).to_string();
+    assert!(error.contains("service web (ports): "), "{error}");
+}
+
+#[tokio::test]
 async fn a_memory_quota_requires_a_limit() {
     let client = TestClient::new().await;
     let admin = client.server.token(Role::Admin).await;

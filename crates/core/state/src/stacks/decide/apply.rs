@@ -6,6 +6,7 @@ use prism_spec::StackSpec;
 use prism_types::{Reason, Rejection, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
+use crate::workloads::decide::WorkloadRefusal;
 use crate::workloads::decide::replica::derived_id;
 use crate::{Reply, StackRecord, StackRequest, StackVolumes, State, Visibility};
 
@@ -108,13 +109,30 @@ fn apply_services(
     }
     for service in &spec.services {
         crate::workloads::decide::apply_service(d, services[&service.name], &service.workload)
-            .map_err(|mut error| {
-                error.message = format!("service {}: {}", service.name, error.message);
-                error
-            })?;
+            .map_err(|refusal| about_service(request, &service.name, refusal))?;
     }
-    crate::workloads::decide::settle_relations(d)?;
+    crate::workloads::decide::settle_relations(d).map_err(|refusal| {
+        let workload = refusal.origin.map(|(id, _)| id);
+        match services.iter().find(|(_, id)| Some(**id) == workload) {
+            Some((name, _)) => about_service(request, name, refusal),
+            None => refusal.rejection,
+        }
+    })?;
     Ok(services)
+}
+
+/// Names the service of a refusal, and its Compose keys if they are known.
+fn about_service(request: &StackRequest, service: &str, refusal: WorkloadRefusal) -> Rejection {
+    let keys = refusal
+        .origin
+        .and_then(|(_, field)| request.compose_keys.get(service)?.get(field));
+    let subject = match keys {
+        Some(keys) => format!("service {service} ({}): ", keys.join(", ")),
+        None => format!("service {service}: "),
+    };
+    let mut rejection = refusal.rejection;
+    rejection.message.insert_str(0, &subject);
+    rejection
 }
 
 /// A repeated `revision_id` is skipped, unless there is a failure to retry.

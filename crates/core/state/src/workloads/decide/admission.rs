@@ -3,6 +3,7 @@
 use prism_spec::InstanceSpec;
 use prism_types::{Reason, Rejection};
 
+use super::WorkloadRefusal;
 use crate::access::decide::token::{check_exposure_allowed, check_instance_host_access};
 use crate::decide::draft::ChangeBuilder;
 use crate::{ExpectedVersion, INSTANCES_MAX, WorkloadRecord, unmet_constraint};
@@ -42,7 +43,7 @@ pub(super) fn check_change(
     old: &WorkloadRecord,
     new: &WorkloadRecord,
     target: &InstanceSpec,
-) -> Result<(), Rejection> {
+) -> Result<(), WorkloadRefusal> {
     let grows = new.replicas > old.replicas
         || most_replicas(new) > most_replicas(old)
         || new.policy.per_node != old.policy.per_node
@@ -75,15 +76,19 @@ pub(super) fn check_limits(
     d: &ChangeBuilder<'_>,
     workload: &WorkloadRecord,
     target: &InstanceSpec,
-) -> Result<(), Rejection> {
+) -> Result<(), WorkloadRefusal> {
     let (state, after) = (d.state, super::WorkloadOverlay::of(d));
+    let refusal = |field, why| WorkloadRefusal::new(workload.id, field, why);
     crate::access::decide::namespace::admit_instance(state, target)?;
     super::disks::check(state, workload, target)?;
     let (limit, of) = target.replica_limit();
     let most = most_replicas(workload);
     if most > limit && !workload.policy.per_node {
         let message = format!("{most} replicas exceed the limit of {limit} for {of}");
-        return Err(Rejection::new(Reason::Invalid, message));
+        return Err(refusal(
+            "replicas",
+            Rejection::new(Reason::Invalid, message),
+        ));
     }
     let replicas = match workload.policy.per_node {
         true => state
@@ -100,7 +105,10 @@ pub(super) fn check_limits(
         let message = format!(
             "{replicas} replicas would exceed the cluster's limit of {TOTAL_REPLICAS_MAX} over all workloads; scale down another workload first"
         );
-        return Err(Rejection::new(Reason::Overloaded, message));
+        return Err(refusal(
+            "replicas",
+            Rejection::new(Reason::Overloaded, message),
+        ));
     }
     Ok(())
 }

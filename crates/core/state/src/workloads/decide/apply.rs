@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_spec::WorkloadSpec;
 use prism_types::{DesiredState, Reason, Rejection, RevisionCause, RolloutPhase, WorkloadId};
 
-use super::{admission, change, ports, revision};
+use super::{WorkloadRefusal, admission, change, ports, revision};
 use crate::access::decide::token::{check_exposure_allowed, check_instance_host_access};
 use crate::decide::draft::ChangeBuilder;
 use crate::{ExpectedVersion, Reply, RevisionRecord, Rollout, State, WorkloadRecord};
@@ -34,7 +34,7 @@ pub(crate) fn apply_service(
     d: &mut ChangeBuilder<'_>,
     id: WorkloadId,
     spec: &WorkloadSpec,
-) -> Result<Reply, Rejection> {
+) -> Result<Reply, WorkloadRefusal> {
     create_or_update(d, id, spec, None, Some(false))
 }
 
@@ -44,16 +44,21 @@ fn create_or_update(
     spec: &WorkloadSpec,
     expected: Option<ExpectedVersion>,
     stopped: Option<bool>,
-) -> Result<Reply, Rejection> {
+) -> Result<Reply, WorkloadRefusal> {
     check_instance_host_access(d, &spec.instance)?;
-    check_exposure_allowed(d, &spec.policy)?;
+    let exposure = match spec.policy.publish.is_empty() {
+        true => "routes",
+        false => "publish",
+    };
+    check_exposure_allowed(d, &spec.policy)
+        .map_err(|why| WorkloadRefusal::new(id, exposure, why))?;
     let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) else {
         if let Some(expected) = expected {
             let message = format!(
                 "workload {} does not exist, but the request expects revision {}; apply it without a precondition",
                 spec.name, expected.revision
             );
-            return Err(Rejection::new(Reason::Conflict, message));
+            return Err(Rejection::new(Reason::Conflict, message).into());
         }
         return create(d, id, spec, stopped.unwrap_or(false));
     };
@@ -159,15 +164,15 @@ fn create(
     id: WorkloadId,
     spec: &WorkloadSpec,
     stopped: bool,
-) -> Result<Reply, Rejection> {
+) -> Result<Reply, WorkloadRefusal> {
     if d.state.revisions_of(id).next().is_some() {
         let message = format!("workload {id} already exists");
-        return Err(Rejection::new(Reason::Conflict, message));
+        return Err(Rejection::new(Reason::Conflict, message).into());
     }
     if super::WorkloadOverlay::of(d).all().count() >= WORKLOADS_MAX {
         let message =
             format!("the limit of {WORKLOADS_MAX} workloads has been reached; delete some first");
-        return Err(Rejection::new(Reason::Overloaded, message));
+        return Err(Rejection::new(Reason::Overloaded, message).into());
     }
     let awaits_dependencies = !spec.instance.service.depends_on.is_empty();
     let rollout = match spec.policy.update.before {

@@ -3,20 +3,21 @@
 use prism_spec::RouteSpec;
 use prism_types::{InstanceId, PublishedPort, Reason, Rejection, WorkloadId};
 
-use super::WorkloadOverlay;
+use super::{WorkloadOverlay, WorkloadRefusal};
 use crate::WorkloadRecord;
 
 /// Checks the ports and routes that `new` adds, against the outcome of the whole decision.
-pub(super) fn check(after: &WorkloadOverlay<'_>, new: &WorkloadRecord) -> Result<(), Rejection> {
+pub(super) fn check(
+    after: &WorkloadOverlay<'_>,
+    new: &WorkloadRecord,
+) -> Result<(), WorkloadRefusal> {
     let old = after
         .state
         .workload(new.id)
         .filter(|old| old.only_node == new.only_node);
-    let refuse = |reason, problem: String| {
-        Err(Rejection::new(
-            reason,
-            format!("workload {} {problem}", new.name),
-        ))
+    let refuse = |field, reason, problem: String| {
+        let rejection = Rejection::new(reason, format!("workload {} {problem}", new.name));
+        Err(WorkloadRefusal::new(new.id, field, rejection))
     };
     for port in &new.published {
         if old.is_none_or(|old| !old.published.contains(port))
@@ -26,7 +27,7 @@ pub(super) fn check(after: &WorkloadOverlay<'_>, new: &WorkloadRecord) -> Result
                 "cannot publish port {}, because {holder} already publishes it; choose another port",
                 port.outside.port()
             );
-            return refuse(Reason::Conflict, problem);
+            return refuse("publish", Reason::Conflict, problem);
         }
     }
     if old.is_some_and(|old| old.policy.routes == new.policy.routes) {
@@ -40,7 +41,7 @@ pub(super) fn check(after: &WorkloadOverlay<'_>, new: &WorkloadRecord) -> Result
                 route.path,
                 describe(other, new)
             );
-            return refuse(Reason::Conflict, problem);
+            return refuse("routes", Reason::Conflict, problem);
         }
     }
     match new
@@ -51,7 +52,7 @@ pub(super) fn check(after: &WorkloadOverlay<'_>, new: &WorkloadRecord) -> Result
             let problem = format!(
                 "has a route that needs the missing secret {name}; run `prismctl secret set {name}`"
             );
-            refuse(Reason::Invalid, problem)
+            refuse("routes", Reason::Invalid, problem)
         }
         None => Ok(()),
     }

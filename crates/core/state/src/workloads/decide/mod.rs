@@ -12,6 +12,7 @@ mod disks;
 pub(crate) mod lost_slots;
 mod overlay;
 mod ports;
+mod refusal;
 pub(crate) mod replica;
 mod revision;
 mod rollout;
@@ -26,6 +27,7 @@ pub(crate) use addresses::assign_missing_addresses;
 pub(crate) use apply::{apply, apply_service};
 pub(crate) use change::{autoscale, change};
 pub(crate) use overlay::WorkloadOverlay;
+pub(crate) use refusal::WorkloadRefusal;
 pub(crate) use revision::{record_open_ports, unused_revisions};
 pub(crate) use rollout::advance_rollout;
 
@@ -35,7 +37,7 @@ fn commit(
     old: &WorkloadRecord,
     mut new: WorkloadRecord,
     target: &InstanceSpec,
-) -> Result<Reply, Rejection> {
+) -> Result<Reply, WorkloadRefusal> {
     let (id, revision, changed) = (new.id, new.revision, new != *old);
     if changed {
         // A sleeping workload wakes, so that the rollout tests the revision.
@@ -61,14 +63,14 @@ fn commit(
 }
 
 /// Applies the rules between workloads, once a request has made all of its changes.
-pub(crate) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
+pub(crate) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), WorkloadRefusal> {
     ports::allocate(d)?;
     let after = WorkloadOverlay::of(d);
     for workload in after.changed.values() {
         conflicts::check(&after, workload)?;
     }
     dependencies::check_cycles(&after)?;
-    dependencies::restart_dependents(d)
+    Ok(dependencies::restart_dependents(d)?)
 }
 
 pub(crate) fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord) {

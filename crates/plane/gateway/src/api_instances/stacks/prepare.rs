@@ -1,6 +1,6 @@
 //! The steps that `apply` and `plan` share: each service passes a workload's checks and admission.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_api::{Op, StackBody};
@@ -32,6 +32,7 @@ pub(super) struct PreparedStack {
     pub moved_paths: Vec<String>,
     /// The mounted bind sources to create.
     missing_binds: BTreeSet<String>,
+    service_keys: BTreeMap<String, ServiceKeys>,
     seed: Id,
 }
 
@@ -92,6 +93,7 @@ impl PreparedStack {
             impact: binds.impact,
             moved_paths: binds.moved_paths,
             missing_binds: binds.host.missing,
+            service_keys: translation.service_keys,
             seed: Id::new(ms, entropy),
         };
         app.control.read(|s| prepared.place_volumes(s)).await?;
@@ -210,13 +212,17 @@ impl PreparedStack {
             name: name.clone(),
             workload: it.spec.clone(),
         });
-        state_request(
-            StackSpec {
-                services: services.collect(),
-                ..self.header.clone()
-            },
-            self.seed,
-        )
+        let spec = StackSpec {
+            services: services.collect(),
+            ..self.header.clone()
+        };
+        let keys = self.service_keys.iter();
+        StackRequest {
+            compose_keys: keys
+                .map(|(name, it)| (name.clone(), it.by_field()))
+                .collect(),
+            ..state_request(spec, self.seed)
+        }
     }
 }
 
@@ -237,6 +243,7 @@ fn state_request(spec: StackSpec, seed: Id) -> StackRequest {
         seed,
         expected_version: None,
         checked_services: Vec::new(),
+        compose_keys: BTreeMap::new(),
     }
 }
 

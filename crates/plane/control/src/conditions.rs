@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_protocol::rpc;
 use prism_state::State;
 use prism_telemetry::ConditionSet;
-use prism_types::{Condition, Name, NodeId};
+use prism_types::{Condition, ConditionKey, Name, NodeId};
 
 use crate::Control;
 
@@ -58,12 +58,7 @@ impl Control {
         let kept = |state: &State| -> Vec<Condition> {
             let stored = state.conditions().map(|record| &record.condition);
             stored
-                .filter(|it| {
-                    it.key
-                        .node
-                        .as_ref()
-                        .is_some_and(|node| unknown.contains(node))
-                })
+                .filter(|it| matches!(&it.key.node, Some(node) if unknown.contains(node)))
                 .cloned()
                 .collect()
         };
@@ -75,7 +70,7 @@ impl Control {
 /// Clears a condition of the leader when the loop that reports it is cancelled.
 pub(crate) struct ConditionGuard<'a> {
     pub(crate) set: &'a ConditionSet,
-    pub(crate) key: prism_types::ConditionKey,
+    pub(crate) key: ConditionKey,
 }
 
 impl Drop for ConditionGuard<'_> {

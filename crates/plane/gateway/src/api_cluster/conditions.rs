@@ -1,6 +1,7 @@
 //! Keeps the stored conditions current while this server leads, and presents them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -82,17 +83,16 @@ pub(crate) fn views(state: &State, request: &ApiRequest) -> Option<Vec<Condition
 
 /// Exports only counts, because `/metrics` needs no token.
 pub(crate) fn collect_metrics(state: &State, scrape: &Registry) {
+    let mut counts: BTreeMap<[&str; 2], u32> = BTreeMap::new();
+    for condition in state.conditions().map(|record| &record.condition) {
+        let labels = [condition.key.kind.as_str(), condition.severity.as_str()];
+        *counts.entry(labels).or_default() += 1;
+    }
     for kind in ConditionKind::ALL {
         for severity in ConditionSeverity::ALL {
-            let all = state.conditions().map(|record| &record.condition);
-            let count = all
-                .filter(|it| it.severity == *severity && it.key.kind == kind.as_str())
-                .count();
-            scrape.set(
-                &catalog::CONDITIONS,
-                [kind.as_str(), severity.as_str()],
-                count as f64,
-            );
+            let labels = [kind.as_str(), severity.as_str()];
+            let count = counts.get(&labels).copied().unwrap_or(0);
+            scrape.set(&catalog::CONDITIONS, labels, f64::from(count));
         }
     }
 }

@@ -13,7 +13,7 @@ use prism_protocol::{
 use prism_services::ServiceTable;
 use prism_spec::InstanceOrder;
 use prism_types::{
-    Bytes, Id, InstanceId, Labels, MilliCpu, NodeId, NodeOffers, Resources, TaskRef,
+    Bytes, ConditionKind, Id, InstanceId, Labels, MilliCpu, NodeId, NodeOffers, Resources, TaskRef,
 };
 use tokio::sync::mpsc;
 
@@ -139,7 +139,7 @@ impl FakeWorker {
     }
 }
 
-/// Records data calls, and reports every instance as using one full CPU.
+/// Records data calls, and reports every instance as using one full CPU. Has one condition, if asked.
 struct BusyNode {
     calls: mpsc::Sender<DataCall>,
     clock_ms: AtomicU64,
@@ -150,6 +150,8 @@ impl NodeRpc for BusyNode {
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
         serve_calls!(request, {
             Data { call } => self.data(call),
+            Conditions {} =>
+                std::future::ready(Ok(vec![ConditionKind::LogRetention.of("").warning("read-only")])),
             _ => too_old(),
         })
     }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod borrowed;
+mod conditions;
 mod fake_worker;
 mod instances;
 mod lead;

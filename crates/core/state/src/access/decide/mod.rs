@@ -1,6 +1,6 @@
 //! Decides the commands on namespaces, tokens, secrets and webhooks.
 
-mod isolation;
+pub(crate) mod isolation;
 pub(crate) mod login;
 pub(crate) mod namespace;
 pub(crate) mod secret;

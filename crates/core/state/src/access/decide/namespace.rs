@@ -100,7 +100,7 @@ pub(crate) fn empty(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rej
 }
 
 /// Returns the namespace, if it exists and its total quota could accommodate the request.
-fn admit<'a>(
+pub(crate) fn admit<'a>(
     state: &'a State,
     name: &Name,
     need: &Resources,

@@ -5,6 +5,7 @@ use prism_types::{Reason, Rejection};
 
 use super::WorkloadRefusal;
 use crate::access::decide::token::{check_exposure_allowed, check_instance_host_access};
+use crate::access::decide::{isolation, namespace};
 use crate::decide::draft::ChangeBuilder;
 use crate::{ExpectedVersion, INSTANCES_MAX, WorkloadRecord, unmet_constraint};
 
@@ -79,7 +80,9 @@ pub(super) fn check_limits(
 ) -> Result<(), WorkloadRefusal> {
     let (state, after) = (d.state, super::WorkloadOverlay::of(d));
     let refusal = |field, why| WorkloadRefusal::new(workload.id, field, why);
-    crate::access::decide::namespace::admit_instance(state, target)?;
+    isolation::admit_instance(state, target)?;
+    namespace::admit(state, &target.namespace, &target.charged(), 0)
+        .map_err(|why| refusal("resources", why))?;
     super::disks::check(state, workload, target)?;
     let (limit, of) = target.replica_limit();
     let most = most_replicas(workload);

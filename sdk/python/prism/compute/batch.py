@@ -59,8 +59,9 @@ class Batch:
     def stop(self) -> None:
         """Cancel the calls that have not started, and stop the others."""
         self._stopped = True
-        self._cancel(None)
+        # Futures come first, or `follow` could report their cancelled tasks as crashes.
         self._cancel_futures()
+        self._cancel(None)
 
     def cancel_unstarted(self) -> None:
         """Cancel the calls that have not started."""

@@ -75,12 +75,22 @@ def _files(name: str, installed: list[str]) -> Iterator[tuple[str, Path]]:
 
 
 def _package_files(root: str, with_data: bool) -> Iterator[Path]:
-    for directory, children, files in os.walk(root):
+    for directory, children, files in os.walk(root, followlinks=True):
         if "pyvenv.cfg" in files:
             children.clear()
             continue
-        children[:] = [name for name in children if name not in SKIPPED and not name.startswith(".")]
+        children[:] = [name for name in children if _should_search(Path(directory, name))]
         for path in (Path(directory, name) for name in files if not name.startswith(".")):
             is_code = path.suffix == ".py" or ".so" in path.suffixes
             if path.is_file() and (is_code or (with_data and path.stat().st_size <= _DATA_BYTES_MAX)):
                 yield path
+
+
+def _should_search(directory: Path) -> bool:
+    if directory.name in SKIPPED or directory.name.startswith("."):
+        return False
+    if not os.path.islink(directory):
+        return True
+    # A link to anything but a subpackage often leads to a large data set.
+    is_package = os.path.isfile(directory / "__init__.py")
+    return is_package and not any(map(directory.samefile, directory.parents))

@@ -43,8 +43,9 @@ pub(super) const TOOLS: &[ToolSpec] = &[
     ToolSpec {
         name: "run_code",
         description: "Run source code in a sandbox; the result is as for run_command. Python calls \
-            run one at a time as in a notebook: variables persist, and the last expression is \
-            printed. JavaScript and Bash start a new process each time. Start servers with run_command. \
+            run one at a time as in a notebook: variables and imports persist (reload a module after \
+            editing it), and the last expression is printed. \
+            JavaScript and Bash start a new process each time. Start servers with run_command. \
             To see a chart, save it as PNG and use view_image.",
         effect: Effect::Destructive,
         parameters: &[

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 F = TypeVar("F", bound=Callable[..., Any])
+# A character takes up to six bytes in JSON, so a whole stream may not fit in one request.
+_STREAM_PIECE_CHARS = 1 << 20
 
 
 class StepPolicy(TypedDict, total=False):
@@ -136,8 +138,9 @@ async def stream(text: str) -> None:
     attempt, session = current_step(), current().session
     if session.external:
         raise UsageError("an external agent cannot stream; print the text instead")
-    offset = attempt.streamed_bytes
-    attempt.streamed_bytes += len(text.encode())
-    await session.call(
-        "stream", {"step": attempt.name, "attempt": attempt.number, "offset": offset, "text": text}
-    )
+    for start in range(0, len(text) or 1, _STREAM_PIECE_CHARS):
+        piece, offset = text[start : start + _STREAM_PIECE_CHARS], attempt.streamed_bytes
+        attempt.streamed_bytes += len(piece.encode())
+        await session.call(
+            "stream", {"step": attempt.name, "attempt": attempt.number, "offset": offset, "text": piece}
+        )

@@ -7,6 +7,7 @@ mod array_killed;
 mod attachments;
 mod borrowed;
 mod capture;
+mod client_limits;
 mod clock;
 mod cluster_example;
 mod cohort;

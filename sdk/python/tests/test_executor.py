@@ -8,6 +8,7 @@ from unittest import mock
 
 from prism.compute import local_modules
 from prism.compute.batch import Batch
+from prism.compute.batch_queue import BatchQueue
 
 
 class ExecutorTest(unittest.TestCase):
@@ -19,6 +20,18 @@ class ExecutorTest(unittest.TestCase):
         batch.start(mock.Mock())
         batch.stop()
         self.assertTrue(future.cancelled())
+
+    def test_a_job_that_cannot_be_followed_is_cancelled(self) -> None:
+        for cancel_error in (None, OSError("still unreachable")):
+            client, queue = mock.AsyncMock(), BatchQueue(1)
+            client.stream.side_effect = error = OSError("unreachable")
+            client.call.side_effect = cancel_error
+            batch = Batch(client, 1, single=True, show_output=False)
+            future = batch.futures[0]
+            queue.add(batch, lambda: mock.Mock(id="lost"))
+            queue.join()
+            self.assertIs(future.exception(), error)
+            client.call.assert_awaited_once_with("POST", "jobs/lost/cancel", indexes=None)
 
     def test_a_linked_subpackage_is_found_once(self) -> None:
         with tempfile.TemporaryDirectory() as root, mock.patch("sys.path", [root, *sys.path]):

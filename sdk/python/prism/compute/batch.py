@@ -79,6 +79,12 @@ class Batch:
             if not (future := self.futures.pop(index)).done():
                 future.set_exception(error)
 
+    def abandon(self, error: BaseException) -> None:
+        """Fail the unresolved futures and cancel the job, whose results nobody will read."""
+        self.fail(error)
+        with suppress(Exception):  # The server may be unreachable, which the futures already report.
+            self._cancel(None)
+
     def follow(self, on_task_end: Callable[[], None]) -> None:
         """Return when the job has finished and every future is resolved."""
         if not (job := self._job):

@@ -75,7 +75,7 @@ class BatchQueue:
                 batch.start(submit)
             batch.follow(on_task_end)
         except Exception as error:
-            batch.fail(error)
+            batch.abandon(error)
         finally:
             self._remove(batch)
 

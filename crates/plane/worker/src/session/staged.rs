@@ -21,7 +21,7 @@ const FAILURE_TTL: Duration = Duration::from_millis(500);
 
 enum StagingPhase {
     InProgress,
-    Ready(StagedInputs),
+    Ready(Box<StagedInputs>),
     Failed(String, Instant),
 }
 
@@ -128,7 +128,9 @@ impl Worker {
             }
             StagingEvent::Staged(job, Ok(staged)) => {
                 staging.unready.remove(&job);
-                staging.jobs.insert(job, StagingPhase::Ready(staged));
+                staging
+                    .jobs
+                    .insert(job, StagingPhase::Ready(Box::new(staged)));
             }
             StagingEvent::Staged(job, Err(why)) => drop(
                 staging

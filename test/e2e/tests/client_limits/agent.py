@@ -90,4 +90,28 @@ def stashes():
     check(lambda n: stash("second", n), 8 << 20, f"24 MiB|{24 << 20}")
 
 
+def job_results():
+    def run(tasks):
+        script = """printf '{"a":"%065000d"}' 0"""
+        return prism.run_job({"job": f"results-{tasks}", "command": ["sh", "-c", script], "array": tasks})
+
+    kept, dropped = run(128), run(130)  # Just under and just over 8 MiB.
+    assert len(kept["results"]) == 128 and not kept.get("truncated")
+    assert dropped["results"] is None and dropped["truncated"]
+
+
+def streams():
+    @prism.step
+    def speak(size):
+        prism.stream("x" * size)
+        return prism.current_step().name
+
+    count, size = map(int, sys.argv[2:])
+    return [speak(size) for _ in range(count)]
+
+
+def shell():
+    assert prism.command(["sh", "-c", sys.argv[2]], cwd="/agent").exit_code == 0
+
+
 prism.agent(globals()[sys.argv[1]]).run()

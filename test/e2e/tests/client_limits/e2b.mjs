@@ -56,6 +56,20 @@ inSandbox("a sandbox has 32 watches", async (box) => {
   await Promise.all(watches.map((handle) => handle.stop()));
 });
 
+inSandbox("a watch has 20,000 directories", async (box) => {
+  const watch = async (n) => {
+    await box.commands.run(`mkdir -p d; cd d; seq ${n - 1} | xargs mkdir -p`, PATIENT);
+    await (await box.files.watchDir("d", () => {}, { recursive: true, ...PATIENT })).stop();
+  };
+  await check(watch, 20_000, /20,?000/);
+});
+
+inSandbox("a sandbox has 64 contexts", async (box) => {
+  const create = () => box.createCodeContext({ language: "bash" });
+  for (let n = (await box.listCodeContexts()).length; n < 64; n++) await create();
+  await assert.rejects(create, /64/);
+});
+
 inSandbox("a cell has 16 MiB", async (box) => {
   const cell = await check((n) => box.runCode(`len('${text(n)}')`, PATIENT), 16 << 20, /16 MiB|Too Large/, FRAMING);
   assert.equal(Number(cell.text), (16 << 20) - FRAMING);

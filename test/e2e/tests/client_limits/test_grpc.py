@@ -1,6 +1,7 @@
 """Uses a generated gRPC client at the node service's limits. The workloads stay stopped."""
 
 import base64
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
@@ -54,9 +55,9 @@ def test_a_request_has_1_mib():
     ("make", "kind", "limit"), [(container, pb.WORKLOAD_TYPE_CONTAINER, 1000), (stack, pb.WORKLOAD_TYPE_COMPOSE, 100)]
 )
 def test_a_list_continues_after_a_full_page(make, kind, limit):
-    names = {f"{kind}-{n:0254}" for n in range(limit + 1)}
-    for name in names:
-        node.ApplyWorkload(make(name))
+    names = {f"{kind}{n}" for n in range(limit)} | {str(kind) * 256}
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(node.ApplyWorkload, map(make, names)))
     first = node.ListWorkloads(pb.ListWorkloadsRequest(type=kind))
     second = node.ListWorkloads(pb.ListWorkloadsRequest(type=kind, page_token=first.next_page_token))
     assert len(first.workloads) <= limit and not second.next_page_token

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -26,6 +27,10 @@ def check(use, limit, cause):
     return result
 
 
+def names(count):
+    return [f"n{i}" for i in range(count)]
+
+
 @pytest.mark.parametrize(
     ("field", "value", "limit"),
     [
@@ -37,6 +42,11 @@ def check(use, limit, cause):
         ("pids", int, 100_000),
         ("retries", int, 100),
         ("priority", int, 100),
+        ("constraints", lambda n: {"node.arch": ["amd64", "arm64", "x86_64", "aarch64", *names(n - 4)]}, 64),
+        ("network", lambda n: [f"{name}.invalid" for name in names(n)], 256),
+        ("services", names, 256),
+        ("outputs", names, 256),
+        ("volumes", lambda n: [f"/usr/share:/mnt/{name}:ro" for name in names(n)], 32),
     ],
 )
 def test_a_job_runs_with_a_field_at_its_limit(field, value, limit):
@@ -94,3 +104,110 @@ def test_a_compose_file_has_2_mib():
         ctl("stack config")
 
     check(load, 2 << 20, "2 ?Mi|2097152")
+
+
+def test_a_join_token_lasts_30_days():
+    check(lambda n: ctl(f"server join-token --expires-in {n}s"), 30 * 86400, "30 ?d")
+
+
+def test_a_sandbox_has_100_forks():
+    ctl("sandbox create --name original --cpu 10m --memory 16Mi")
+    forks = check(lambda n: ctl(f"sandbox fork original --count {n}"), 100, "100").split()
+    assert len(set(forks)) == 100
+    ctl("sandbox stop original", *forks)
+
+
+def test_a_namespace_has_1000_schedules():
+    def add(n):
+        spec = {"job": f"s{n}", "command": ["true"], "schedule": {"cron": "0 0 29 2 *"}}
+        ctl("job submit -", stdin=json.dumps(spec))
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(add, range(1, 1000)))
+    check(add, 1000, "1,?000 schedules")
+    assert len(ctl("schedule ls -o ndjson").splitlines()) == 1000
+
+
+def test_a_namespace_has_20_webhooks():
+    def add(count):
+        for name in names(count):
+            ctl(f"webhook set {name} http://127.0.0.1:8008/ --label never=sent")
+
+    check(add, 20, "20 webhooks")
+
+
+@pytest.mark.parametrize(
+    ("fields", "limit"),
+    [
+        (lambda n: {"space": {name: {"choice": [1]} for name in names(n)}}, 256),
+        (lambda n: {"space": {"x" * n: {"choice": [1]}}}, 128),
+        (lambda n: {"space": {"x": {"choice": names(n)}}, "search": {"random": 1}}, 10_000),
+        (lambda n: {"runners": {name: {"command": ["true"]} for name in names(n)}}, 64),
+    ],
+)
+def test_a_sweep_runs_at_the_limit(fields, limit):
+    def run(n):
+        spec = {"sweep": f"sweep-{n}", "runners": {"main": {"command": ["true"]}}, **fields(n)}
+        ctl("job submit --wait -", stdin=json.dumps(spec))
+
+    check(run, limit, f"{limit}|{limit:,}")
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        ("revision_id", lambda n: "x" * n),
+        ("ports", lambda n: list(range(1, n + 1))),
+        ("routes", lambda n: [{"host": f"{name}.invalid", "port": 80} for name in names(n)]),
+    ],
+)
+def test_a_workload_is_accepted_at_the_limit(field, value):
+    spec = {"workload": "wide", "command": ["true"], "replicas": 0}
+    check(lambda n: ctl("workload apply -", stdin=json.dumps({**spec, field: value(n)})), 256, "256")
+
+
+@pytest.fixture(scope="module")
+def image(tmp_path_factory):
+    script = Path(__file__).parent / "../e2b/deployments/python-image.sh"
+    subprocess.run(["bash", script], cwd=tmp_path_factory.mktemp("image"), check=True)
+
+
+def services(count=1, **fields):
+    return {"services": {name: {"image": "python", "command": "true", "scale": 0, **fields} for name in names(count)}}
+
+
+@pytest.mark.parametrize(
+    ("name", "project", "limit"),
+    [
+        ("services", services, 256),
+        ("ports", lambda n: services(ports=[f"127.0.0.1:{20000 + i}:{1 + i}" for i in range(n)]), 256),
+        ("mounts", lambda n: {**services(volumes=[f"vol:/{at}" for at in names(n)]), "volumes": {"vol": {}}}, 128),
+        ("env", lambda n: services(environment={"A": "x" * (n - 1)}), 64 << 10),
+        ("configs", lambda n: {**services(configs=["c"]), "configs": {"c": {"content": "x" * n}}}, 256 << 10),
+    ],
+)
+def test_a_stack_is_accepted_at_the_limit(image, name, project, limit):
+    def up(n):
+        ctl(f"stack up --detach -p {name} -f -", stdin=json.dumps(project(n)))
+
+    check(up, limit, f"{limit}|{limit:,}|{limit >> 10} ?Ki")
+
+
+def test_a_stack_has_512_files():
+    def load(n):
+        files = names(n - 2)  # compose.yaml and .env count too.
+        for name in [".env", *files]:
+            Path(name).write_text("A=1")
+        Path("compose.yaml").write_text(json.dumps(services(env_file=files)))
+        ctl("stack config -f compose.yaml")
+
+    check(load, 512, "512")
+
+
+def test_a_stack_has_40_nested_includes():
+    def load(n):
+        for i in range(n + 1):
+            Path(f"{i}.yaml").write_text(json.dumps({"include": [f"{i + 1}.yaml"]} if i < n else services()))
+        ctl("stack config -f 0.yaml")
+
+    check(load, 40, "40 levels")

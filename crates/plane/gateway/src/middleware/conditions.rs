@@ -78,6 +78,8 @@ impl Resource {
                     .await;
                 found.map(|found| Sha256::digest(found.to_string()))
             }
+            // The kernel generates these files on each read, so they have no version.
+            Self::File(_, path) if prism_types::proc_files::resolve(path).is_some() => None,
             Self::File(instance, path) => {
                 let mut entry = match instance
                     .node

@@ -19,7 +19,7 @@ probe out-of-memory 'dd if=/dev/zero of=/dev/null bs=512M count=1; test $? = 137
 # Neither engine allows these.
 probe mount 'mount -t tmpfs tmpfs /tmp'
 probe configure-network 'ip address add 127.0.0.9/32 dev lo'
-probe create-cgroup 'mkdir /sys/fs/cgroup/probe || mkdir /sys/fs/cgroup/memory/probe'
+probe create-cgroup 'cd /sys/fs/cgroup/memory || cd /sys/fs/cgroup; mkdir probe'
 
 # Only Docker allows these. docs/reference/container-rights.md gives the reasons.
 probe device-node 'mknod /tmp/null c 1 3'

@@ -12,7 +12,7 @@ use prism_runtime::{Capability, Limits, Usage};
 use crate::procfs;
 
 use super::claim::{self, CgroupLock};
-use super::v2::write;
+use super::v2::{ensure_dir, write};
 use super::{AppliedLimits, CgroupOutcome, Driver, Freezer, Group, to_applied_limits};
 
 /// Indexes into `Group::files`.
@@ -228,13 +228,6 @@ fn init_cpuset(dir: &Path) -> bool {
                 || from.is_some_and(|value| write(&dir.join(file), value.trim()).is_ok())
         })
     })
-}
-
-fn ensure_dir(dir: &Path) -> io::Result<()> {
-    match fs::create_dir(dir) {
-        Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(e),
-        _ => Ok(()),
-    }
 }
 
 fn read_at_start(file: BorrowedFd<'_>) -> Option<String> {

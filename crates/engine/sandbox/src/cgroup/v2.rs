@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -109,13 +110,18 @@ fn or_max(value: u64) -> String {
     }
 }
 
+/// Creates a run's cgroup. A container reads its limits there, so the umask must not apply.
+pub(super) fn ensure_dir(dir: &Path) -> io::Result<()> {
+    match fs::create_dir(dir) {
+        Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(e),
+        _ => fs::set_permissions(dir, fs::Permissions::from_mode(0o755)),
+    }
+}
+
 impl Driver for V2 {
     fn create(&self, name: &str) -> io::Result<Group> {
         let dir = self.parent.join(name);
-        match fs::create_dir(&dir) {
-            Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
-            _ => {}
-        }
+        ensure_dir(&dir)?;
         let mut files = vec![OwnedFd::from(fs::File::open(&dir)?)];
         if !self.can_clone_into {
             let join = fs::OpenOptions::new()

@@ -84,16 +84,22 @@ pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     let limit = (word.chars().count() / 3).clamp(1, 3);
     known
         .into_iter()
-        .map(|k| (distance(word, k), k))
+        .map(|k| (distance(word, k, limit), k))
         .filter(|(d, _)| *d <= limit)
         .min_by_key(|(d, _)| *d)
         .map(|(_, k)| k)
 }
 
 /// Optimal string alignment distance: insertions, deletions, substitutions, and swaps of neighbours.
-fn distance(a: &str, b: &str) -> usize {
+/// Stops early once the result must exceed `limit`.
+fn distance(a: &str, b: &str, limit: usize) -> usize {
     let a: Vec<char> = a.chars().take(64).collect();
     let b: Vec<char> = b.chars().take(64).collect();
+    if a.len().abs_diff(b.len()) > limit {
+        return usize::MAX;
+    }
+    let shared = a.iter().zip(&b).take_while(|(a, b)| a == b).count();
+    let (a, b) = (&a[shared..], &b[shared..]);
     let mut rows = vec![vec![0usize; b.len() + 1]; a.len() + 1];
     for (i, row) in rows.iter_mut().enumerate() {
         row[0] = i;
@@ -111,6 +117,9 @@ fn distance(a: &str, b: &str) -> usize {
                 best = best.min(rows[i - 2][j - 2] + 1);
             }
             rows[i][j] = best;
+        }
+        if rows[i].iter().all(|cost| *cost > limit) {
+            return usize::MAX;
         }
     }
     rows[a.len()][b.len()]

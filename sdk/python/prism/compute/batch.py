@@ -59,8 +59,9 @@ class Batch:
     def stop(self) -> None:
         """Cancel the calls that have not started, and stop the others."""
         self._stopped = True
-        self._cancel(None)
+        # Futures come first, or `follow` could report their cancelled tasks as crashes.
         self._cancel_futures()
+        self._cancel(None)
 
     def cancel_unstarted(self) -> None:
         """Cancel the calls that have not started."""
@@ -77,6 +78,12 @@ class Batch:
             self._mark_started(index)
             if not (future := self.futures.pop(index)).done():
                 future.set_exception(error)
+
+    def abandon(self, error: BaseException) -> None:
+        """Fail the unresolved futures and cancel the job, whose results nobody will read."""
+        self.fail(error)
+        with suppress(Exception):  # The server may be unreachable, which the futures already report.
+            self._cancel(None)
 
     def follow(self, on_task_end: Callable[[], None]) -> None:
         """Return when the job has finished and every future is resolved."""

@@ -72,6 +72,20 @@ fn backed_up(subjects: &[DataSubject]) -> TestCluster {
     c
 }
 
+fn recover_automatically(c: &mut TestCluster) {
+    let policy = BackupPolicy {
+        scope: BackupScope::Cluster,
+        repository: "main".parse().unwrap(),
+        timing: BackupTiming::Every(DELAY),
+        retention: BackupRetention::default(),
+        hook: None,
+        hook_may_access_host: true,
+        recover_after: Some(DELAY),
+        updated: c.now,
+    };
+    c.run(BackupCommand::PutPolicy(Box::new(policy)).into());
+}
+
 fn request(request: OperationRequest) -> Command {
     BackupCommand::Request(OPERATION, Box::new(request)).into()
 }
@@ -321,17 +335,7 @@ fn a_recovery_lists_what_it_cannot_restore() {
 fn automatic_recovery_waits_for_a_lease_that_the_node_confirmed() {
     for is_confirmed in [false, true] {
         let mut c = backed_up(&subjects());
-        let policy = BackupPolicy {
-            scope: BackupScope::Cluster,
-            repository: "main".parse().unwrap(),
-            timing: BackupTiming::Every(DELAY),
-            retention: BackupRetention::default(),
-            hook: None,
-            hook_may_access_host: true,
-            recover_after: Some(DELAY),
-            updated: c.now,
-        };
-        c.run(BackupCommand::PutPolicy(Box::new(policy)).into());
+        recover_automatically(&mut c);
         if is_confirmed {
             report(&mut c, 0, 0);
         }
@@ -393,4 +397,25 @@ fn a_vm_moves_but_not_onto_an_old_copy_of_its_disks() {
         refusal(&c, &BackupCommand::Request(Id(8), back).into()),
         Some(Reason::NoPlacement)
     );
+}
+
+#[test]
+fn automatic_recovery_ignores_the_backups_of_other_data() {
+    for (cluster, is_final) in [(Id(9), false), (Id(0), true)] {
+        let mut c = backed_up(&subjects()[..1]);
+        let old = c.state.latest_backup(&subjects()[0]).unwrap().clone();
+        c.run(BackupCommand::DeleteBackup(Box::new(old.key.clone())).into());
+        c.run(
+            BackupCommand::AddBackups(vec![BackupRecord {
+                cluster,
+                is_final,
+                ..old
+            }])
+            .into(),
+        );
+        recover_automatically(&mut c);
+        report(&mut c, 0, 0);
+        c.disconnect(0);
+        assert!(!c.state.has_due_recovery(node(0), c.now.after(Millis::DAY)));
+    }
 }

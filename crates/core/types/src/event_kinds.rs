@@ -12,6 +12,7 @@ pub const EVENT_KINDS: &[&str] = &[
     "backup.cancelled",
     "backup.completed",
     "backup.failed",
+    "backup.removed",
     "backup.scheduled",
     "backup.unscheduled",
     "ca.rotation_ended",

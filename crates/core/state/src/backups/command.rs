@@ -34,6 +34,8 @@ pub enum BackupCommand {
     AddBackups(Vec<BackupRecord>),
     /// Removes catalog entries, except those that an active operation reads.
     RemoveBackups(Vec<BackupKey>),
+    /// Removes an entry before its snapshot is deleted. Rejected while an operation reads it.
+    DeleteBackup(Box<BackupKey>),
     /// Queues an operation under a new ID. The reply is [`Reply::OperationCreated`].
     Request(Id, Box<OperationRequest>),
     /// Asks an operation to stop.
@@ -56,6 +58,7 @@ impl AreaCommand for BackupCommand {
             Self::PutPolicy(policy) => policy.scope.namespace(),
             Self::RemovePolicy(scope) => scope.namespace(),
             Self::Request(_, request) => request.subjects.first().and_then(|it| it.namespace()),
+            Self::DeleteBackup(key) => key.subject.namespace(),
             Self::Cancel(id) => state.operation(*id).and_then(|it| it.namespace()),
             _ => None,
         };

@@ -70,7 +70,8 @@ impl State {
         })
     }
 
-    fn data_since(&self, subject: &DataSubject) -> Option<TimeMs> {
+    /// When the data was created, or last moved, recovered or lost.
+    pub fn data_since(&self, subject: &DataSubject) -> Option<TimeMs> {
         match subject {
             DataSubject::Volume(key) => Some(self.volume(key)?.since),
             DataSubject::Replica {

@@ -121,6 +121,9 @@ impl State {
         if node.state != NodeState::Offline {
             return None;
         }
+        // Only a user may choose the backup of an earlier volume or an unrelated cluster.
+        self.latest_related_backup(subject)
+            .filter(|it| !it.is_final)?;
         let confirmed = (*node.offers.data_guards.get(&subject.key())?)?;
         let delay = self.backup_policy_for(subject)?.recover_after?;
         // No leader renews the lease of an offline node.

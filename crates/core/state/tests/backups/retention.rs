@@ -71,6 +71,8 @@ fn a_backup_that_is_being_restored_is_kept() {
         db(),
     );
     w.ok(BackupCommand::RemoveBackups(vec![first.clone()]));
+    let deletion = BackupCommand::DeleteBackup(Box::new(first.clone()));
+    assert_eq!(w.err(deletion).reason, Reason::Conflict);
     assert!(w.state.backup(&first).is_some());
     assert!(expired(&w).is_empty());
 }

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prism_types::{Reason, Rejection};
+
 use crate::backups::catalog::BACKUPS_PER_SUBJECT_MAX;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
     BackupChange, BackupKey, BackupRecord, Change, DataSubject, State, Visibility, VolumeChange,
-    VolumeState,
+    VolumeState, WorkloadRecord, WorkloadRecordChange,
 };
 
 pub(super) fn add(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
@@ -41,9 +43,23 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, keys: &[BackupKey]) {
     }
 }
 
-/// Marks the last backup of each volume that `changes` remove or abandon as final.
+pub(super) fn delete(d: &mut ChangeBuilder<'_>, key: &BackupKey) -> Result<(), Rejection> {
+    let BackupKey { subject, id, .. } = key;
+    if d.state.is_backup_in_use(key) {
+        let message =
+            format!("this backup of {subject} is being restored; see `prismctl volume operations`");
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
+    d.push(BackupChange::BackupRemoved(Box::new(key.clone())));
+    let message = format!("backup {id:.12} of {subject} removed {}", d.by_caller());
+    super::event(d, "backup.removed", subject.namespace(), message);
+    Ok(())
+}
+
+/// Marks the last backup of each volume or VM that `changes` remove or abandon as final.
 pub(crate) fn after_volume_removals(state: &State, changes: &[Change]) -> Vec<Change> {
     let (mut removed, mut kept) = (BTreeSet::new(), BTreeSet::new());
+    let mut out: Vec<Change> = Vec::new();
     for change in changes {
         let (key, node) = match change {
             Change::Volume(VolumeChange::Removed(key, node)) => (key, *node),
@@ -54,33 +70,60 @@ pub(crate) fn after_volume_removals(state: &State, changes: &[Change]) -> Vec<Ch
                 kept.insert(&it.key);
                 continue;
             }
+            Change::Workload(WorkloadRecordChange::Removed(id)) => {
+                if let Some(workload) = state.workload(*id) {
+                    out.extend(mark_disks_final(state, workload, 0, u32::MAX));
+                }
+                continue;
+            }
             _ => continue,
         };
         if state.volume(key).is_some_and(|it| it.node == node) {
             removed.insert(key);
         }
     }
-    let mut out: Vec<Change> = Vec::new();
     for key in removed.difference(&kept) {
-        let subject = DataSubject::Volume(String::clone(key));
-        let mut repositories = BTreeSet::new();
-        for backup in state.backups_of(&subject).iter().rev() {
-            if state.owns_backup(backup) && repositories.insert(&backup.key.repository) {
-                let record = BackupRecord {
-                    is_final: true,
-                    ..backup.clone()
-                };
-                out.push(BackupChange::Backup(Box::new(record)).into());
-            }
-        }
-        if state.backups.attempts.contains_key(&subject) {
-            out.push(BackupChange::AttemptRemoved(subject).into());
-        }
+        out.extend(mark_final(state, &DataSubject::Volume(String::clone(key))));
     }
     // Removing a namespace drops its catalog entries, which must not come back.
     let drops_entries = |it: &Change| matches!(it, Change::Backup(BackupChange::BackupRemoved(_)));
     if !out.is_empty() && changes.iter().any(drops_entries) {
         out.clear();
+    }
+    out
+}
+
+/// Marks the last backups of the replicas from `first` to `last` as final.
+pub(crate) fn mark_disks_final(
+    state: &State,
+    workload: &WorkloadRecord,
+    first: u32,
+    last: u32,
+) -> Vec<Change> {
+    let replica = |slot: u32| DataSubject::Replica {
+        namespace: workload.namespace.clone(),
+        workload: workload.name.clone(),
+        slot,
+    };
+    let entries = state.backups.catalog.range(replica(first)..=replica(last));
+    entries
+        .flat_map(|(subject, _)| mark_final(state, subject))
+        .collect()
+}
+
+fn mark_final(state: &State, subject: &DataSubject) -> Vec<Change> {
+    let (mut out, mut repositories) = (Vec::<Change>::new(), BTreeSet::new());
+    for backup in state.backups_of(subject).iter().rev() {
+        if state.owns_backup(backup) && repositories.insert(&backup.key.repository) {
+            let record = BackupRecord {
+                is_final: true,
+                ..backup.clone()
+            };
+            out.push(BackupChange::Backup(Box::new(record)).into());
+        }
+    }
+    if state.backups.attempts.contains_key(subject) {
+        out.push(BackupChange::AttemptRemoved(subject.clone()).into());
     }
     out
 }

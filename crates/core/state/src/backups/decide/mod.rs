@@ -28,6 +28,7 @@ pub(super) fn decide(
         BackupCommand::RemovePolicy(scope) => settings::remove_policy(d, scope)?,
         BackupCommand::AddBackups(backups) => catalog::add(d, backups),
         BackupCommand::RemoveBackups(keys) => catalog::remove(d, keys),
+        BackupCommand::DeleteBackup(key) => catalog::delete(d, key)?,
         BackupCommand::Request(id, request) => {
             operations::request(d, *id, request)?;
             return Ok(Reply::OperationCreated { id: *id });

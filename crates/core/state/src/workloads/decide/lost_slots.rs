@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use prism_types::{Name, NodeId, VolumeAccess, WorkloadId};
 
+use crate::backups::decide::catalog::mark_disks_final;
 use crate::decide::draft::ChangeBuilder;
 use crate::{LostSlot, NodeRecord, WorkloadRecord, WorkloadSlot};
 
@@ -110,6 +111,7 @@ pub(crate) fn abandon(d: &mut ChangeBuilder<'_>, id: WorkloadId, slots: &[u32]) 
     let mut new = old.clone();
     for slot in slots {
         if let Some(lost) = new.lost_slots.remove(slot) {
+            d.changes.extend(mark_disks_final(state, old, *slot, *slot));
             let message = format!(
                 "the data of replica {slot} on node {} was abandoned {}",
                 lost.node_name,

@@ -41,7 +41,12 @@ services:
     depends_on: {redis: {condition: service_healthy}}
 volumes: {redis: {}}
 END
-for starts in 1 2; do prismctl stack up; same "$(redis-cli get starts)" $starts; prismctl stack down; done"#,
+for starts in 1 2; do
+    prismctl stack up; same "$(redis-cli get starts)" $starts
+    soon says "Z \[count\] $starts$" prismctl stack logs --since 1h --timestamps
+    same "$(prismctl stack logs --grep '^[12]$')" "[count] $starts"; lacks . prismctl stack logs --until 1h
+    prismctl stack down
+done"#,
     );
 }
 

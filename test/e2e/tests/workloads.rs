@@ -53,7 +53,7 @@ says 'created \(revision 1\)' version 1; before=$(naps)
 says 'unchanged \(revision 1\)' version 1; same "$(naps)" "$before"
 says '^web +RUNNING +1/1' wl ls; same "$(logs)" $'out 1\nerr 1'
 says 'updated \(revision 2\)' version 2; lacks "^$before$" naps
-same "$(logs)" $'[0 revision 1] out 1\n[0 revision 1] err 1\nout 2\nerr 2'
+same "$(logs)" $'out 1\nerr 1\nout 2\nerr 2'
 says RUNNING prismctl explain web; says workload.updated prismctl events --subject web"#,
     ));
     let mut leftovers = Leftovers::default();

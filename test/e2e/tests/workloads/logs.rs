@@ -2,7 +2,7 @@
 
 use prism_e2e::TestEnv;
 
-use super::{in_cluster, script};
+use super::{in_cluster, on_one_node, script};
 
 #[test]
 fn logs_outlive_an_update_and_the_removal_of_their_node() {
@@ -10,8 +10,8 @@ fn logs_outlive_an_update_and_the_removal_of_their_node() {
         r#"worker s1 w1; prismctl node cordon s1
 apply "command: 'echo one; exec $nap'"; apply "command: 'echo two; exec $nap'"
 prismctl node uncordon s1; prismctl node drain w1; soon prismctl node rm w1
-is_complete() { same "$(logs | xargs)" '[0 revision 1] one two two'; }; soon is_complete
-says '^20[-0-9]+T[:0-9]+\.[0-9]{9}Z \[0 revision 1\] one$' logs --timestamps --since 1h --grep '^o'
+is_complete() { same "$(logs | xargs)" 'one two two'; }; soon is_complete
+says '^20[-0-9]+T[:0-9]+\.[0-9]{9}Z one$' logs --timestamps --since 1h --grep '^o'
 same "$(logs --until 1h --follow)" ''
 if logs --grep '(' > error; then false; fi; says 'invalid grep pattern' cat error; wl rm web"#,
     );
@@ -33,8 +33,38 @@ fn a_stalled_collector_blocks_no_program_and_gets_the_lines_later() {
         r#"python3 -u "$repo/test/e2e/tests/workloads/log_collector.py" > port & collector=$!
 soon test -s port; first --otlp-logs --otlp-endpoint="http://127.0.0.1:$(cat port)"
 export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1
-apply "command: 'echo first-line; seq 20000; echo last-line; exec $nap'"
+echo not-a-real-key | prismctl secret set key
+apply "secrets: [key], command: 'echo first-line \$KEY; seq 20000; echo last-line; exec $nap'"
 soon says last-line logs --tail 1; touch accept
-soon grep -q last-line received; grep -q first-line received; wl rm web; kill $collector"#,
+soon grep -q last-line received; grep -qF 'first-line ***' received; wl rm web; kill $collector"#,
     ));
+}
+
+#[test]
+fn an_offline_former_host_causes_a_warning() {
+    in_cluster(
+        r#"worker s1 w1; prismctl node cordon s1; apply "command: 'echo one; exec $nap'"
+prismctl node uncordon s1; prismctl node cordon w1; apply "command: 'echo two; exec $nap'"
+crash w1; says 'may be missing.* w1' logs; soon says '^two$' wl logs web; wl rm web"#,
+    );
+}
+
+#[test]
+fn a_scale_down_leaves_no_prefixes_or_extra_tails() {
+    on_one_node(
+        r#"apply "replicas: 2, command: 'echo up; exec $nap'"
+prints() { same "$(logs "${@:2}" | sort | xargs)" "$1"; }; soon prints '[0] up [1] up'
+apply "replicas: 1, command: 'echo up; exec $nap'"; soon prints 'up up'; prints up --tail 1; wl rm web"#,
+    );
+}
+
+#[test]
+fn a_search_cannot_match_a_secret() {
+    on_one_node(
+        r#"echo not-a-real-key | prismctl secret set key
+for version in 1 2; do
+    apply "secrets: [key], command: 'echo $version \$KEY; exec $nap'"
+    soon says "^$version \*+$" logs; same "$(logs --grep real-key)" ''
+done; wl rm web"#,
+    );
 }

@@ -341,7 +341,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     Ok(response::no_content())
 }
 
-async fn save_logs(app: &App, id: prism_types::NodeId) -> ApiResult<()> {
+pub(super) async fn save_logs(app: &App, id: prism_types::NodeId) -> ApiResult<()> {
     app.control.hand_over_logs(id).await.map_err(|error| {
         let message = format!("cannot copy the node's logs to another node: {}; try again, or stop the node to remove it without them", error.message);
         ApiError::new(Reason::WrongState, message)

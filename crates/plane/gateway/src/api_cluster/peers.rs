@@ -119,6 +119,10 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
             ));
         }
         hand_over_agent_data(app, &request, id, text).await?;
+        let saved = Box::pin(super::nodes::save_logs(app, id)).await;
+        if !crate::api_instances::impact::is_accepted(&request) {
+            saved?;
+        }
     }
     app.propose(
         &request,

@@ -122,6 +122,6 @@ pub(super) async fn run(
         }
     }
     writer.options.whole_lines = false;
-    let found = list_nodes(&app, &writer.scope, Vec::from_iter(polls.nodes)).await;
+    let (found, _) = list_nodes(&app, &writer.scope, Vec::from_iter(polls.nodes)).await;
     writer.write(found).await
 }

@@ -15,7 +15,7 @@ use prism_logs::{LineMatcher, call_node};
 use prism_protocol::logs::{LogFilter, LogListing};
 use prism_protocol::{NodeError, NodeRpc, rpc};
 use prism_state::State;
-use prism_types::{NodeId, Reason, Rejection};
+use prism_types::{NodeId, NodeState, Reason, Rejection};
 
 use crate::app::App;
 use crate::handler::accept::LINES;
@@ -26,6 +26,7 @@ use scope::LogScope;
 use writer::{LineWriter, ReadOptions};
 
 const NANOS_PER_MS: u64 = 1_000_000;
+const NAMED_NODES_MAX: usize = 5;
 const CONCURRENT_NODES: usize = 256;
 /// How long a node without a current instance can delay the response.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -62,13 +63,17 @@ fn list_node(
     })
 }
 
-/// Omits the nodes that have neither logs nor a current instance.
-async fn list_nodes(app: &Arc<App>, scope: &LogScope, nodes: Vec<NodeId>) -> Vec<NodeLogs> {
+/// Returns the nodes with logs or a current instance, and the other nodes that did not respond.
+async fn list_nodes(
+    app: &Arc<App>,
+    scope: &LogScope,
+    nodes: Vec<NodeId>,
+) -> (Vec<NodeLogs>, Vec<NodeId>) {
     let calls = Vec::from_iter(nodes.into_iter().map(|id| list_node(app, scope, id, None)));
     let mut responses = futures::stream::iter(calls)
         .buffer_unordered(CONCURRENT_NODES)
         .boxed();
-    let mut found = Vec::new();
+    let (mut found, mut unreachable) = (Vec::new(), Vec::new());
     while let Some((id, result)) = responses.next().await {
         let is_relevant = match &result {
             Ok((_, listing)) => !listing.ranges.is_empty(),
@@ -76,9 +81,38 @@ async fn list_nodes(app: &Arc<App>, scope: &LogScope, nodes: Vec<NodeId>) -> Vec
         };
         if is_relevant || scope.nodes.contains(&id) {
             found.push((id, result));
+        } else if result.is_err_and(|error| error.reason != Reason::Unsupported) {
+            unreachable.push(id);
         }
     }
-    found
+    (found, unreachable)
+}
+
+/// Pools' nodes run only jobs, and are not trusted to report other output.
+fn candidate_nodes(state: &State, scope: &LogScope) -> Vec<NodeId> {
+    let records = state.nodes().map(|node| node.record());
+    records
+        .filter(|it| it.pool.is_none() || scope.nodes.contains(&it.id))
+        .map(|it| it.id)
+        .collect()
+}
+
+/// Former hosts are not recorded, so any node that was up during the owner's life may be one.
+fn history_warning(state: &State, scope: &LogScope, unreachable: &[NodeId]) -> Option<String> {
+    let mut names: Vec<String> = unreachable
+        .iter()
+        .filter_map(|id| state.node(*id))
+        .map(|node| node.record())
+        .filter(|it| it.state == NodeState::Healthy || it.since >= scope.created)
+        .map(|it| it.name.to_string())
+        .collect();
+    names.sort();
+    if names.len() > NAMED_NODES_MAX {
+        let rest = names.split_off(NAMED_NODES_MAX);
+        names.push(format!("and {} more", rest.len()));
+    }
+    let list = names.join(", ");
+    (!names.is_empty()).then(|| format!("earlier output may be missing; unreachable nodes: {list}"))
 }
 
 async fn describe_failure(app: &App, id: NodeId, error: &NodeError) -> String {
@@ -106,16 +140,10 @@ pub(crate) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         return Err(ApiError::invalid("since must not be later than until"));
     }
     let scope = LogScope::of(app, request).await?;
-    // Pools' nodes run only jobs, and are not trusted to report other output.
-    let candidates = |s: &State| -> Vec<NodeId> {
-        let records = s.nodes().map(|node| node.record());
-        records
-            .filter(|it| it.pool.is_none() || scope.nodes.contains(&it.id))
-            .map(|it| it.id)
-            .collect()
-    };
-    let nodes = app.control.read(candidates).await;
-    let found = list_nodes(app, &scope, nodes).await;
+    let nodes = app.control.read(|s| candidate_nodes(s, &scope)).await;
+    let (found, unreachable) = list_nodes(app, &scope, nodes).await;
+    let warn = |s: &State| history_warning(s, &scope, &unreachable);
+    let warning = app.control.read(warn).await;
     let (follows, all_failed) = (query.flag("follow"), found.iter().all(|it| it.1.is_err()));
     let mut has_output = false;
     for (id, result) in &found {
@@ -144,7 +172,9 @@ pub(crate) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     let owned = app.clone();
     Ok(stream::response(app, LINES, move |sink| async move {
         let mut writer = LineWriter::new(owned.clone(), scope, options, sink.clone());
-        if is_unstarted {
+        if let Some(warning) = warning {
+            writer.notice(warning);
+        } else if is_unstarted {
             writer.notice("no instance has started yet".to_owned());
         }
         let write = Box::pin(async {

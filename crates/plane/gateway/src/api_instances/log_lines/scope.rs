@@ -6,7 +6,7 @@ use prism_api::Op;
 use prism_protocol::Stream;
 use prism_protocol::logs::{LogOrigin, LogRange};
 use prism_state::State;
-use prism_types::{AgentId, Id, InstanceRole, NodeId, WorkloadId};
+use prism_types::{AgentId, Id, InstanceRole, NodeId, TimeMs, WorkloadId};
 
 use crate::api_instances::stacks::request::StackKey;
 use crate::api_instances::workloads::instances::InstanceSelector;
@@ -28,6 +28,10 @@ pub(super) struct LogScope {
     /// `LowestSlot`, the default, selects all instances here.
     selector: InstanceSelector,
     stream: Option<Stream>,
+    /// The selected instances that have not been removed.
+    instances: BTreeSet<Id>,
+    /// When the oldest owner was created.
+    pub(super) created: TimeMs,
     /// The nodes of the current instances.
     pub(super) nodes: BTreeSet<NodeId>,
     /// Whether more output can follow.
@@ -77,6 +81,8 @@ impl LogScope {
                 "stderr" => Stream::Stderr,
                 _ => Stream::Stdout,
             }),
+            instances: BTreeSet::new(),
+            created: TimeMs(u64::MAX),
             nodes: BTreeSet::new(),
             is_active: false,
         };
@@ -90,9 +96,11 @@ impl LogScope {
 
     pub(super) fn refresh(&mut self, state: &State) {
         self.nodes.clear();
+        self.instances.clear();
         self.is_active = false;
         for (id, owner) in &mut self.owners {
             if let Some(agent) = state.agents().agent(AgentId(*id)) {
+                self.created = self.created.min(agent.created);
                 self.is_active |= !agent.is_finished() || agent.run.is_some();
                 self.nodes
                     .extend(agent.last_node.and_then(|no| state.node_id(no)));
@@ -100,6 +108,7 @@ impl LogScope {
             let Some(workload) = state.workload(WorkloadId(*id)) else {
                 continue;
             };
+            self.created = self.created.min(workload.created);
             owner.revision = workload.revision;
             owner.replicas = owner.replicas.max(state.desired_replicas(workload));
             self.is_active |= !matches!(self.selector, InstanceSelector::Id(_));
@@ -112,6 +121,7 @@ impl LogScope {
                     && selects(self.selector, instance.id.0, slot)
                 {
                     self.is_active = true;
+                    self.instances.insert(instance.id.0);
                     self.nodes.extend(instance.node);
                 }
             }
@@ -145,14 +155,28 @@ impl LogScope {
             && selects(self.selector, origin.id, slot)
     }
 
-    pub(super) fn label(&self, origin: &LogOrigin) -> Option<String> {
+    /// Whether the log is from a removed hook or slot that the request did not select by name.
+    pub(super) fn is_discontinued(&self, origin: &LogOrigin) -> bool {
+        let (Some(owner), Some((slot, _))) = (self.owners.get(&origin.owner), origin.replica)
+        else {
+            return false;
+        };
+        matches!(self.selector, InstanceSelector::LowestSlot)
+            && !self.instances.contains(&origin.id)
+            && (origin.is_hook || slot >= owner.replicas.max(1))
+    }
+
+    /// Labels removed replicas like current ones, because scripts parse these lines. `is_new` means
+    /// that the log appeared during the request, possibly since the last refresh.
+    pub(super) fn label(&self, origin: &LogOrigin, is_new: bool) -> Option<String> {
         let (owner, (slot, revision)) = (self.owners.get(&origin.owner)?, origin.replica?);
-        let is_old = revision < owner.revision;
+        let exists = is_new || self.instances.contains(&origin.id);
+        let is_old = exists && revision < owner.revision;
         let names_instance = match self.selector {
             InstanceSelector::Id(_) => false,
             InstanceSelector::Slot(_) => is_old,
             InstanceSelector::LowestSlot => {
-                is_old || origin.is_hook || owner.replicas > 1 || slot > 0
+                is_old || origin.is_hook || owner.replicas > 1 || exists && slot > 0
             }
         };
         let mut words = Vec::from_iter(owner.service.clone());

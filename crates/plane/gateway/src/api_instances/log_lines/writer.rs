@@ -32,6 +32,7 @@ pub(super) struct LineWriter {
     pub(super) failing: BTreeSet<NodeId>,
     /// Whether the last write failed to read a range.
     pub(super) is_behind: bool,
+    has_written: bool,
     sink: Sink,
     buffer: Vec<u8>,
     offsets: BTreeMap<(Id, Stream), u64>,
@@ -47,6 +48,7 @@ impl LineWriter {
             options,
             failing: BTreeSet::new(),
             is_behind: false,
+            has_written: false,
             sink,
             buffer: Vec::new(),
             offsets: BTreeMap::new(),
@@ -106,11 +108,17 @@ impl LineWriter {
         // A drained node's logs also exist elsewhere. Read the most complete copy.
         ranges.sort_by_key(|(it, _)| (it.origin.id, it.stream, Reverse(it.end), it.start));
         ranges.dedup_by_key(|(it, _)| (it.origin.id, it.stream));
+        let is_plain_tail =
+            self.options.tail.is_some() && self.options.filter == LogFilter::default();
         let mut inputs = Vec::new();
         for (mut range, node) in ranges {
             self.labels
                 .entry(range.origin.id)
-                .or_insert_with(|| self.scope.label(&range.origin));
+                .or_insert_with(|| self.scope.label(&range.origin, self.has_written));
+            if is_plain_tail && self.scope.is_discontinued(&range.origin) {
+                self.offsets
+                    .insert((range.origin.id, range.stream), range.end);
+            }
             // Starting at 0 reports the output that has been deleted.
             range.start = self
                 .offsets
@@ -130,6 +138,7 @@ impl LineWriter {
 
     pub(super) async fn write(&mut self, found: Vec<NodeLogs>) -> Result<(), ReaderGone> {
         let inputs = self.unread(found).await;
+        self.has_written = true;
         let mut merge = LogMerge::start(
             inputs,
             self.options.filter.clone(),

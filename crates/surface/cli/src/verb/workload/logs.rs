@@ -31,8 +31,8 @@ Examples:
 
 The program's standard error goes to standard error. With several replicas,
 each line starts with its slot number. Lines from `update.before` start with
-[hook], and those from another revision include its number. The exit code is 3
-if the output of some instances is unavailable.")]
+[hook], and during an update, those from another revision include its number.
+The exit code is 3 if the output of some current instances is unavailable.")]
 pub struct LogsArgs {
     #[command(flatten)]
     pub(super) select: InstanceArgs,

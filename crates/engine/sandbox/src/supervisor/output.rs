@@ -10,6 +10,7 @@ use std::time::{Instant, SystemTime};
 use prism_faults::point;
 use prism_runtime::{RuntimeError, log_times, min_reader_offset, readers_file};
 use prism_types::MessageMarker;
+use rustix::event::epoll::EventFlags;
 
 use super::leases::boot_now;
 use super::output_times::PendingTimes;
@@ -112,29 +113,52 @@ impl Stream {
         self.segments.buffered.len() >= BUFFERED_MAX
     }
 
+    /// The epoll events to wait for. Edge triggering reports an instance's two pipes in the order
+    /// of their writes, whereas level triggering favours the one that was read last.
+    pub fn interest(&self) -> EventFlags {
+        match self.has_timestamps {
+            true => EventFlags::IN | EventFlags::ET,
+            false => EventFlags::IN,
+        }
+    }
+
+    /// Does not read an emptied pipe again after the slow write, because the other stream may have
+    /// older output by then.
     fn read_available(&mut self, buffer: &mut [u8]) -> ReadOutcome {
         let mut total = 0;
         while total < READ_BUDGET {
-            match self.source.read(buffer) {
-                Ok(0) => return ReadOutcome::Closed,
-                Ok(n) => {
-                    if self.has_timestamps {
-                        self.segments.stamp(
-                            0,
-                            &buffer[..n],
-                            log_times::unix_nanos(SystemTime::now()),
-                        );
-                    }
-                    self.segments.write(&buffer[..n]);
-                    total += n;
+            let (length, outcome) = self.fill(buffer);
+            if length > 0 {
+                if self.has_timestamps {
+                    let now = log_times::unix_nanos(SystemTime::now());
+                    self.segments.stamp(0, &buffer[..length], now);
                 }
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return ReadOutcome::Drained,
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                // A terminal returns EIO once its last slave descriptor is closed.
-                Err(_) => return ReadOutcome::Closed,
+                self.segments.write(&buffer[..length]);
             }
+            if outcome != ReadOutcome::More {
+                return outcome;
+            }
+            total += length;
         }
         ReadOutcome::More
+    }
+
+    /// Reads until the buffer is full or the source is empty. Without timestamps, reads once.
+    fn fill(&mut self, buffer: &mut [u8]) -> (usize, ReadOutcome) {
+        let mut length = 0;
+        while length == 0 || self.has_timestamps && length < buffer.len() {
+            match self.source.read(&mut buffer[length..]) {
+                Ok(0) => return (length, ReadOutcome::Closed),
+                Ok(n) => length += n,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
+                    return (length, ReadOutcome::Drained);
+                }
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                // A terminal returns EIO once its last slave descriptor is closed.
+                Err(_) => return (length, ReadOutcome::Closed),
+            }
+        }
+        (length, ReadOutcome::More)
     }
 
     /// Reads all available output. Use only if the writers have exited or no longer matter.
@@ -578,6 +602,18 @@ mod tests {
 
     fn segments(dir: &Path, retain_bytes: u64) -> Segments {
         Segments::new(&dir.join("logs"), "stdout", retain_bytes)
+    }
+
+    /// Edge triggering reports the last output and the close as one event.
+    #[test]
+    fn one_turn_reads_an_instances_last_output_and_its_end() {
+        let dir = tempfile::tempdir().unwrap();
+        let source = dir.path().join("source");
+        fs::write(&source, "last\n").unwrap();
+        let mut stream = Stream::new(File::open(source).unwrap().into(), dir.path(), "stdout", 0);
+        stream.continue_instance_log();
+        assert_eq!(stream.pump(&mut [0; 4]), ReadOutcome::Closed);
+        assert_eq!(fs::read(stream.segments.path(0)).unwrap(), b"last\n");
     }
 
     #[test]

@@ -7,7 +7,6 @@ use prism_runtime::{RunObservation, Volume};
 use prism_sys::beneath::remove_tree;
 use prism_sys::start_error::StartErrorKind;
 use prism_types::RunId;
-use rustix::event::epoll::EventFlags;
 
 use super::output::Segments;
 use super::run::{Run, RunKind};
@@ -137,7 +136,7 @@ impl Supervisor {
                 self.backlog.wait((index, n), for_reader);
             }
             if !blocked {
-                self.resume_stream((index, n), EventFlags::IN);
+                self.resume_stream((index, n));
             }
         }
     }

@@ -65,6 +65,10 @@ impl Supervisor {
         if blocked {
             return Some(outcome);
         }
+        if outcome == ReadOutcome::More {
+            // An edge-triggered stream gets no further event for the unread rest.
+            set_interest(self.epoll.as_fd(), stream, (index, n), stream.interest());
+        }
         if bytes_read > UNTHROTTLED_BYTES && outcome != ReadOutcome::Closed {
             let now = Instant::now();
             if self.throttle.spend(now - since, now) {
@@ -81,16 +85,16 @@ impl Supervisor {
             return;
         }
         for key in std::mem::take(&mut self.throttle.paused) {
-            self.resume_stream(key, EventFlags::IN);
+            self.resume_stream(key);
         }
     }
 
     /// Restores a paused stream's epoll interest.
-    pub(super) fn resume_stream(&self, (index, n): (usize, usize), events: EventFlags) {
+    pub(super) fn resume_stream(&self, (index, n): (usize, usize)) {
         // Another run may have reused the index. Its stream is already watched, so this is harmless.
         let run = self.runs[index].as_ref().filter(|run| run.watched);
         if let Some(stream) = run.and_then(|run| run.streams[n].as_ref()) {
-            set_interest(self.epoll.as_fd(), stream, (index, n), events);
+            set_interest(self.epoll.as_fd(), stream, (index, n), stream.interest());
         }
     }
 }

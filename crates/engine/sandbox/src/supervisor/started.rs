@@ -78,7 +78,7 @@ impl Supervisor {
             for (n, stream) in run.streams.iter().enumerate() {
                 if let Some(stream) = stream {
                     let token = Token::Stream(index, n);
-                    watch(epoll, stream.fd(), token, EventFlags::IN);
+                    watch(epoll, stream.fd(), token, stream.interest());
                 }
             }
         }

@@ -103,7 +103,7 @@ fn history_warning(state: &State, scope: &LogScope, unreachable: &[NodeId]) -> O
         .iter()
         .filter_map(|id| state.node(*id))
         .map(|node| node.record())
-        .filter(|it| it.state == NodeState::Healthy || it.since >= scope.created)
+        .filter(|it| it.state != NodeState::Offline || it.since >= scope.created)
         .map(|it| it.name.to_string())
         .collect();
     names.sort();

@@ -8,12 +8,16 @@ use parking_lot::Mutex;
 use prism_lifecycle::SavedInstance;
 use prism_types::offer::DataGuards;
 use prism_types::{BootMs, Millis};
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::session::WorkerShared;
 use crate::staging::subpath_guard::mounted_volumes;
 
 const FILE: &str = "data-guards.json";
 const RENEWAL_WAIT: Duration = Duration::from_secs(5);
+/// How long after the daemon's start the users of unguarded volumes wait for a leader.
+const HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
 /// A century, which lifts an earlier lease.
 const UNLIMITED: Millis = Millis(100 * 365 * 86_400_000);
 
@@ -21,6 +25,9 @@ const UNLIMITED: Millis = Millis(100 * 365 * 86_400_000);
 pub(crate) struct GuardStore {
     pub(crate) current: Mutex<DataGuards>,
     writing: Mutex<()>,
+    /// Cancelled once a leader has said which instances it wants.
+    pub(crate) first_handshake: CancellationToken,
+    opened: Instant,
 }
 
 impl GuardStore {
@@ -30,6 +37,8 @@ impl GuardStore {
         Self {
             current: Mutex::new(serde_json::from_slice(&bytes).unwrap_or_default()),
             writing: Mutex::new(()),
+            first_handshake: CancellationToken::new(),
+            opened: Instant::now(),
         }
     }
 }
@@ -62,13 +71,23 @@ fn allowance(guards: &DataGuards, record: &SavedInstance) -> Option<Millis> {
 }
 
 pub(crate) fn applies_to(shared: &WorkerShared, record: &SavedInstance) -> bool {
-    allowance(&shared.data_guards.current.lock(), record).is_some()
+    let store = &shared.data_guards;
+    (!store.first_handshake.is_cancelled() && !mounted_volumes(record).is_empty())
+        || allowance(&store.current.lock(), record).is_some()
 }
 
 /// Waits until the instance may start, and returns its lease if it needs one. A session's first
 /// renewal follows its handshake, which cancels the starts on outdated data.
 pub(crate) async fn admit(shared: &WorkerShared, record: &SavedInstance) -> Option<BootMs> {
-    let extra = allowance(&shared.data_guards.current.lock(), record)?;
+    // An import can replace a volume that has no backup, and so no guard. The wait is limited,
+    // because such a volume's users must still start during an outage of the servers.
+    let store = &shared.data_guards;
+    let _no_leader = timeout_at(
+        store.opened + HANDSHAKE_WAIT,
+        store.first_handshake.cancelled(),
+    )
+    .await;
+    let extra = allowance(&store.current.lock(), record)?;
     let until = shared.agents.lease.acquire(extra).await;
     (extra < UNLIMITED).then_some(until)
 }

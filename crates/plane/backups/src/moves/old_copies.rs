@@ -39,6 +39,10 @@ pub(crate) async fn clean_up(op: &Operation) {
         let _released_when_finished = op.advance(TransferStep::Copy).await;
     }
     let removal = async {
+        // This fails if a switch whose outcome was unknown has made the copy the current one.
+        if transfer.step == TransferStep::Install {
+            op.advance(TransferStep::Install).await?;
+        }
         for (position, subject) in op.record.subjects.iter().enumerate() {
             op.service
                 .control
@@ -73,15 +77,17 @@ async fn remove(op: &Operation, subject: &DataSubject, node: NodeId) -> Result<(
     let service = control.node(node).ok_or_else(|| {
         Rejection::new(Reason::Lost, "the node with the old copy is not connected")
     })?;
-    let command = VolumeCommand::SetRemoving {
-        copies: vec![(key.clone(), node)],
-        removing: true,
+    let set_removing = |removing: bool| {
+        Command::Volume(VolumeCommand::SetRemoving {
+            copies: vec![(key.clone(), node)],
+            removing,
+        })
     };
-    control.propose(Command::Volume(command), None).await?;
+    control.propose(set_removing(true), None).await?;
     control.confirm().await?;
-    // A switch whose outcome was unknown has been decided by now.
+    // The current copy may have been lost meanwhile.
     if !control.read(is_redundant).await {
-        return Ok(());
+        return control.propose(set_removing(false), None).await.map(drop);
     }
     if let Err(error) = service.call(DataCall::RemoveVolume(key.clone())).await
         && !matches!(error.reason, Reason::NotFound | Reason::Timeout)
@@ -101,10 +107,6 @@ async fn remove_instance_data(
     node: NodeId,
 ) -> Result<(), Rejection> {
     let control = &op.service.control;
-    // Repeating the step orders this after a switch whose outcome was unknown, and fails if it happened.
-    if let Some(transfer) = op.transfer().await {
-        op.advance(transfer.step).await?;
-    }
     control.confirm().await?;
     let outdated = |state: &State| {
         state.last_data_node(subject).filter(|it| *it != node)?;

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use futures::StreamExt;
 use prism_protocol::data_tasks::{DataOutcome, DataTaskSpec};
 use prism_state::{OperationOutcome, State, Transfer};
-use prism_types::{NodeId, Reason, Rejection};
+use prism_types::{NodeId, NodeState, Reason, Rejection};
 use tokio::time::timeout;
 
 use super::steps::{size_limit, timed_out};
@@ -105,6 +105,14 @@ async fn swap(
         false => Some(op.hold().await?),
     };
     op.install(transfer).await?;
+    let former = |state: &State| {
+        Some(state.node(transfer.former_node()?)?.record())
+            .filter(|it| it.state == NodeState::Offline && !op.record.automatic)
+            .map(|it| it.name.clone())
+    };
+    if let Some(node) = op.service.control.read(former).await {
+        outcome.warnings.push(format!("if node {node} is still running, its workloads can write to the old copy until it reconnects"));
+    }
     op.resume_users(held_since, &mut outcome).await;
     Ok(outcome)
 }

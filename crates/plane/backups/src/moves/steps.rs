@@ -150,11 +150,16 @@ impl Operation {
                 generation: transfer.generation,
             };
             let deadline = Instant::now() + NODE_TIMEOUT;
-            while let Err(error) = control.commit_copy(transfer.target, commit.clone()).await {
+            while let Err(mut error) = control.commit_copy(transfer.target, commit.clone()).await {
                 let is_temporary =
                     error.retryable || matches!(error.reason, Reason::Lost | Reason::Timeout);
                 if !is_temporary || error.reason == Reason::NotLeader || Instant::now() >= deadline
                 {
+                    if commit.replace && matches!(error.reason, Reason::Lost | Reason::Timeout) {
+                        error
+                            .message
+                            .push_str("; the data may already have been replaced");
+                    }
                     return Err(error);
                 }
                 sleep(POLL_INTERVAL).await;

@@ -126,6 +126,7 @@ impl InstanceExecutor {
             }
             ExecutorMessage::Input(input @ Input::Wanted(_)) => {
                 self.step(input);
+                self.shared.data_guards.first_handshake.cancel();
                 self.resume_starts();
                 self.send_drift();
             }

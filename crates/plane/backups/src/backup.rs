@@ -8,6 +8,8 @@ use crate::Operation;
 use crate::data::{DataSource, locate};
 use crate::metadata::{SnapshotMetadata, catalog_entry};
 
+/// Limits a snapshot's metadata. Each final backup names the ones before it.
+const FINAL_BACKUPS_MAX: usize = 16;
 const HOOK_TIMEOUT: Millis = Millis(3_600_000);
 
 pub(crate) async fn run(
@@ -48,12 +50,12 @@ pub(crate) async fn write(
         .read(State::cluster)
         .await
         .unwrap_or_default();
+    let describe =
+        |state: &State| Vec::from_iter(sources.into_iter().map(|it| with_metadata(state, op, it)));
+    let sources = service.control.read(describe).await;
     let request = BackupRequest {
         cluster: cluster.to_string(),
-        sources: sources
-            .into_iter()
-            .map(|it| with_metadata(op, it))
-            .collect(),
+        sources,
         hook: hook.map(|command| DumpHook {
             argv: ["/bin/sh", "-c", command].map(str::to_owned).to_vec(),
             timeout: HOOK_TIMEOUT,
@@ -96,12 +98,21 @@ pub(crate) async fn write(
     })
 }
 
-fn with_metadata(op: &Operation, source: DataSource) -> BackupSource {
+fn with_metadata(state: &State, op: &Operation, source: DataSource) -> BackupSource {
+    let finals = state
+        .backups_of(&source.subject)
+        .iter()
+        .rev()
+        .filter(|it| it.is_final);
     let metadata = SnapshotMetadata {
         subject: source.subject,
         operation: op.record.id,
         time: op.record.started.unwrap_or(op.record.created),
         size_limit: source.size_limit.0,
+        final_backups: finals
+            .map(|it| it.operation)
+            .take(FINAL_BACKUPS_MAX)
+            .collect(),
     };
     BackupSource {
         data: source.data,

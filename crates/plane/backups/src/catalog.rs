@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::data_tasks::DataTaskSpec;
-use prism_state::{BackupCommand, BackupKey, CATALOG_BATCH_MAX, State};
+use prism_state::{BackupCommand, BackupKey, BackupRecord, CATALOG_BATCH_MAX, DataSubject, State};
 use prism_types::{ConditionKind, Name, Reason, Rejection, TimeMs};
 use tokio::time::Instant;
 
-use crate::metadata::catalog_entry;
+use crate::metadata::catalog_entries;
 use crate::{Backups, RepositoryPart};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -99,7 +99,11 @@ pub(crate) async fn read_part(
                 .backups
         }
     };
-    let mut found = Vec::from_iter(snapshots.iter().filter_map(|it| catalog_entry(part, it)));
+    let mut found = catalog_entries(part, &snapshots);
+    service
+        .control
+        .read(|state| mark_orphans(state, &mut found))
+        .await;
     found.retain(|it| !missing.remove(&it.key) && it.time >= since);
     remove(service, &Vec::from_iter(missing)).await?;
     for batch in found.chunks(CATALOG_BATCH_MAX) {
@@ -108,6 +112,20 @@ pub(crate) async fn read_part(
             .await?;
     }
     Ok(())
+}
+
+/// Marks a subject's newest backup as final if the data is gone, or may have been created since.
+fn mark_orphans(state: &State, newest_first: &mut [BackupRecord]) {
+    let mut seen = BTreeSet::from([DataSubject::Cluster]);
+    for backup in newest_first {
+        let subject = &backup.key.subject;
+        if state.owns_backup(backup) && seen.insert(subject.clone()) {
+            let is_newer =
+                state.data_node(subject).is_some() && state.data_since(subject) > Some(backup.time);
+            let is_gone = state.last_data_node(subject).is_none();
+            backup.is_final |= is_newer || is_gone;
+        }
+    }
 }
 
 pub(crate) async fn remove(service: &Backups, keys: &[BackupKey]) -> Result<(), Rejection> {

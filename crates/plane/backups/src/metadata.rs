@@ -1,5 +1,7 @@
 //! The metadata in each snapshot, from which the catalog can be rebuilt.
 
+use std::collections::BTreeSet;
+
 use prism_protocol::data_tasks::BackupInfo;
 use prism_state::{BackupKey, BackupRecord, DataSubject};
 use prism_types::{Bytes, Id, TimeMs};
@@ -14,6 +16,9 @@ pub(crate) struct SnapshotMetadata {
     pub operation: Id,
     pub time: TimeMs,
     pub size_limit: u64,
+    /// The operations that wrote the subject's final backups, which retention must keep.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub final_backups: Vec<Id>,
 }
 
 /// Returns `None` for a snapshot that Prism did not write. Any node with a namespace's key can
@@ -43,14 +48,35 @@ pub(crate) fn catalog_entry(
     })
 }
 
+/// The entries of a listing, newest first, marked as final where a later snapshot says so.
+pub(crate) fn catalog_entries(
+    part: &RepositoryPart,
+    snapshots: &[BackupInfo],
+) -> Vec<BackupRecord> {
+    let mut finals = BTreeSet::new();
+    for info in snapshots {
+        if let Ok(it) = serde_json::from_str::<SnapshotMetadata>(&info.metadata) {
+            for operation in it.final_backups {
+                finals.insert((operation, it.subject.clone()));
+            }
+        }
+    }
+    let mut entries = Vec::from_iter(snapshots.iter().filter_map(|it| catalog_entry(part, it)));
+    for entry in &mut entries {
+        entry.is_final = finals.contains(&(entry.operation, entry.key.subject.clone()));
+    }
+    entries.sort_by_key(|it| std::cmp::Reverse(it.time));
+    entries
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const METADATA: &str = r#"{"subject":{"volume":"team.db"},"operation":"00000000000000000000000007","time":5,"size_limit":9}"#;
 
-    fn entry(namespace: &str, metadata: &str) -> Option<BackupRecord> {
-        let info = BackupInfo {
+    fn info(metadata: &str) -> BackupInfo {
+        BackupInfo {
             snapshot: "a".repeat(64),
             cluster: Id(1).to_string(),
             volume: String::new(),
@@ -59,8 +85,27 @@ mod tests {
             files: 0,
             bytes: 0,
             added_bytes: 0,
-        };
-        catalog_entry(&("main".parse().ok()?, namespace.parse().ok()), &info)
+        }
+    }
+
+    fn entry(namespace: &str, metadata: &str) -> Option<BackupRecord> {
+        catalog_entry(
+            &("main".parse().ok()?, namespace.parse().ok()),
+            &info(metadata),
+        )
+    }
+
+    #[test]
+    fn a_listing_finds_the_final_backups() {
+        let mut later: SnapshotMetadata = serde_json::from_str(METADATA).unwrap();
+        later.final_backups.push(later.operation);
+        (later.operation, later.time) = (Id(8), TimeMs(9));
+        let snapshots = [
+            info(METADATA),
+            info(&serde_json::to_string(&later).unwrap()),
+        ];
+        let found = catalog_entries(&("main".parse().unwrap(), "team".parse().ok()), &snapshots);
+        assert_eq!((found[0].is_final, found[1].is_final), (false, true));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use prism_gateway::backups::{
     ArchiveStream, BackupFuture, BackupService, OperationProgress, RepositoryCredentials,
 };
 use prism_spawn::boxed;
-use prism_state::BackupCommand;
+use prism_state::{BackupCommand, BackupRecord};
 use prism_types::{Id, Name};
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +24,7 @@ pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
         progress: Mutex::default(),
         clients: Mutex::default(),
         written: Mutex::default(),
+        deleted: Mutex::default(),
     })
 }
 
@@ -53,6 +54,14 @@ impl BackupService for Backups {
 
     fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()> {
         Box::pin(catalog::read_all(self, repository))
+    }
+
+    fn delete_backup<'a>(
+        &'a self,
+        backup: BackupRecord,
+        unlist: BackupFuture<'a, ()>,
+    ) -> BackupFuture<'a, ()> {
+        Box::pin(pruning::delete(self, backup, unlist))
     }
 
     fn restore_cluster(

@@ -51,6 +51,8 @@ struct Backups {
     clients: Mutex<BTreeMap<Id, archive::ArchiveClient>>,
     /// The parts that have had a backup since retention was last applied.
     written: Mutex<BTreeSet<RepositoryPart>>,
+    /// The parts to prune, because a user has deleted a backup.
+    deleted: Mutex<BTreeSet<RepositoryPart>>,
 }
 
 prism_types::opaque_debug!(Backups);

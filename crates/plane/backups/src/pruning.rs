@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_gateway::backups::BackupFuture;
 use prism_protocol::data_tasks::DataTaskSpec;
-use prism_state::{BackupKey, State};
-use prism_types::{ConditionKey, ConditionKind, Rejection, TimeMs};
+use prism_state::{BackupCommand, BackupKey, BackupRecord, State};
+use prism_types::{ConditionKey, ConditionKind, Id, Rejection, TimeMs};
 use tokio::time::Instant;
 
 use crate::{Backups, RepositoryPart, catalog};
@@ -31,6 +32,11 @@ pub(crate) async fn watch(service: Arc<Backups>) {
         let written = std::mem::take(&mut *service.written.lock());
         for part in written {
             parts.entry(part).or_default().is_written = true;
+        }
+        let deleted = std::mem::take(&mut *service.deleted.lock());
+        for part in deleted {
+            let status = parts.entry(part).or_default();
+            (status.has_garbage, status.pruned) = (true, None);
         }
         for (part, status) in &mut parts {
             if status
@@ -81,7 +87,7 @@ async fn maintain(
         status.is_written = false;
     }
     if status.needs_prune() && !control.read(|state| is_in_use(state, part)).await {
-        forget(service, part, Vec::new(), true).await?;
+        forget(service, part, None, Vec::new(), true).await?;
         (status.has_garbage, status.pruned) = (false, Some(Instant::now()));
     }
     Ok(())
@@ -130,19 +136,44 @@ async fn expire(service: &Backups, part: &RepositoryPart, since: TimeMs) -> Resu
         .read(|state| keys.retain(|it| state.backup(it).is_none()))
         .await;
     let snapshots = Vec::from_iter(keys.into_iter().map(|it| it.id));
-    forget(service, part, snapshots, false).await
+    forget(service, part, None, snapshots, false).await
 }
 
+pub(crate) async fn delete(
+    service: &Backups,
+    backup: BackupRecord,
+    unlist: BackupFuture<'_, ()>,
+) -> Result<(), Rejection> {
+    let part = (
+        backup.key.repository.clone(),
+        backup.key.subject.namespace(),
+    );
+    let session = service.session(&part.0).await?;
+    let _listing = session.listing.lock().await;
+    unlist.await?;
+    let snapshots = vec![backup.key.id.clone()];
+    if let Err(error) = forget(service, &part, Some(backup.cluster), snapshots, false).await {
+        service
+            .propose(BackupCommand::AddBackups(vec![backup]))
+            .await?;
+        return Err(error);
+    }
+    service.deleted.lock().insert(part);
+    Ok(())
+}
+
+/// Deletes the snapshots that `author` wrote, by default this cluster.
 async fn forget(
     service: &Backups,
     part: &RepositoryPart,
+    author: Option<Id>,
     snapshots: Vec<String>,
     prune: bool,
 ) -> Result<(), Rejection> {
     let repository = service.access(&part.0, part.1.clone(), false).await?;
     let cluster = service
         .control
-        .read(State::cluster)
+        .read(|state| author.or(state.cluster()))
         .await
         .unwrap_or_default()
         .to_string();

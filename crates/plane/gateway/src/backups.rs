@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use prism_control::Control;
-use prism_state::{BackupCommand, DataSubject, State};
+use prism_state::{BackupCommand, BackupRecord, DataSubject, State};
 use prism_types::{Id, Name, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,13 @@ pub trait BackupService: std::fmt::Debug + Send + Sync {
 
     /// Updates the catalog from a stored repository's contents.
     fn read_catalog<'a>(&'a self, repository: &'a Name) -> BackupFuture<'a, ()>;
+
+    /// Deletes a snapshot once `unlist` has taken it out of the catalog.
+    fn delete_backup<'a>(
+        &'a self,
+        backup: BackupRecord,
+        unlist: BackupFuture<'a, ()>,
+    ) -> BackupFuture<'a, ()>;
 
     /// Performs the next step of restoring the whole cluster from a repository.
     fn restore_cluster(

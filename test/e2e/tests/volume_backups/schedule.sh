@@ -11,3 +11,6 @@ soon keeps_two
 same "$(for id in $(backup_ids); do restic dump --no-lock "$id" /data/dump | wc -l; done | sort | xargs)" '2 3'
 
 volume unschedule data; lacks 'every 1s' volume schedules; keeps_two
+
+id=$(backup_ids | tail -n 1); volume rm-backup data "${id:0:12}"
+lacks "$id" backup_ids; [ ! -e "repository/namespaces/default/snapshots/$id" ]

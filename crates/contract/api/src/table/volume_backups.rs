@@ -48,6 +48,11 @@ declare_routes! {
         .optional()
         .accepted();
 
+    /// Delete a backup from its repository
+    VolumeBackupDelete() = delete("/api/v1/volumes/{name}/backups/{backup}", Noun::Volumes)
+        .role(Role::Operator)
+        .replay(Replay::Cached);
+
     /// Start restoring a volume from a backup
     VolumeRestore(VolumeRestoreBody) -> VolumeOperationView =
         post("/api/v1/volumes/{name}/restore", Noun::Volumes)

@@ -25,6 +25,7 @@ pub async fn schedules() -> Vec<Op> {
             .await;
         a.check(remove, name, "").await;
     }
+    a.check(Op::VolumeBackupDelete, "db 111111111111", "").await;
     a.check(Op::RepositoryRemove, "r", "").await;
     a.finish().await
 }

@@ -75,6 +75,14 @@ impl BackupService for FakeBackups {
         Box::pin(async move { self.0.propose(command, None).await.map(drop) })
     }
 
+    fn delete_backup<'a>(
+        &'a self,
+        _: BackupRecord,
+        unlist: BackupFuture<'a, ()>,
+    ) -> BackupFuture<'a, ()> {
+        unlist
+    }
+
     fn restore_cluster(
         &self,
         _: prism_api::RepositoryRestoreBody,

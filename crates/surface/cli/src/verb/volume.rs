@@ -65,6 +65,14 @@ pub enum VolumeCommand {
     Backup(operations::BackupArgs),
     /// List backups, newest first
     Backups(lists::HistoryArgs),
+    /// Delete a backup from its repository
+    RmBackup {
+        /// Volume name, or WORKLOAD/REPLICA for a VM's disks
+        #[arg(value_parser = volume_or_replica)]
+        name: String,
+        /// Backup ID from `volume backups`
+        id: String,
+    },
     /// Replace a volume's files with a backup, or restore it as a new volume
     Restore(operations::RestoreArgs),
     /// Save a volume's files as a tar archive
@@ -160,6 +168,9 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
         VolumeCommand::Operations(args) => lists::operations(args, server, out).await?,
         VolumeCommand::Schedule(args) => schedule::set(args, server, out).await?,
         VolumeCommand::Unschedule(args) => schedule::remove(args, server, out).await?,
+        VolumeCommand::RmBackup { name, id } => {
+            return operations::delete_backup(name, id, server, out).await;
+        }
         VolumeCommand::Cancel { id } => return operations::cancel(id, server, out).await,
         VolumeCommand::Schedules(watch) => {
             let request = routes::BackupScheduleList;

@@ -129,3 +129,24 @@ pub(super) async fn list_backups(app: &App, request: &ApiRequest) -> ApiResult<R
     };
     response::json(&app.control.read(page).await?)
 }
+
+pub(super) async fn delete_backup(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (service, id) = (app.backups()?, request.param("backup")?);
+    let subject = access::subject(app, request).await?;
+    let find = |s: &State| {
+        s.find_backup(&subject, Some(id))
+            .map(|it| (it.clone(), s.owns_backup(it)))
+    };
+    let (backup, is_own) = app.control.read(find).await?;
+    if !is_own {
+        access::require(
+            request,
+            prism_api::Op::RepositoryRemove,
+            "deleting another cluster's backup",
+        )?;
+    }
+    let command = Command::Backup(BackupCommand::DeleteBackup(Box::new(backup.key.clone())));
+    let unlist = async move { app.propose_step(request, command).await.map(drop) };
+    service.delete_backup(backup, Box::pin(unlist)).await?;
+    Ok(response::no_content())
+}

@@ -16,6 +16,7 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     RepositoryRemove => catalog::remove_repository(app, &request),
     BackupList => catalog::list_backups(app, &request),
     VolumeBackup => requests::back_up(app, &request),
+    VolumeBackupDelete => catalog::delete_backup(app, &request),
     VolumeRestore => requests::restore(app, &request),
     VolumeExport => requests::export(app, &request),
     VolumeImport => requests::import(app, &request),

@@ -106,3 +106,16 @@ pub(super) async fn cancel(id: String, server: &Server, out: &CliOutput) -> CliR
     ));
     Ok(Exit::Ok)
 }
+
+pub(super) async fn delete_backup(
+    name: String,
+    id: String,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
+    server
+        .request(routes::VolumeBackupDelete.at(name.as_str()).at(id.as_str()))
+        .await?;
+    out.note(&format!("deleted backup {id} of {name}"));
+    Ok(Exit::Ok)
+}

@@ -143,6 +143,7 @@ fn request(route: &Route, subject: &str) -> Request {
         .replace("{key}", subject)
         .replace("{exec}", "nothing")
         .replace("{snapshot}", "nothing")
+        .replace("{backup}", "nothing")
         .replace("{channel}", "1");
     if route.query.iter().any(|p| p.name == "path") {
         path.push_str("?path=x");

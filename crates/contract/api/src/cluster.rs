@@ -224,11 +224,11 @@ wire! {
         pub passphrase: String,
         /// A bucket's settings, such as `AWS_ACCESS_KEY_ID`.
         pub variables: Option<std::collections::BTreeMap<String, String>>,
-        /// A prefix of the cluster backup's ID. Default: the newest.
+        /// A prefix of a cluster backup's ID for the data of that time, or a cluster's ID. Default: the newest data.
         pub backup: Option<String>,
         /// Restore volumes only once this many nodes are connected. Default: 1.
         pub nodes: Option<u32>,
-        /// Leave out the backup schedules.
+        /// Pause job schedules, and leave out backup schedules and webhooks.
         pub drill: Option<bool>,
     }
 

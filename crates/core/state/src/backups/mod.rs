@@ -10,6 +10,7 @@ mod operation;
 mod policy;
 mod queue;
 mod repository;
+mod restore_point;
 mod retention;
 mod subject;
 mod whole_cluster;
@@ -27,9 +28,9 @@ pub use operation::{
 };
 pub use policy::{BackupPolicy, BackupScope, BackupTiming};
 pub use repository::{RepositoryLocation, RepositoryRecord};
+pub use restore_point::RestorePoint;
 pub use retention::BackupRetention;
 pub use subject::DataSubject;
-pub use whole_cluster::RestorePoint;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct BackupTable {

@@ -2,60 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use prism_types::{Id, Name, TimeMs};
-use serde::{Deserialize, Serialize};
+use prism_types::Name;
 
-use crate::{
-    BackupRecord, DataPlan, DataSubject, OperationKind, OperationRequest, RepositoryRecord, State,
-};
-
-/// The backup that a cluster was restored from.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestorePoint {
-    /// The snapshot's ID.
-    pub backup: String,
-    /// When it was taken.
-    pub time: TimeMs,
-    /// The cluster that wrote it, followed by those that it was restored from in turn.
-    pub clusters: Vec<Id>,
-}
+use crate::{DataPlan, DataSubject, OperationKind, OperationRequest, State};
 
 impl State {
-    /// The repository and the backup that this cluster was restored from.
-    pub fn restore_point(&self) -> Option<(&RepositoryRecord, &RestorePoint)> {
-        self.repositories()
-            .find_map(|it| Some((it, it.restored_from.as_ref()?)))
-    }
-
-    /// Records the origin of a state that is about to be restored. A drill gets no backup
-    /// schedules, so it neither adds to a repository nor prunes it.
-    pub fn prepare_restore(&mut self, repository: &Name, mut point: RestorePoint, is_drill: bool) {
-        for record in self.backups.repositories.values_mut() {
-            point.clusters.extend(
-                record
-                    .restored_from
-                    .take()
-                    .into_iter()
-                    .flat_map(|it| it.clusters),
-            );
-        }
-        if let Some(record) = self.backups.repositories.get_mut(repository) {
-            record.restored_from = Some(point);
-        }
-        if is_drill {
-            self.backups.policies.clear();
-        }
-    }
-
-    /// The newest backup by this cluster, or else by the nearest one that it was restored from.
-    pub fn latest_related_backup(&self, subject: &DataSubject) -> Option<&BackupRecord> {
-        let all = self.backups_of(subject);
-        all.iter().rfind(|it| self.owns_backup(it)).or_else(|| {
-            let mut clusters = self.restore_point()?.1.clusters.iter();
-            clusters.find_map(|id| all.iter().rfind(|it| it.cluster == *id))
-        })
-    }
-
     /// Backups of all persistent data, with the hooks of its schedules, and of the cluster itself.
     pub fn plan_cluster_backup(&self, repository: &Name) -> DataPlan {
         let (mut left, mut plan) = (self.backup_subjects(), DataPlan::default());
@@ -119,7 +70,7 @@ impl State {
                     None => all.requests.push(request),
                     Some(subject) => {
                         let why = format!(
-                            "only another cluster has a backup of {subject}; to use it, run `prismctl volume restore`"
+                            "the backups of {subject} are from a later time or another cluster; to use one, run `prismctl volume restore`"
                         );
                         all.skipped
                             .extend(request.subjects.into_iter().map(|it| (it, why.clone())));

@@ -45,11 +45,7 @@ pub(crate) async fn restore(
         control.read(prism_state::is_restorable).await?;
         return Box::pin(restore_state(service, &location, body, origin)).await;
     };
-    if !is_same_place(&repository, &location)
-        || !point
-            .backup
-            .starts_with(body.backup.as_deref().unwrap_or_default())
-    {
+    if !is_same_place(&repository, &location) || !is_meant(&point, body.backup.as_deref()) {
         let message = format!(
             "this cluster was restored from backup {:.8} in {}; restore another backup into a new cluster",
             point.backup, repository.location
@@ -122,9 +118,12 @@ async fn restore_state(
         passphrase: body.passphrase,
         variables: body.variables.unwrap_or_default(),
     };
-    let mut access = service.passphrase_access(location, &credentials).await?;
-    access.secret = service.unlock(access.clone(), false).await?;
-    let listed = control
+    let locked = service.passphrase_access(location, &credentials).await?;
+    let access = RepositoryAccess {
+        secret: service.unlock(locked.clone(), false).await?,
+        ..locked.clone()
+    };
+    let mut listed = control
         .run_data_task(node, DataTaskSpec::List(access.clone()))
         .await?;
     let point = choose(
@@ -138,6 +137,14 @@ async fn restore_state(
     }
     // The backup's schedules know the repository by its old name.
     let name = manifest.repository;
+    let later = Box::pin(volumes::later_backups(
+        service,
+        &locked,
+        &name,
+        &point,
+        &mut listed.warnings,
+    ))
+    .await?;
     let put = crate::repository::prepare(service, &name, &body.location, credentials).await?;
     let alias = |s: &State| {
         s.repositories()
@@ -151,7 +158,10 @@ async fn restore_state(
     }
     service.propose(put).await?;
     let (stored, is_drill) = (point.clone(), body.drill == Some(true));
-    let prepare = Box::new(move |state: &mut State| state.prepare_restore(&name, stored, is_drill));
+    let prepare = Box::new(move |state: &mut State| {
+        state.add_later_volumes(&later);
+        state.prepare_restore(&name, stored, is_drill);
+    });
     let outcome = control.restore_directory(dir, prepare, origin).await?;
     let report = ClusterDataReport {
         warnings: [listed.warnings, outcome.warnings].concat(),
@@ -173,14 +183,24 @@ fn restore_point(info: &BackupInfo) -> Option<RestorePoint> {
         backup: info.snapshot.clone(),
         time: metadata.time,
         clusters: vec![info.cluster.parse().ok()?],
+        as_of: Vec::new(),
     })
+}
+
+/// `id` is a prefix of the backup's ID, or the ID of its cluster.
+fn is_meant(point: &RestorePoint, id: Option<&str>) -> bool {
+    id.is_none_or(|id| point.backup.starts_with(id) || point.clusters[0].to_string() == id)
 }
 
 /// Never guesses between clusters, because the newest backup may be that of a test copy.
 fn choose(mut points: Vec<RestorePoint>, id: Option<&str>) -> Result<RestorePoint, Rejection> {
-    points.retain(|it| it.backup.starts_with(id.unwrap_or_default()));
+    points.retain(|it| is_meant(it, id));
     points.sort_by_key(|it| it.time);
-    if id.is_none() {
+    if id.is_some_and(|id| points.iter().any(|it| it.backup.starts_with(id))) {
+        for point in &mut points {
+            point.as_of = vec![(point.clusters[0], point.time)];
+        }
+    } else {
         points = BTreeMap::from_iter(points.into_iter().map(|it| (it.clusters[0], it)))
             .into_values()
             .collect();
@@ -197,15 +217,18 @@ fn choose(mut points: Vec<RestorePoint>, id: Option<&str>) -> Result<RestorePoin
         return Err(Rejection::new(
             Reason::Invalid,
             format!(
-                "several backups could be meant; choose one with --backup: {}",
+                "several backups could be meant; give --backup a backup's ID, or a cluster's ID for its newest data: {}",
                 choices.join(", ")
             ),
         ));
     }
-    points.pop().ok_or_else(|| Rejection::new(Reason::NotFound, match id {
-Some(id) => format!("the repository has no cluster backup {id:?}"),
-None => "the repository has no cluster backup; for single volumes, use `prismctl repository add` and `prismctl volume restore`".to_owned(),
-}))
+    let missing = match id {
+        Some(id) => format!("the repository has no cluster backup {id:?}"),
+        None => "the repository has no cluster backup; for single volumes, use `prismctl repository add` and `prismctl volume restore`".to_owned(),
+    };
+    points
+        .pop()
+        .ok_or_else(|| Rejection::new(Reason::NotFound, missing))
 }
 
 async fn download(
@@ -319,7 +342,15 @@ mod tests {
             backup: backup.to_owned(),
             time: TimeMs(time),
             clusters: vec![cluster],
+            as_of: Vec::new(),
         }
+    }
+
+    #[test]
+    fn only_a_backups_id_sets_the_time_of_the_volumes() {
+        let as_of = |id: &str| choose(vec![point("a", Id(1), 5)], Some(id)).unwrap().as_of;
+        assert_eq!(as_of("a"), [(Id(1), TimeMs(5))]);
+        assert!(as_of(&Id(1).to_string()).is_empty());
     }
 
     #[test]

@@ -4,10 +4,73 @@ use std::collections::BTreeSet;
 
 use prism_api::{ClusterDataItem, ClusterDataReport};
 use prism_gateway::cluster_data::DataResults;
-use prism_state::{DataSubject, OperationKind, RestorePoint, State};
-use prism_types::Rejection;
+use prism_protocol::data_tasks::{DataTaskSpec, RepositoryAccess};
+use prism_state::{BackupRecord, DataSubject, OperationKind, RestorePoint, State};
+use prism_types::{Name, Reason, Rejection};
 
 use crate::Backups;
+use crate::metadata::catalog_entry;
+
+/// The backups that follow the state's, oldest first. `locked` has the passphrase.
+pub(super) async fn later_backups(
+    service: &Backups,
+    locked: &RepositoryAccess,
+    repository: &Name,
+    point: &RestorePoint,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<BackupRecord>, Rejection> {
+    let (control, node) = (&service.control, service.server_node().await?);
+    let open = DataTaskSpec::OpenRepository {
+        repository: locked.clone(),
+        create: false,
+    };
+    let mut later = Vec::<BackupRecord>::new();
+    for namespace in control.run_data_task(node, open).await?.namespaces {
+        let Ok(namespace) = namespace.parse::<Name>() else {
+            continue;
+        };
+        let part = (repository.clone(), Some(namespace.clone()));
+        let access = RepositoryAccess {
+            namespace: part.1.clone(),
+            ..locked.clone()
+        };
+        let listed = match service.unlock(access.clone(), false).await {
+            Ok(secret) => {
+                control
+                    .run_data_task(
+                        node,
+                        DataTaskSpec::List(RepositoryAccess { secret, ..access }),
+                    )
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        match listed {
+            Ok(listed) => later.extend(
+                listed
+                    .backups
+                    .iter()
+                    .filter_map(|it| catalog_entry(&part, it))
+                    .filter(|it| point.includes_later(it)),
+            ),
+            // One damaged part must not prevent the restore of the others.
+            Err(error)
+                if matches!(
+                    error.reason,
+                    Reason::Invalid | Reason::NotFound | Reason::Forbidden
+                ) =>
+            {
+                warnings.push(format!(
+                    "cannot read the backups of namespace {namespace}: {}",
+                    error.message
+                ));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    later.sort_by_key(|it| it.time);
+    Ok(later)
+}
 
 pub(super) async fn recover(
     service: &Backups,
@@ -52,12 +115,24 @@ fn add_gaps(state: &State, point: &RestorePoint, report: &mut ClusterDataReport)
             ));
         }
     }
-    let newer = state
-        .backups()
-        .filter(|it| it.time > point.time && point.clusters.first() == Some(&it.cluster));
-    for subject in BTreeSet::from_iter(newer.map(|it| &it.key.subject)) {
-        if matches!(subject, DataSubject::Volume(key) if state.volume(key).is_none()) {
-            report.warnings.push(format!("{subject} has a backup, but is not in the restored state; get it with `prismctl volume restore`"));
+    // These are VM disks, or volumes in another repository.
+    let later = state.backups().filter(|it| point.includes_later(it));
+    for subject in BTreeSet::from_iter(later.map(|it| &it.key.subject)) {
+        let is_unknown = match subject {
+            DataSubject::Volume(key) => state.volume(key).is_none(),
+            DataSubject::Replica {
+                namespace,
+                workload,
+                ..
+            } => state.workload_named(namespace, workload).is_none(),
+            DataSubject::Sandbox { .. } | DataSubject::Cluster => false,
+        };
+        if is_unknown {
+            let why = "it is newer than the restored state; get it with `prismctl volume restore`";
+            report.items.push(ClusterDataItem::new(
+                subject.to_string(),
+                Err(why.to_owned()),
+            ));
         }
     }
     report.warnings.push(

@@ -78,13 +78,13 @@ pub struct RestoreArgs {
         requires = "passphrase_file"
     )]
     repository: Option<String>,
-    /// Cluster backup in the repository [default: the newest]
+    /// Go back to this cluster backup, or take this cluster's newest data [default: the newest]
     #[arg(long, value_name = "ID", conflicts_with = "file")]
     backup: Option<String>,
     /// Wait until the cluster has this many nodes before placing volumes
     #[arg(long, value_name = "N", conflicts_with = "file")]
     nodes: Option<u32>,
-    /// Leave out the backup schedules, for a test beside the live cluster
+    /// Test beside the live cluster: pause job schedules, and omit backup schedules and webhooks
     #[arg(long, conflicts_with = "file")]
     drill: bool,
     /// File containing the passphrase of an encrypted backup

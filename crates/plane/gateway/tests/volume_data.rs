@@ -167,3 +167,18 @@ async fn an_import_ignores_repeated_chunks_and_refuses_gaps() {
     }
     assert_eq!(api.get(&format!("{import}?wait=10s")).await["bytes"], 5);
 }
+
+#[tokio::test]
+async fn an_unlimited_volume_is_restored_with_a_limit_under_a_quota() {
+    let api = Api::start().await;
+    let size = |s: &prism_state::State| {
+        let mut backup = s.backups().next().unwrap().clone();
+        backup.size_limit.0 = 0;
+        s.restored_size(&backup).0
+    };
+    assert_eq!(api.server.control.read(size).await, 0);
+    api.put("namespaces/default", r#"{"disk": "16Mi"}"#)
+        .await
+        .ok();
+    assert_eq!(api.server.control.read(size).await, 1 << 20);
+}

@@ -122,6 +122,24 @@ impl State {
         Ok(first)
     }
 
+    /// The size limit of a volume that is created from a backup. A disk quota counts only limits,
+    /// so under one, an unlimited volume gets the space that its files need, plus a quarter.
+    pub fn restored_size(&self, backup: &BackupRecord) -> Bytes {
+        let quota = backup
+            .key
+            .subject
+            .namespace()
+            .and_then(|it| self.namespace(&it)?.quota.disk);
+        if backup.size_limit.0 > 0 || quota.is_none() {
+            return backup.size_limit;
+        }
+        let needed = backup
+            .bytes
+            .saturating_add(backup.files.saturating_mul(4096));
+        let mebibytes = (needed.saturating_add(needed / 4) >> 20) + 1;
+        Bytes(mebibytes.saturating_mul(1 << 20))
+    }
+
     /// Why the latest backup of a subject failed.
     pub fn backup_error(&self, subject: &DataSubject) -> Option<&str> {
         self.backups.attempts.get(subject)?.error.as_deref()

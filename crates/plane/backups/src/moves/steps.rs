@@ -219,7 +219,7 @@ pub(super) fn size_limit(
     {
         Some(backup) => current
             .filter(|it| it.0 == 0 || it.0 >= backup.bytes)
-            .or(Some(backup.size_limit)),
+            .or(Some(state.restored_size(backup))),
         None => current,
     }
 }

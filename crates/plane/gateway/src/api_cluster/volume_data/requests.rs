@@ -91,12 +91,21 @@ pub(super) async fn restore(app: &App, request: &ApiRequest) -> ApiResult<Respon
     check_target(app, request, &target, stop).await?;
     let plan = |s: &State| -> ApiResult<OperationRequest> {
         access::check_contents(s, request, &source)?;
+        let backup = s.find_backup(&source, body.backup.as_deref())?;
         let kind = OperationKind::Restore {
-            backup: s.find_backup(&source, body.backup.as_deref())?.key.clone(),
+            backup: backup.key.clone(),
             to: node_id(s, body.node.as_deref())?,
             stop,
         };
         quota::check_operation(s, &kind, &target)?;
+        let size = s.restored_size(backup);
+        if size != backup.size_limit
+            && matches!(&target, DataSubject::Volume(key) if s.volume(key).is_none())
+        {
+            request.effect.warn(&format!(
+                "the namespace has a disk quota, so {target} is limited to {size}"
+            ));
+        }
         Ok(manual(kind, vec![target.clone()]))
     };
     let _guard = app.volumes.lock().await;

@@ -19,10 +19,9 @@ fn growth(state: &State, kind: &OperationKind, subject: &DataSubject) -> Option<
         OperationKind::Import { size, .. } => size.map_or(old_size, |it| it.0),
         OperationKind::Restore { backup, .. } => {
             let backup = state.backup(backup)?;
-            match backup.size_limit.0 {
-                _ if old.is_some() && (old_size == 0 || old_size >= backup.bytes) => old_size,
-                0 => backup.bytes,
-                limit => limit,
+            match old.is_some() && (old_size == 0 || old_size >= backup.bytes) {
+                true => old_size,
+                false => state.restored_size(backup).0,
             }
         }
         _ => return None,

@@ -278,7 +278,7 @@ async fn drain(
             .request(routes::NodeMoveVolumes.at(node).json(&body))
             .await?;
         let moved = finish_all(&mut moves, detach, server, out).await;
-        moved.map_err(|why| why.append("the node is still draining"))?;
+        moved.map_err(|why| why.append("`prismctl node ls` shows whether it is still draining"))?;
         routes::NodeGet.at(node).untyped()
     } else {
         routes::NodeDrain.at(node).json(&body).untyped()

@@ -53,12 +53,7 @@ pub(super) fn put_repository(
         is_listed: false,
         restored_from: old.and_then(|old| old.restored_from.clone()),
     })));
-    event(
-        d,
-        "repository.set",
-        None,
-        format!("repository {name} set to {location}"),
-    );
+    event(d, "repository.set", None, format!("repository {name} set"));
     Ok(())
 }
 

@@ -190,11 +190,14 @@ async fn supervise(
         check(&typed(&response)?).map(|()| response)
     };
     let failure = tokio::select! {
-    result = futures::future::try_join(transfer, completed) => match result {
-    Ok(((), response)) => return Ok(response),
-    Err(failure) => failure,
-    },
-    () = crate::signals::termination() => Failure::new(Exit::Interrupted, Fault::Output, "the transfer was interrupted").code(Reason::Cancelled.as_code()),
+        result = futures::future::try_join(transfer, completed) => match result {
+            Ok(((), response)) => return Ok(response),
+            Err(failure) => failure,
+        },
+        () = crate::signals::termination() => {
+            Failure::new(Exit::Interrupted, Fault::Output, "the transfer was interrupted")
+                .code(Reason::Cancelled.as_code())
+        }
     };
     // The operation's own error explains a refused chunk or an aborted download.
     let is_remote = failure.reason().is_some() || failure.exit() == Exit::Unreachable;

@@ -6,7 +6,7 @@ use prism_types::{Id, Millis, Name, NodeId, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AccessChange, BackupRecord, Change, DataSubject, RepositoryRecord, ScheduleRecord,
+    AccessChange, BackupRecord, Change, DataSubject, LostSlot, RepositoryRecord, ScheduleRecord,
     ScheduleRecordChange, State, VolumeRecord, VolumeState,
 };
 
@@ -52,7 +52,7 @@ impl RestorePoint {
 
 /// A backup may have been queued for long before it started.
 fn requested(backup: &BackupRecord) -> TimeMs {
-    TimeMs((backup.operation.0 >> 80) as u64)
+    TimeMs(backup.operation.unix_ms())
 }
 
 impl State {
@@ -99,7 +99,7 @@ impl State {
         self.apply(&changes);
     }
 
-    /// Records the volumes that were created after this state was saved as lost, so that they are
+    /// Marks the volumes and VM disks that are newer than this state as lost, so that they are
     /// recovered and nothing starts without them. `later` is sorted oldest first.
     pub fn add_later_volumes(&mut self, later: &[BackupRecord]) {
         // Volumes of one operation are used together, and are recovered together only from one node.
@@ -113,6 +113,24 @@ impl State {
         }
         let unknown: (NodeId, Name) = (NodeId::new(0, 0), "unknown".parse().expect("it is a name"));
         for backup in later.iter().rev() {
+            let (node, node_name) = nodes.get(&backup.operation).unwrap_or(&unknown).clone();
+            if let DataSubject::Replica {
+                namespace,
+                workload,
+                slot,
+            } = &backup.key.subject
+                && let Some(id) = self.workload_named(namespace, workload).map(|it| it.id)
+                && let Some(record) = self.workloads.get_mut(&id)
+                && !record.policy.per_node
+                && !record.data_nodes.contains_key(slot)
+            {
+                record.lost_slots.entry(*slot).or_insert(LostSlot {
+                    node,
+                    node_name,
+                    had_disks: true,
+                });
+                continue;
+            }
             if let DataSubject::Volume(key) = &backup.key.subject
                 && let Some((namespace, name)) = key.split_once('.')
                 && name.parse::<Name>().is_ok()
@@ -121,7 +139,6 @@ impl State {
                     .is_ok()
                 && self.volume(key).is_none()
             {
-                let (node, node_name) = nodes.get(&backup.operation).unwrap_or(&unknown).clone();
                 self.volumes.put(VolumeRecord {
                     key: key.clone(),
                     node,

@@ -115,7 +115,7 @@ fn add_gaps(state: &State, point: &RestorePoint, report: &mut ClusterDataReport)
             ));
         }
     }
-    // These are VM disks, or volumes in another repository.
+    // These are disks of unknown VMs, or volumes in another repository.
     let later = state.backups().filter(|it| point.includes_later(it));
     for subject in BTreeSet::from_iter(later.map(|it| &it.key.subject)) {
         let is_unknown = match subject {

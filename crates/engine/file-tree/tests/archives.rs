@@ -9,7 +9,7 @@ use crate::support::Fixture;
 
 fn export(fixture: &Fixture) -> Vec<u8> {
     let mut archive = Vec::new();
-    export_tree(&fixture.tree("from"), &mut archive, &mut |_| {}).unwrap();
+    export_tree(&fixture.tree("from"), &|| Ok(()), &mut archive, &mut |_| {}).unwrap();
     archive
 }
 
@@ -91,4 +91,14 @@ fn escaping_members_are_refused() {
         assert_eq!(result.unwrap_err().kind(), ErrorKind::InvalidData);
         assert!(!fixture.path("out").exists());
     }
+}
+
+#[test]
+fn an_export_that_fails_at_the_end_is_not_a_valid_archive() {
+    let (fixture, mut archive) = (Fixture::varied(), Vec::new());
+    let verify = || -> io::Result<()> { Err(ErrorKind::ResourceBusy.into()) };
+    assert!(export_tree(&fixture.tree("from"), &verify, &mut archive, &mut |_| {}).is_err());
+    assert!(import(&fixture, &archive).is_err());
+    fs::write(fixture.path("archive"), archive).unwrap();
+    fixture.sh("! tar -tf ../archive >/dev/null 2>&1");
 }

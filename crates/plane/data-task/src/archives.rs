@@ -34,13 +34,17 @@ pub(crate) fn export(
         export_tar(&capture, &mut output, &mut |bytes| link.advance(bytes))?
     } else {
         // Unused data needs no space for a copy.
-        let totals = export_tree(&tree, &mut output, &mut |bytes| link.advance(bytes))?;
-        if size_and_hash(&tree)? != (size, hash) {
+        let verify = || -> io::Result<()> {
+            if size_and_hash(&tree)? == (size, hash) {
+                return Ok(());
+            }
             let message =
                 "a program started to change the files during the export; export them again";
-            return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
-        }
-        totals
+            Err(io::Error::new(io::ErrorKind::ResourceBusy, message))
+        };
+        export_tree(&tree, &verify, &mut output, &mut |bytes| {
+            link.advance(bytes)
+        })?
     };
     output.flush()?;
     Ok(totals)

@@ -28,14 +28,19 @@ pub fn export_tar(
     )
 }
 
-/// Archives a tree that has no writers.
+/// Archives a tree that has no writers. The archive gets its end marker only if `verify` succeeds
+/// after the last entry.
 pub fn export_tree(
     tree: &Tree,
+    verify: &dyn Fn() -> io::Result<()>,
     output: &mut dyn Write,
     progress: Progress<'_>,
 ) -> io::Result<Totals> {
+    let failure = std::iter::once_with(verify)
+        .filter_map(Result::err)
+        .map(Err);
     export(
-        &mut tree.walk(),
+        &mut tree.walk().chain(failure),
         &|entry| tree.open(entry),
         &|_| false,
         output,
@@ -44,6 +49,21 @@ pub fn export_tree(
 }
 
 fn export(
+    entries: &mut dyn Iterator<Item = io::Result<Entry>>,
+    open: &dyn Fn(&Entry) -> io::Result<Option<File>>,
+    is_copy: &dyn Fn(&Entry) -> bool,
+    output: &mut dyn Write,
+    progress: Progress<'_>,
+) -> io::Result<Totals> {
+    let result = write_archive(entries, open, is_copy, output, progress);
+    if result.is_err() {
+        // GNU tar accepts an archive without an end marker, but not an invalid header.
+        let _ = output.write_all(&[0xff; 2 * BLOCK]);
+    }
+    result
+}
+
+fn write_archive(
     entries: &mut dyn Iterator<Item = io::Result<Entry>>,
     open: &dyn Fn(&Entry) -> io::Result<Option<File>>,
     is_copy: &dyn Fn(&Entry) -> bool,

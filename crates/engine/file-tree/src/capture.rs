@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 
 use crate::entry::{FileId, Version, walk_order};
 use crate::listing::Barrier;
-use crate::spool::{Spool, check_deadline};
+use crate::spool::Spool;
 use crate::walk::is_unchanged;
-use crate::{Entry, Kind, Timestamp, Tree, at, changed};
+use crate::{Entry, Kind, Timestamp, Tree, at, changed, check_deadline};
 
 /// Which files a capture copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +102,19 @@ impl Capture {
         };
         self.list_again(None)?;
         self.barrier = barrier;
+        // Copies of deleted files, such as old log segments, would take the space of new ones.
+        let present: HashSet<FileId> = self
+            .entries
+            .iter()
+            .filter(|entry| self.is_spooled(entry))
+            .map(Entry::id)
+            .collect();
+        for (id, version) in &mut self.spooled {
+            if !present.contains(id) {
+                *version = None;
+                self.spool.remove(*id);
+            }
+        }
         self.copy_changes(None)
     }
 

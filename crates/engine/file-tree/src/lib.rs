@@ -4,6 +4,7 @@
 //! therefore resolved relative to the root's descriptor, and no symbolic link is followed.
 
 mod beneath;
+mod blocks;
 mod capture;
 mod contents;
 mod entry;
@@ -17,6 +18,7 @@ mod writer;
 mod xattrs;
 
 use std::io;
+use std::time::Instant;
 
 pub use self::tar::{export_tar, export_tree, import_tar};
 pub use capture::{Capture, CaptureMode};
@@ -37,6 +39,14 @@ fn invalid(message: &str) -> io::Error {
 fn changed(path: &[u8]) -> io::Error {
     let message = "the file is still being changed; stop the programs that write to it";
     at(path)(io::Error::other(message))
+}
+
+fn check_deadline(deadline: Option<Instant>) -> io::Result<()> {
+    if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+        let message = "could not copy the latest changes within the freeze's time limit; retry when the workload writes less";
+        return Err(io::Error::new(io::ErrorKind::TimedOut, message));
+    }
+    Ok(())
 }
 
 /// Adds a path to an error's message.

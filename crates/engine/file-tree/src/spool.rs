@@ -1,12 +1,13 @@
 //! Temporary copies of files that are changing.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use crate::contents::{next_extent, pieces, read_padded};
+use crate::blocks::{BlockChange, Blocks};
 use crate::entry::FileId;
 use crate::{Entry, FileWriter, OwnerMap};
 
@@ -14,14 +15,10 @@ use crate::{Entry, FileWriter, OwnerMap};
 const RESERVE: u64 = 64 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Spool(PathBuf);
-
-pub(crate) fn check_deadline(deadline: Option<Instant>) -> io::Result<()> {
-    if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-        let message = "could not copy the latest changes within the freeze's time limit; retry when the workload writes less";
-        return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-    }
-    Ok(())
+pub(crate) struct Spool {
+    dir: PathBuf,
+    /// The contents of the complete copies that are not reflinks.
+    blocks: HashMap<FileId, Blocks>,
 }
 
 fn check_space(file: &File, bytes: u64) -> io::Result<()> {
@@ -42,65 +39,67 @@ fn check_space(file: &File, bytes: u64) -> io::Result<()> {
 impl Spool {
     pub(crate) fn new(dir: &Path) -> io::Result<Self> {
         crate::writer::empty_tree(dir, OwnerMap::current())?;
-        Ok(Self(dir.to_owned()))
+        Ok(Self {
+            dir: dir.to_owned(),
+            blocks: HashMap::new(),
+        })
     }
 
     pub(crate) fn path(&self, (device, inode): FileId) -> PathBuf {
-        self.0.join(format!("{device}-{inode}"))
+        self.dir.join(format!("{device}-{inode}"))
     }
 
     /// Makes the copy equal to `source`, by a reflink or by writing the parts that differ.
     pub(crate) fn update(
-        &self,
+        &mut self,
         entry: &Entry,
         source: &File,
         deadline: Option<Instant>,
     ) -> io::Result<()> {
+        let known = self.blocks.remove(&entry.id());
         let file = File::options()
-            .read(true)
             .write(true)
             .create(true)
-            .truncate(false)
+            .truncate(known.is_none())
             .open(self.path(entry.id()))?;
         let old = file.metadata()?;
-        file.set_len(entry.size)?;
-        if rustix::fs::ioctl_ficlone(&file, source).is_ok() {
+        if known.is_none() && rustix::fs::ioctl_ficlone(&file, source).is_ok() {
             return Ok(());
+        }
+        if known.is_none() && file.metadata()?.len() > 0 {
+            // The reflink failed halfway.
+            file.set_len(0)?;
         }
         check_space(
             &file,
             source.metadata()?.blocks().saturating_sub(old.blocks()) * 512,
         )?;
+        file.set_len(entry.size)?;
         let copy = FileWriter {
             file,
             old_size: old.len(),
         };
-        let (mut wanted, mut present) = (Vec::new(), Vec::new());
-        let mut done = 0;
-        while let Some(extent) = next_extent(source, done..entry.size)? {
-            copy.zero(done..extent.start)?;
-            done = extent.end;
-            for (offset, length) in pieces(extent) {
-                check_deadline(deadline)?;
-                wanted.resize(length, 0);
-                read_padded(source, &mut wanted, offset)?;
-                if offset < copy.old_size {
-                    present.resize(length, 0);
-                    read_padded(&copy.file, &mut present, offset)?;
-                    if present == wanted {
-                        continue;
-                    }
-                }
-                copy.write_at(&wanted, offset)?;
-            }
-        }
-        copy.zero(done..entry.size)
+        let blocks =
+            known
+                .unwrap_or_default()
+                .update(source, entry.size, deadline, &mut |change| match change {
+                    BlockChange::Write(offset, data) => copy.write_at(data, offset),
+                    BlockChange::Zero(range) => copy.zero(range),
+                })?;
+        self.blocks.insert(entry.id(), blocks);
+        Ok(())
+    }
+
+    /// Frees a copy's space. A copy that remains is overwritten or removed later.
+    pub(crate) fn remove(&mut self, id: FileId) {
+        self.blocks.remove(&id);
+        let _ = std::fs::remove_file(self.path(id));
     }
 }
 
 impl Drop for Spool {
     fn drop(&mut self) {
         // The caller has to remove leftovers after a crash anyway.
-        let _ = std::fs::remove_dir_all(&self.0);
+        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }

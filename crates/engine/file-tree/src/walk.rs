@@ -66,10 +66,21 @@ impl Tree {
                 return Ok(None);
             };
             let found = Entry::from_stat(Vec::new(), &fs::fstat(&file)?);
-            Ok((found.kind == Kind::File && found.id() == entry.id()).then_some(file))
+            if found.kind != Kind::File || found.id() != entry.id() {
+                return Ok(None);
+            }
+            wait_for_write(&file);
+            Ok(Some(file))
         };
         open().map_err(at(&entry.path))
     }
+}
+
+/// A write sets the ctime when it starts, so a stalled one changes a file that looks settled. On
+/// ext4 and Btrfs, reads do not wait for the writer's inode lock, but a search for data does. This
+/// search finds nothing and leaves the position alone.
+fn wait_for_write(file: &File) {
+    let _ = fs::seek(file, fs::SeekFrom::Data(i64::MAX as u64));
 }
 
 pub(crate) fn is_unchanged(file: &File, entry: &Entry) -> io::Result<bool> {

@@ -102,3 +102,44 @@ fn an_export_that_fails_at_the_end_is_not_a_valid_archive() {
     fs::write(fixture.path("archive"), archive).unwrap();
     fixture.sh("! tar -tf ../archive >/dev/null 2>&1");
 }
+
+/// Imports a directory with an ACL in the text form that `tar --acls` writes.
+fn import_text_acl(fixture: &Fixture, kind: &str, user_rule: &str) -> Totals {
+    let acl = format!("user::rwx\ngroup::r--\n{user_rule}\nmask::r-x\nother::---");
+    let script = format!("tar -c -H posix --pax-option='SCHILY.acl.{kind}:={acl}' d");
+    import_output(fixture, &script).unwrap()
+}
+
+#[test]
+fn text_acls_are_imported() {
+    let fixture = Fixture::new("mkdir -m 750 d probe");
+    // The version, then each rule's rights and tag, and its ID.
+    let words: [u32; 11] = [
+        2, 0x7_0001, !0, 0x6_0002, 70, 0x4_0004, !0, 0x5_0010, !0, 0x20, !0,
+    ];
+    let expected = words.map(u32::to_le_bytes).concat();
+    for (kind, rule) in [
+        ("access", "user:70:rw-\t#effective:r--"),
+        ("default", "user:postgres:rw-:70"),
+    ] {
+        let name = format!("system.posix_acl_{kind}");
+        let flags = rustix::fs::XattrFlags::empty();
+        if rustix::fs::setxattr(fixture.path("from/probe"), name.as_str(), &expected, flags)
+            .is_err()
+        {
+            prism_test_kit::skip_optional!("needs a file system with ACLs");
+        }
+        assert_eq!(import_text_acl(&fixture, kind, rule).skipped_xattrs, 0);
+        assert_eq!(
+            fixture.describe("to")[1].0.xattrs,
+            [(name.into_bytes(), expected.clone())]
+        );
+    }
+}
+
+#[test]
+fn a_text_acl_without_numeric_ids_is_reported() {
+    let fixture = Fixture::new("mkdir -m 750 d");
+    let totals = import_text_acl(&fixture, "access", "user:postgres:rw-");
+    assert_eq!(totals.skipped_xattrs, 1);
+}

@@ -1,6 +1,9 @@
 //! Captures of trees that keep changing.
 
-use std::io::{self, ErrorKind};
+use std::fs;
+use std::io::{self, ErrorKind, Read};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use prism_file_tree::{Capture, CaptureMode, OwnerMap, export_tar, import_tar};
@@ -87,4 +90,58 @@ fn a_missed_deadline_fails_and_leaves_no_spool() {
         .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     assert!(!fixture.path("spool").exists());
+}
+
+#[test]
+fn the_copy_of_a_large_file_follows_every_kind_of_change() {
+    let fixture = Fixture::new("seq 1000000 >f");
+    let mut capture = begin(&fixture, CaptureMode::Full);
+    for change in [
+        "for n in 0 65535 6000000; do echo x | dd of=f bs=1 seek=$n conv=notrunc; done",
+        "dd if=/dev/zero of=f bs=100000 seek=3 count=4 conv=notrunc",
+        "echo x | dd of=f bs=1 seek=500000 conv=notrunc",
+        "truncate -s 6000001 f",
+        "truncate -s 5000001 f; truncate -s 7M f; echo x >>f",
+        "truncate -s 4500000 f; truncate -s 8M f",
+    ] {
+        fixture.sh(change);
+        let expected = fs::read_to_string(fixture.path("from/f")).unwrap();
+        assert!(finish(&mut capture) == expected, "{change}");
+    }
+}
+
+#[test]
+fn catching_up_frees_the_copies_of_deleted_files() {
+    let fixture = Fixture::new("echo a >a; echo b >b");
+    let mut capture = begin(&fixture, CaptureMode::Full);
+    fixture.sh("rm a");
+    capture.catch_up().unwrap();
+    assert_eq!(fs::read_dir(fixture.path("spool")).unwrap().count(), 1);
+    assert_eq!(finish(&mut capture), "b\n");
+}
+
+#[test]
+fn a_full_spool_fails_and_is_removed() {
+    let fixture = Fixture::new("echo x >f; mkdir ../small");
+    // 1 MiB more than the spool leaves free.
+    let script = "mount -t tmpfs -o size=65m none small; echo; read end";
+    let mut holder = Command::new("unshare")
+        .args(["-Urm", "sh", "-ec", script])
+        .current_dir(fixture.path(""))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    if holder.stdout.take().unwrap().read_exact(&mut [0]).is_err() {
+        holder.wait().unwrap();
+        prism_test_kit::skip!("needs user namespaces");
+    }
+    let spool = PathBuf::from(format!("/proc/{}/cwd/small/spool", holder.id()));
+    let mut capture = Capture::begin(fixture.tree("from"), &spool, CaptureMode::Full).unwrap();
+    fixture.sh("head -c 2M /dev/urandom >f");
+    let result = capture.finish(Instant::now() + Duration::from_secs(600));
+    assert_eq!(result.unwrap_err().kind(), ErrorKind::StorageFull);
+    drop(capture);
+    assert!(!spool.exists());
+    holder.wait().unwrap();
 }

@@ -2,11 +2,11 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::fs::File;
-use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufWriter, Write};
 
 use super::{Duplex, Frames, Message, Pass, Summary, unexpected};
-use crate::contents::{BUFFER, is_zero, next_extent, read_padded};
+use crate::blocks::{BlockChange, Blocks};
+use crate::contents::BUFFER;
 use crate::entry::walk_order;
 use crate::listing::{Barrier, HardLinks};
 use crate::walk::is_unchanged;
@@ -16,8 +16,6 @@ use crate::{Entry, Kind, Progress, Totals, Tree, at, changed};
 #[derive(Debug)]
 pub struct TreeSender {
     tree: Tree,
-    /// A secret key prevents a workload's users from constructing blocks with equal hashes.
-    hasher: RandomState,
     barrier: Barrier,
     /// The receiver's entries, in the order of a walk.
     sent: VecDeque<SentEntry>,
@@ -30,19 +28,11 @@ struct SentEntry {
     blocks: Blocks,
 }
 
-#[derive(Debug, Default)]
-struct Blocks {
-    size: u64,
-    /// The offset and hash of each block that is not all zeros.
-    hashes: Box<[(u64, u64)]>,
-}
-
 impl TreeSender {
     /// Prepares to send `tree` to an empty directory.
     pub fn new(tree: Tree) -> Self {
         Self {
             tree,
-            hasher: RandomState::new(),
             barrier: Barrier::default(),
             sent: VecDeque::new(),
         }
@@ -207,43 +197,18 @@ impl PassWriter<'_> {
             Message::Create
         };
         self.send(&open(entry.clone()), &[])?;
-        // Larger files use larger blocks, to keep the list of hashes short.
-        let size = (entry.size / 4096)
-            .next_power_of_two()
-            .clamp(64 << 10, 1 << 20);
-        let Blocks { size, hashes: old } = old.unwrap_or(Blocks {
-            size,
-            hashes: Box::default(),
-        });
-        let mut old = old.iter().peekable();
-        let (mut hashes, mut block, mut offset) = (Vec::new(), Vec::new(), 0);
-        while let Some(extent) = next_extent(file, offset..entry.size)? {
-            for start in (extent.start / size * size..extent.end).step_by(size as usize) {
-                offset = start + size;
-                block.resize(size.min(entry.size - start) as usize, 0);
-                read_padded(file, &mut block, start)?;
-                if is_zero(&block) {
-                    continue;
+        let blocks = old
+            .unwrap_or_default()
+            .update(file, entry.size, None, &mut |change| match change {
+                BlockChange::Write(offset, data) => {
+                    self.send(&Message::Write(offset), data)?;
+                    self.totals.bytes += data.len() as u64;
+                    (self.progress)(data.len() as u64);
+                    Ok(())
                 }
-                while let Some((gone, _)) = old.next_if(|old| old.0 < start) {
-                    self.send(&Message::Zero(*gone, gone + size), &[])?;
-                }
-                let hash = (start, self.sender.hasher.hash_one(&block));
-                hashes.push(hash);
-                if old.next_if(|old| old.0 == start) != Some(&hash) {
-                    self.send(&Message::Write(start), &block)?;
-                    self.totals.bytes += block.len() as u64;
-                    (self.progress)(block.len() as u64);
-                }
-            }
-        }
-        for (gone, _) in old.filter(|old| old.0 < entry.size) {
-            self.send(&Message::Zero(*gone, gone + size), &[])?;
-        }
+                BlockChange::Zero(range) => self.send(&Message::Zero(range.start, range.end), &[]),
+            })?;
         self.send(&Message::Close, &[])?;
-        Ok(Blocks {
-            size,
-            hashes: hashes.into(),
-        })
+        Ok(blocks)
     }
 }

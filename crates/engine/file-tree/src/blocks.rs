@@ -20,7 +20,7 @@ type Hash = [u8; 16];
 /// The hash of zeros of any length.
 const ZEROS: Hash = [0; 16];
 
-/// GMAC is about as fast as reading memory, and its secret key prevents deliberate collisions.
+/// GMAC hashes several gigabytes a second, and its secret key prevents deliberate collisions.
 /// The fixed nonce is safe only because the hashes never leave this process.
 fn hash(data: &[u8]) -> Hash {
     static KEY: LazyLock<LessSafeKey> = LazyLock::new(|| {

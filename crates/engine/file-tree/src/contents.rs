@@ -4,11 +4,13 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
 use rustix::fs::{FallocateFlags, SeekFrom};
 use rustix::io::Errno;
 
 use crate::Progress;
+use crate::space::SpaceGuard;
 
 pub(crate) const BUFFER: usize = 256 << 10;
 const PAGE: usize = 4096;
@@ -69,6 +71,8 @@ pub struct FileWriter {
     pub(crate) file: File,
     /// The length when the file was opened. Only earlier offsets can hold outdated data.
     pub(crate) old_size: u64,
+    /// `None` if the space was checked in advance.
+    pub(crate) space: Option<Arc<SpaceGuard>>,
 }
 
 impl FileWriter {
@@ -91,6 +95,9 @@ impl FileWriter {
             if is_hole {
                 self.zero(offset + start as u64..offset + end as u64)?;
             } else {
+                if let Some(space) = &self.space {
+                    space.admit(&self.file, (end - start) as u64)?;
+                }
                 self.file
                     .write_all_at(&data[start..end], offset + start as u64)?;
             }

@@ -10,6 +10,7 @@ mod contents;
 mod entry;
 mod listing;
 mod owners;
+mod space;
 mod spool;
 mod tar;
 mod transfer;

@@ -78,6 +78,7 @@ impl Spool {
         let copy = FileWriter {
             file,
             old_size: old.len(),
+            space: None,
         };
         let blocks =
             known

@@ -6,11 +6,13 @@ use std::io::{self, Read};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, XattrFlags};
 use rustix::io::Errno;
 
+use crate::space::{ENTRY_BYTES, SpaceGuard};
 use crate::{
     Entry, FileWriter, Kind, OwnerMap, Timestamp, Totals, Tree, at, beneath, invalid, owners,
     xattrs,
@@ -24,6 +26,7 @@ pub struct TreeWriter {
     /// Applied last: a mode may forbid writing, children inherit ACLs, and writes change times.
     directories: Mutex<BTreeMap<Vec<u8>, Entry>>,
     pub(crate) totals: Mutex<Totals>,
+    space: Arc<SpaceGuard>,
 }
 
 /// A file whose metadata is to be set.
@@ -83,6 +86,7 @@ impl TreeWriter {
             tree,
             directories,
             totals: Mutex::default(),
+            space: Arc::default(),
         })
     }
 
@@ -97,6 +101,7 @@ impl TreeWriter {
                 return Ok(());
             }
             let (parent, name) = beneath::split(&entry.path);
+            self.space.admit(&self.tree.root, ENTRY_BYTES)?;
             let dir = self.ensure_dir(parent)?;
             self.replacing(&entry.path, &|| match &entry.kind {
                 Kind::Directory => make_dir(&dir, name).map(drop),
@@ -127,11 +132,16 @@ impl TreeWriter {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
         let create = || beneath::open(&self.tree.root, &entry.path, flags);
         checked(&entry.path, &|| {
-            let file = create().or_else(|_| {
+            self.space.admit(&self.tree.root, ENTRY_BYTES)?;
+            let file = create().or_else(|_| -> io::Result<File> {
                 self.ensure_dir(beneath::split(&entry.path).0)?;
-                self.replacing(&entry.path, &create)
+                Ok(self.replacing(&entry.path, &create)?)
             })?;
-            Ok(FileWriter { file, old_size: 0 })
+            Ok(FileWriter {
+                file,
+                old_size: 0,
+                space: Some(self.space.clone()),
+            })
         })
     }
 
@@ -151,6 +161,7 @@ impl TreeWriter {
             Ok(FileWriter {
                 file,
                 old_size: found.len(),
+                space: Some(self.space.clone()),
             })
         })
     }
@@ -174,6 +185,7 @@ impl TreeWriter {
             if path == existing {
                 return Ok(pin(&from, old.1).map(drop)?);
             }
+            self.space.admit(&self.tree.root, ENTRY_BYTES)?;
             let to = self.ensure_dir(new.0)?;
             self.replacing(path, &|| {
                 fs::linkat(&from, old.1, &to, new.1, AtFlags::empty())
@@ -215,14 +227,15 @@ impl TreeWriter {
         }
     }
 
-    fn ensure_dir(&self, path: &[u8]) -> Result<File, Errno> {
+    fn ensure_dir(&self, path: &[u8]) -> io::Result<File> {
         match beneath::open_dir(&self.tree.root, path) {
             Err(Errno::NOENT) => {}
-            result => return result,
+            result => return Ok(result?),
         }
         let mut dir = beneath::open_dir(&self.tree.root, b"")?;
         let mut prefix = Vec::new();
         for name in beneath::components(path) {
+            self.space.admit(&self.tree.root, ENTRY_BYTES)?;
             dir = make_dir(&dir, name)?;
             prefix = beneath::join(&prefix, name);
             self.directories

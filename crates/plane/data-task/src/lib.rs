@@ -84,7 +84,7 @@ fn run(plan: &TaskPlan, link: &WorkerLink, data: UnixStream) -> Result<DataOutco
         }
         (DataTaskSpec::Receive(_), _, Some(dir)) => transfer::receive(dir, link, data),
         (DataTaskSpec::Export(_), Some(source), _) => archives::export(source, link, data),
-        (DataTaskSpec::Import(_), _, Some(dir)) => archives::import(dir, link, data),
+        (DataTaskSpec::Import(..), _, Some(dir)) => archives::import(dir, link, data),
         _ => return backups::run(plan, link, data),
     };
     totals.map(tree_outcome).map_err(io_rejection)

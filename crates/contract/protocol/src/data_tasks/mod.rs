@@ -117,8 +117,8 @@ pub enum DataTaskSpec {
     Receive(StagedCopy),
     /// Writes one instant of the data to the output as a tar archive.
     Export(DataRef),
-    /// Stages the tar archive in the input.
-    Import(StagedCopy),
+    /// Stages the tar archive in the input. Fails once its contents exceed the limit.
+    Import(StagedCopy, Option<Bytes>),
 }
 
 impl DataTaskSpec {
@@ -146,7 +146,7 @@ impl DataTaskSpec {
     /// The copy that the task writes.
     pub fn staged_copy(&self) -> Option<&StagedCopy> {
         match self {
-            Self::Restore(_, _, copy) | Self::Receive(copy) | Self::Import(copy) => Some(copy),
+            Self::Restore(_, _, copy) | Self::Receive(copy) | Self::Import(copy, _) => Some(copy),
             _ => None,
         }
     }

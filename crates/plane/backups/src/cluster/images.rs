@@ -241,7 +241,7 @@ async fn send(
     let file = Arc::new(File::open(archive).map_err(disk_error)?);
     let mut task = service
         .control
-        .start_data_task(node, DataTaskSpec::Import(copy))
+        .start_data_task(node, DataTaskSpec::Import(copy, None))
         .await?;
     loop {
         let (file, mut chunk) = (file.clone(), Vec::new());

@@ -77,7 +77,12 @@ pub(crate) async fn import(op: &Operation) -> Result<OperationOutcome, Rejection
 
 async fn unpack(op: &Operation, node: NodeId) -> Result<DataOutcome, Rejection> {
     let mut archive = op.archive().await?;
-    let spec = DataTaskSpec::Import(op.staged_copy(0).await?);
+    let enforced_size = |state: &State| {
+        let quota = state.namespace(&op.record.namespace()?)?.quota.disk;
+        size_limit(state, &op.record, 0).filter(|size| quota.is_some() && size.0 > 0)
+    };
+    let limit = op.service.control.read(enforced_size).await;
+    let spec = DataTaskSpec::Import(op.staged_copy(0).await?, limit);
     let mut task = op.service.control.start_data_task(node, spec).await?;
     let mut buffer = BytesMut::new();
     while let Some(bytes) = timeout(UPLOAD_STALL_MAX, archive.next())

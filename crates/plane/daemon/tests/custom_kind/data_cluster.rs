@@ -103,7 +103,7 @@ impl DataCluster {
     }
 
     pub fn import(&self, archive: Bytes) -> Result<(), NodeError> {
-        let mut task = self.task(self.worker, DataTaskSpec::Import(copy()));
+        let mut task = self.task(self.worker, DataTaskSpec::Import(copy(), None));
         self.run(task.write(archive, true))?;
         self.run(task.finish(&|_| {})).map(drop)
     }

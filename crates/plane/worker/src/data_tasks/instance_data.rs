@@ -21,7 +21,7 @@ use crate::storage::{self, copies};
 fn copy_kind(task: &DataTaskSpec) -> CopyKind {
     match task {
         DataTaskSpec::Send(_) | DataTaskSpec::Receive(_) => CopyKind::Move,
-        DataTaskSpec::Export(_) | DataTaskSpec::Import(_) => CopyKind::Archive,
+        DataTaskSpec::Export(_) | DataTaskSpec::Import(..) => CopyKind::Archive,
         _ => CopyKind::Backup,
     }
 }

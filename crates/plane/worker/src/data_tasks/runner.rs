@@ -129,6 +129,7 @@ fn supervise(
         match event {
             None => continue,
             Some(TaskEvent::Progress(progress)) => {
+                check_size(&task.spec, progress.bytes)?;
                 task.status.send_modify(|it| it.progress = progress);
                 continue;
             }
@@ -161,6 +162,16 @@ fn supervise(
             }
         }
         process.send_line(b"").map_err(process_error)?;
+    }
+}
+
+fn check_size(spec: &DataTaskSpec, written: u64) -> Result<(), NodeError> {
+    match spec {
+        DataTaskSpec::Import(_, Some(limit)) if written > limit.0 => Err(Rejection::new(
+            Reason::Invalid,
+            format!("the files exceed the volume's size of {limit}; raise it with --size"),
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -94,8 +94,9 @@ impl WorkerLink {
 
 impl Freezer for &WorkerLink {
     fn freeze(&mut self) -> io::Result<Instant> {
-        let deadline = Instant::now() + FREEZE_LIMIT;
-        self.request(&TaskEvent::Freeze).map(|()| deadline)
+        // The request may first wait for another freeze. The worker enforces the exact limit.
+        self.request(&TaskEvent::Freeze)?;
+        Ok(Instant::now() + FREEZE_LIMIT)
     }
 
     fn thaw(&mut self) -> io::Result<()> {

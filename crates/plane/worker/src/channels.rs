@@ -18,6 +18,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::time::timeout;
 
+use crate::data_tasks::write_gate::admit_upload;
 use crate::service::{rejection, running};
 use crate::session::WorkerShared;
 
@@ -47,6 +48,13 @@ struct Channel {
 impl Channel {
     fn is_watch(&self) -> bool {
         self.endpoint == Some(WATCH)
+    }
+
+    fn may_change_files(&self) -> bool {
+        matches!(
+            self.endpoint,
+            Some(Endpoint::Unpack(_) | Endpoint::Files(_))
+        ) && !self.is_watch()
     }
 
     fn close(self) -> prism_spawn::BlockingTask<Result<(), RuntimeError>> {
@@ -131,6 +139,20 @@ impl Channels {
                 .and_then(|open| open.remove(&number));
             drop(abandoned.map(Channel::close));
         }
+    }
+
+    /// Whether a channel that can change the sandbox's files is open.
+    pub(crate) fn has_upload(&self, sandbox: InstanceId) -> bool {
+        self.lock()
+            .get(&sandbox)
+            .is_some_and(|open| open.values().any(Channel::may_change_files))
+    }
+
+    fn is_upload(&self, sandbox: InstanceId, number: u64) -> bool {
+        self.lock()
+            .get(&sandbox)
+            .and_then(|open| open.get(&number))
+            .is_some_and(Channel::may_change_files)
     }
 
     fn is_full(&self, sandbox: InstanceId) -> bool {
@@ -267,11 +289,7 @@ pub(crate) async fn call(
                 },
             )
         }
-        ChannelCall::Write(number, data, eof) => {
-            write(&*channels.socket(sandbox, number, false)?, &data, eof)
-                .await
-                .map_err(io_error)
-        }
+        ChannelCall::Write(number, data, eof) => send(&shared, sandbox, number, &data, eof).await,
         ChannelCall::Close(number) => {
             let channel = channels
                 .lock()
@@ -285,6 +303,29 @@ pub(crate) async fn call(
             outcome.map(|()| ChannelAnswer::End).map_err(rejection)
         }
     }
+}
+
+/// Writes to a channel. An upload waits while the sandbox's volumes are frozen.
+async fn send(
+    shared: &WorkerShared,
+    sandbox: InstanceId,
+    number: u64,
+    data: &[u8],
+    eof: bool,
+) -> Result<ChannelAnswer, NodeError> {
+    let socket = shared.channels.socket(sandbox, number, false)?;
+    let _permit = if !shared.channels.is_upload(sandbox, number) {
+        None
+    } else if data.is_empty() {
+        // Without data, `Taken(0)` would acknowledge the end of the stream.
+        admit_upload(shared, sandbox).await
+    } else {
+        match timeout(CALL_TIMEOUT, admit_upload(shared, sandbox)).await {
+            Ok(permit) => permit,
+            Err(_) => return Ok(ChannelAnswer::Taken(0)),
+        }
+    };
+    write(&socket, data, eof).await.map_err(io_error)
 }
 
 fn check_limit(shared: &WorkerShared, sandbox: InstanceId) -> Result<(), NodeError> {

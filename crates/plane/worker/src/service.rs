@@ -123,6 +123,22 @@ impl Service {
         })
     }
 
+    /// Like [`Self::with_files`], but never while the sandbox's volumes are frozen.
+    fn change_files(
+        &self,
+        sandbox: InstanceId,
+        work: impl FnOnce(&dyn FilesFacet, &InstanceSpec) -> Result<(), RuntimeError> + Send + 'static,
+    ) -> NodeFuture<'_, ()> {
+        Box::pin(async move {
+            let permit = data_tasks::write_gate::admit_upload(&self.shared, sandbox).await;
+            let changed = self.with_files(sandbox, move |files, spec| {
+                let _permit = permit;
+                work(files, spec)
+            });
+            changed.await
+        })
+    }
+
     /// Runs a blocking file operation in a sandbox, which must be running.
     fn with_files<T: Send + 'static>(
         &self,
@@ -511,7 +527,7 @@ impl Service {
         data: Blob,
         mode: u32,
     ) -> NodeFuture<'_, ()> {
-        self.with_files(sandbox, move |files, spec| {
+        self.change_files(sandbox, move |files, spec| {
             files.write(sandbox, spec, &path, &data, mode)
         })
     }
@@ -529,11 +545,11 @@ impl Service {
     }
 
     fn file_mkdir(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, ()> {
-        self.with_files(sandbox, move |files, _| files.mkdir(sandbox, &path))
+        self.change_files(sandbox, move |files, _| files.mkdir(sandbox, &path))
     }
 
     fn file_remove(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, ()> {
-        self.with_files(sandbox, move |files, _| files.remove(sandbox, &path))
+        self.change_files(sandbox, move |files, _| files.remove(sandbox, &path))
     }
 
     fn snapshot(&self, sandbox: InstanceId) -> NodeFuture<'_, SnapshotInfo> {

@@ -21,6 +21,8 @@ use crate::staging::subpath_guard::{self, VolumeKeys};
 
 /// How long to wait for other freezes and for starts in progress. The writers still run meanwhile.
 const GATE_WAIT: Duration = Duration::from_secs(180);
+/// The time for an upload to write what its socket has buffered. The writers still run meanwhile.
+const UPLOAD_DRAIN: Duration = Duration::from_millis(500);
 const THAW_WAIT: Duration = Duration::from_secs(30);
 
 /// Has the contract of [`prism_driver::FreezeFacet::while_frozen`].
@@ -33,6 +35,11 @@ pub(super) struct FrozenWriters {
 }
 
 impl FrozenWriters {
+    /// When the first writer was frozen.
+    pub(super) fn since(&self) -> Instant {
+        self.threads.since
+    }
+
     /// Fails unless all writers were frozen until now.
     pub(super) fn thaw(mut self) -> Result<(), NodeError> {
         self.threads.thaw()
@@ -59,6 +66,9 @@ pub(super) fn freeze(
         )
     })?;
     let instances = BTreeSet::from_iter(data.iter().flat_map(|it| sources::writers(shared, it)));
+    if instances.iter().any(|id| shared.channels.has_upload(*id)) {
+        std::thread::sleep(UPLOAD_DRAIN);
+    }
     gate.mark_frozen(instances.clone());
     let tasks = writing_tasks(shared, &keys)?;
     let mut threads = FreezeThreads::new(limit);
@@ -126,6 +136,7 @@ fn freeze_tasks(
 /// Threads that each keep a writer frozen until the thaw or the deadline.
 #[derive(Debug)]
 pub struct FreezeThreads {
+    since: Instant,
     deadline: Instant,
     /// Dropping a sender thaws its writer.
     releases: Vec<mpsc::SyncSender<()>>,
@@ -137,6 +148,7 @@ impl FreezeThreads {
     /// Starts the time limit.
     pub fn new(limit: Duration) -> Self {
         Self {
+            since: Instant::now(),
             deadline: Instant::now() + limit,
             releases: Vec::new(),
             reports: Vec::new(),

@@ -5,7 +5,6 @@ use std::os::fd::OwnedFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use prism_protocol::data_tasks::child::{FREEZE_LIMIT, SourcePaths, TaskEvent, TaskPlan};
 use prism_protocol::data_tasks::{DataOutcome, DataTaskSpec, RepositoryLocation};
@@ -134,14 +133,11 @@ fn supervise(
                 continue;
             }
             Some(TaskEvent::Freeze) => {
-                let since = Instant::now();
-                writers = Some((
-                    freeze::freeze(shared, &task.spec.sources(), FREEZE_LIMIT)?,
-                    since,
-                ));
+                writers = Some(freeze::freeze(shared, &task.spec.sources(), FREEZE_LIMIT)?);
             }
             Some(TaskEvent::Thaw) => {
-                if let Some((writers, since)) = writers.take() {
+                if let Some(writers) = writers.take() {
+                    let since = writers.since();
                     writers.thaw()?;
                     frozen = Some(Millis(since.elapsed().as_millis() as u64));
                 }

@@ -1,6 +1,6 @@
-//! Keeps writers from starting, and health probes from running, during a freeze.
+//! Holds back starts, uploads and health probes during a freeze.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use prism_lifecycle::SavedInstance;
@@ -22,12 +22,13 @@ pub struct WriteGate {
 #[derive(Debug, Default)]
 struct GateState {
     closed: VolumeKeys,
-    starting: BTreeMap<InstanceId, VolumeKeys>,
+    /// The data of each permit.
+    writing: Vec<VolumeKeys>,
 }
 
-/// A start in progress, which a freeze of its data waits for.
+/// A start or a file change in progress, which a freeze of its data waits for.
 #[derive(Debug)]
-pub struct StartPermit(watch::Sender<GateState>, InstanceId);
+pub struct WritePermit(watch::Sender<GateState>, VolumeKeys);
 
 /// Dropping it opens the gate.
 #[derive(Debug)]
@@ -42,18 +43,18 @@ impl WriteGate {
         !keys.is_empty() && !self.state.borrow().closed.is_disjoint(keys)
     }
 
-    /// Waits until an instance that writes to `keys` may start.
-    pub async fn enter(&self, id: InstanceId, keys: VolumeKeys) -> StartPermit {
+    /// Waits until `keys` may be written to.
+    pub async fn enter(&self, keys: VolumeKeys) -> WritePermit {
         let try_enter = |state: &mut GateState| {
             let is_open = state.closed.is_disjoint(&keys);
-            state.starting.extend(is_open.then(|| (id, keys.clone())));
+            state.writing.extend(is_open.then(|| keys.clone()));
             is_open
         };
         self.retry(&try_enter).await;
-        StartPermit(self.state.clone(), id)
+        WritePermit(self.state.clone(), keys)
     }
 
-    /// Waits for any other freeze, and then for the starts in progress. `keys` must not be empty.
+    /// Waits for any other freeze, and then for the permits. `keys` must not be empty.
     pub async fn close(&self, keys: &VolumeKeys) -> ClosedGate {
         let try_close = |state: &mut GateState| {
             let is_open = state.closed.is_empty();
@@ -67,8 +68,7 @@ impl WriteGate {
             state: self.state.clone(),
             frozen: self.frozen.clone(),
         };
-        let is_quiet =
-            |state: &mut GateState| state.starting.values().all(|it| it.is_disjoint(keys));
+        let is_quiet = |state: &mut GateState| state.writing.iter().all(|it| it.is_disjoint(keys));
         self.retry(&is_quiet).await;
         drop(self.launching.lock());
         closed
@@ -100,10 +100,14 @@ impl Drop for ClosedGate {
     }
 }
 
-impl Drop for StartPermit {
+impl Drop for WritePermit {
     fn drop(&mut self) {
-        self.0
-            .send_if_modified(|state| state.starting.remove(&self.1).is_some());
+        self.0.send_if_modified(|state| {
+            let index = state.writing.iter().position(|keys| *keys == self.1);
+            index
+                .map(|index| state.writing.swap_remove(index))
+                .is_some()
+        });
     }
 }
 
@@ -111,10 +115,20 @@ impl Drop for StartPermit {
 pub(crate) async fn admit(
     shared: &WorkerShared,
     record: &SavedInstance,
-) -> Result<(Vec<OwnedMutexGuard<()>>, StartPermit), String> {
+) -> Result<(Vec<OwnedMutexGuard<()>>, WritePermit), String> {
     let locks = subpath_guard::admit_instance(shared, record).await?;
     // A start can upload files even to a volume that it mounts read-only.
     let mut keys = subpath_guard::mounted_volumes(record);
     keys.extend(crate::storage::lock_key_of(record));
-    Ok((locks, shared.write_gate.enter(record.id, keys).await))
+    Ok((locks, shared.write_gate.enter(keys).await))
+}
+
+/// Waits until the file API may change a sandbox's volumes. Its writes come from outside the
+/// sandbox, so freezing the sandbox does not stop them.
+pub(crate) async fn admit_upload(shared: &WorkerShared, id: InstanceId) -> Option<WritePermit> {
+    let keys = subpath_guard::mounted_volumes(&shared.table.get(id)?);
+    if keys.is_empty() {
+        return None;
+    }
+    Some(shared.write_gate.enter(keys).await)
 }

@@ -72,17 +72,18 @@ fn only_writers_of_frozen_data_wait() {
     let gate = WriteGate::default();
     let closed = gate.close(&keys("a")).now_or_never();
     assert!(gate.blocks(&keys("a")));
-    assert!(gate.enter(ID, keys("b")).now_or_never().is_some());
-    let mut start = pin!(gate.enter(ID, keys("a")));
+    assert!(gate.enter(keys("b")).now_or_never().is_some());
+    let mut start = pin!(gate.enter(keys("a")));
     assert!(start.as_mut().now_or_never().is_none());
     drop(closed);
     assert!(start.now_or_never().is_some());
 }
 
 #[test]
-fn a_freeze_waits_for_a_start_in_progress() {
+fn a_freeze_waits_for_every_write_in_progress() {
     let gate = WriteGate::default();
-    let start = gate.enter(ID, keys("a")).now_or_never();
+    let start = gate.enter(keys("a")).now_or_never();
+    drop(gate.enter(keys("a")).now_or_never());
     assert!(gate.close(&keys("a")).now_or_never().is_none());
     drop(start);
     assert!(gate.close(&keys("a")).now_or_never().is_some());

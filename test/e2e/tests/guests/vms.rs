@@ -91,6 +91,11 @@ fn a_snapshot_restores_the_disk() {
 }
 
 #[test]
+fn the_backup_of_a_running_vm_boots() {
+    on_qemu("backup");
+}
+
+#[test]
 fn a_drained_vm_waits_for_the_node_with_its_disk() {
     on_qemu("drain");
 }

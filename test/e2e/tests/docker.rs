@@ -8,6 +8,7 @@ mod podman;
 use prism_driver_kit::docker::DockerEngine;
 use prism_e2e::{Server, TestEnv};
 
+use crate::services::{HELPERS, SHUTDOWN};
 use crate::workloads::{assert_clean_stop, script};
 
 /// Checks that the engine has no container, volume, network or network image left.
@@ -85,4 +86,12 @@ print(listener.recv(64))' > received &
 arrives() { echo hello > /dev/udp/127.0.0.1/5300; grep hello received; }
 soon arrives; wl rm web"#,
     );
+}
+
+#[test]
+fn a_docker_container_resumes_if_prismd_dies_during_its_freeze() {
+    let (engine, env) = (engine_with_registry(), TestEnv::new());
+    let dir = TestEnv::repo("test/e2e/tests/volume_backups");
+    let lines = format!("{HELPERS}cp '{dir}'/* .\n. ./helpers.sh\n. ./docker-killed.sh{SHUTDOWN}");
+    bash_beside(&engine, &env, &lines);
 }

@@ -5,7 +5,6 @@ use std::path::Path;
 use prism_e2e::TestEnv;
 
 use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
-use crate::docker::{bash_beside, engine_with_registry};
 use crate::services::{HELPERS, SHUTDOWN};
 use crate::workloads::script;
 
@@ -98,12 +97,4 @@ fn no_copy_fills_a_nodes_disk() {
 fn a_drain_moves_a_stopped_sandbox() {
     run(AS_ROOT, "sandbox-drain");
     run(AS_USER, "sandbox-drain");
-}
-
-#[test]
-fn a_docker_container_resumes_if_prismd_dies_during_its_freeze() {
-    let (engine, env) = (engine_with_registry(), TestEnv::new());
-    let dir = TestEnv::repo("test/e2e/tests/volume_backups");
-    let lines = format!("{HELPERS}cp '{dir}'/* .\n. ./helpers.sh\n. ./docker-killed.sh{SHUTDOWN}");
-    bash_beside(&engine, &env, &lines);
 }

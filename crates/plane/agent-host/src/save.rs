@@ -133,11 +133,12 @@ impl HostedRun {
         blocking(move || {
             let mut tries = 1;
             loop {
-                let captured = sandbox
-                    .freeze()
-                    .and_then(|()| directory.capture().map_err(save_error));
-                let thawed = sandbox.thaw();
-                match captured.and_then(|capture| thawed.map(|()| capture)) {
+                let captured = sandbox.freeze().and_then(|()| {
+                    let captured = directory.capture().map_err(save_error);
+                    let thawed = sandbox.thaw();
+                    captured.and_then(|capture| thawed.map(|()| capture))
+                });
+                match captured {
                     Err(error) if error.retryable && tries < TRIES => tries += 1,
                     result => break result.map(|capture| PendingSave { capture, directory }),
                 }

@@ -132,17 +132,24 @@ impl LeaderLink for FakeLeader {
 #[derive(Default)]
 pub struct FakeSandbox {
     pub freezes: AtomicU32,
+    /// How many of the first freezes fail.
+    pub failing_freezes: AtomicU32,
+    pub thaws: AtomicU32,
     pub starts: watch::Sender<u32>,
     pub end_commands: CancellationToken,
 }
 
 impl RunSandbox for FakeSandbox {
     fn freeze(&self) -> Result<(), Rejection> {
-        self.freezes.fetch_add(1, Ordering::SeqCst);
+        if self.freezes.fetch_add(1, Ordering::SeqCst) < self.failing_freezes.load(Ordering::SeqCst)
+        {
+            return Err(Rejection::retryable(Reason::Timeout, "busy"));
+        }
         Ok(())
     }
 
     fn thaw(&self) -> Result<(), Rejection> {
+        self.thaws.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 

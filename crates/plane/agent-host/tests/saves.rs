@@ -23,6 +23,17 @@ async fn a_crash_discards_the_writes_of_an_unfinished_step() {
 }
 
 #[tokio::test]
+async fn a_failed_freeze_is_not_thawed() {
+    let run = TestRun::start(None).await;
+    run.sandbox.failing_freezes.store(1, Ordering::SeqCst);
+    run.begin("a", None).await;
+    run.write("saved");
+    run.finish("a").await;
+    let freezes = run.sandbox.freezes.load(Ordering::SeqCst);
+    assert_eq!(run.sandbox.thaws.load(Ordering::SeqCst) + 1, freezes);
+}
+
+#[tokio::test]
 async fn steps_without_writes_do_not_freeze() {
     let run = TestRun::start(None).await;
     run.begin("a", None).await;

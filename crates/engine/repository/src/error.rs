@@ -1,5 +1,7 @@
 //! Errors, grouped by what the user has to fix.
 
+use std::io::{self, ErrorKind};
+
 use serde::{Deserialize, Serialize};
 
 /// The result of a repository operation.
@@ -32,6 +34,9 @@ pub enum Error {
     /// Reading, freezing or restoring the local files failed.
     #[error("{0}")]
     Files(String),
+    /// The local disk has no room for the files.
+    #[error("{0}")]
+    NoSpace(String),
 }
 
 pub(crate) fn damaged(problem: impl ToString) -> Error {
@@ -40,4 +45,23 @@ pub(crate) fn damaged(problem: impl ToString) -> Error {
 
 pub(crate) fn local(problem: impl ToString) -> Error {
     Error::Files(problem.to_string())
+}
+
+pub(crate) fn local_io(error: io::Error) -> Error {
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::NoSpace(error.to_string()),
+        _ => local(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_differs_from_other_file_errors() {
+        let error = |kind: ErrorKind| local_io(kind.into());
+        assert!(matches!(error(ErrorKind::StorageFull), Error::NoSpace(_)));
+        assert!(matches!(error(ErrorKind::NotFound), Error::Files(_)));
+    }
 }

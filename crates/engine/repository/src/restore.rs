@@ -11,7 +11,7 @@ use rustic_core::repofile::BlobType;
 
 use crate::chunker::is_hole;
 use crate::cipher::Hash;
-use crate::error::{Error, Result, damaged, local};
+use crate::error::{Error, Result, damaged, local_io};
 use crate::index::{BlobRequest, Index};
 use crate::lock::{Lock, LockMode};
 use crate::{Progress, Repository, Snapshot, trees};
@@ -132,11 +132,11 @@ impl Repository {
             .iter()
             .map(|request| request.location.plain_length());
         progress.total.fetch_add(lengths.sum(), Relaxed);
-        let writer = plan.prepare(to, *owners).map_err(local)?;
+        let writer = plan.prepare(to, *owners).map_err(local_io)?;
         index.read(self, requests, &|request, bytes| {
             progress.done.fetch_add(bytes.len() as u64, Relaxed);
-            write_chunk(&writer, &entries[request.item], request.offset, bytes).map_err(local)
+            write_chunk(&writer, &entries[request.item], request.offset, bytes).map_err(local_io)
         })?;
-        Ok((snapshot, plan.finish(writer).map_err(local)?))
+        Ok((snapshot, plan.finish(writer).map_err(local_io)?))
     }
 }

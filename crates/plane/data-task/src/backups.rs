@@ -197,7 +197,7 @@ fn rejection(error: Error) -> NodeError {
         Error::WrongPassphrase => Rejection::new(Reason::Forbidden, message),
         Error::NoRepository | Error::NoSnapshot(_) => Rejection::new(Reason::NotFound, message),
         Error::Damaged(_) => Rejection::new(Reason::Invalid, message),
-        Error::Full(_) => Rejection::new(Reason::Pressure, message),
+        Error::Full(_) | Error::NoSpace(_) => Rejection::new(Reason::Pressure, message),
         Error::Unreachable(_) => Rejection::retryable(Reason::Lost, message),
         Error::Locked(_) => Rejection::retryable(Reason::WrongState, message),
         Error::Files(_) => Rejection::new(Reason::Internal, message),

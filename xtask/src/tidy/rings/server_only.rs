@@ -13,6 +13,7 @@ const SERVER_ONLY: &[&str] = &[
     "prism-e2b",
     "prism-backups",
     "prism-federation",
+    "prism-file-tree",
     "prism-grpc",
     "prism-history",
     "prism-pools",

@@ -1,6 +1,7 @@
 //! `volume`: manage named directories that outlive tasks.
 
 mod archive;
+mod confirm;
 mod lists;
 mod operations;
 pub mod progress;

@@ -47,6 +47,9 @@ pub struct ImportArgs {
     /// Stop the volume's workloads while the files are replaced, then start them again
     #[arg(long)]
     stop: bool,
+    /// Replace an existing volume's files without asking
+    #[arg(long)]
+    yes: bool,
 }
 
 /// A file, or `None` for the standard stream.
@@ -137,6 +140,9 @@ pub(super) async fn import(args: ImportArgs, server: &Server, out: &CliOutput) -
     if file.is_none() && io::stdin().is_terminal() {
         return Err(Failure::usage("cannot read an archive from a terminal")
             .next("name a file, or redirect the input"));
+    }
+    if !args.yes {
+        super::confirm::replacement(&args.name, server, out).await?;
     }
     let body = VolumeImportBody {
         size: args.size,

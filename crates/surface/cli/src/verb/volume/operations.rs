@@ -44,6 +44,9 @@ pub struct RestoreArgs {
     /// Stop the volume's workloads while the files are replaced, then start them again
     #[arg(long)]
     stop: bool,
+    /// Replace an existing volume's files without asking
+    #[arg(long)]
+    yes: bool,
     /// Print the operation's ID without waiting
     #[arg(short, long)]
     detach: bool,
@@ -74,6 +77,9 @@ pub(super) async fn back_up(args: BackupArgs, server: &Server, out: &CliOutput) 
 }
 
 pub(super) async fn restore(args: RestoreArgs, server: &Server, out: &CliOutput) -> CliResult {
+    if !args.yes && args.new_name.is_none() {
+        super::confirm::replacement(&args.name, server, out).await?;
+    }
     let body = VolumeRestoreBody {
         backup: args.backup,
         new_name: args.new_name,

@@ -94,6 +94,20 @@ impl Backups {
         ))
     }
 
+    pub(crate) async fn unseal(
+        &self,
+        name: &Name,
+        sealed: &[u8],
+    ) -> Result<RepositoryCredentials, Rejection> {
+        let (namespace, secret) = RepositoryRecord::secret(name);
+        let json = self.control.try_unseal(&namespace, &secret, sealed).await;
+        let json = json.map_err(|why| Rejection::retryable(Reason::Lost, why))?;
+        json.and_then(|json| serde_json::from_slice(&json).ok()).ok_or_else(|| {
+            let message = format!("no server can decrypt the passphrase of repository {name}; run `prismctl repository add` again");
+            Rejection::new(Reason::WrongState, message)
+        })
+    }
+
     pub(crate) async fn session(&self, name: &Name) -> Result<Arc<RepositorySession>, Rejection> {
         let (namespace, secret) = RepositoryRecord::secret(name);
         let stored = |state: &State| {
@@ -109,12 +123,7 @@ impl Backups {
         if let Some(session) = cached.filter(|it| it.record.updated == record.updated) {
             return Ok(session);
         }
-        let json = self.control.try_unseal(&namespace, &secret, &sealed).await;
-        let json = json.map_err(|why| Rejection::retryable(Reason::Lost, why))?;
-        let credentials = json.and_then(|json| serde_json::from_slice(&json).ok()).ok_or_else(|| {
-            let message = format!("no server can decrypt the passphrase of repository {name}; run `prismctl repository add` again");
-            Rejection::new(Reason::WrongState, message)
-        })?;
+        let credentials = self.unseal(name, &sealed).await?;
         let new = Arc::new(RepositorySession {
             record,
             credentials,

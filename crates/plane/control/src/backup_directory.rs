@@ -41,7 +41,7 @@ pub struct DirectoryBackup {
 
 pub(crate) struct DirectoryRestore {
     dir: PathBuf,
-    prepare: Box<dyn FnOnce(&mut State) + Send>,
+    prepare: PrepareState,
 }
 
 impl Control {
@@ -114,7 +114,7 @@ impl Control {
     pub async fn restore_directory(
         &self,
         dir: PathBuf,
-        prepare: Box<dyn FnOnce(&mut State) + Send>,
+        prepare: PrepareState,
         origin: Option<Origin>,
     ) -> Result<RestoreOutcome, Rejection> {
         let file = File::open(dir.join(STATE)).map_err(invalid)?;
@@ -126,6 +126,9 @@ impl Control {
         .await
     }
 }
+
+/// Runs on a blocking thread, once the keys of the secrets are stored.
+type PrepareState = Box<dyn FnOnce(&mut State) -> Result<(), Rejection> + Send>;
 
 fn key_ids(state: &State) -> BTreeSet<u64> {
     let sealed = state
@@ -300,7 +303,7 @@ impl DirectoryRestore {
                 program_backup::call(control, DataCall::Write(namespace.clone(), batch, data))?;
             }
         }
-        (self.prepare)(state);
+        (self.prepare)(state)?;
         Ok(digests)
     }
 }

@@ -36,6 +36,11 @@ fn an_ordinary_account_backs_up_and_restores() {
 }
 
 #[test]
+fn a_cluster_restore_finds_volumes_newer_than_its_state() {
+    run(AS_ROOT, "later-volumes");
+}
+
+#[test]
 fn archives_are_compatible_with_gnu_tar() {
     run(AS_ROOT, "archives");
 }

@@ -4,6 +4,7 @@
 //! open the cluster's part of a repository, so workers' images pass through that directory too.
 
 mod images;
+mod later;
 mod restore;
 mod volumes;
 

@@ -1,7 +1,7 @@
 //! Restores a cluster in two repeatable steps: first its state, which restarts the leader, and then
 //! its nodes' data. In between, volumes count as lost, so nothing starts without them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use prism_api::{ClusterDataItem, ClusterDataReport, RepositoryRestoreBody, RestoreView};
@@ -10,12 +10,13 @@ use prism_protocol::data_tasks::{
     BackupInfo, CopyCommit, DataTaskSpec, RepositoryAccess, StagedCopy,
 };
 use prism_state::{
-    BackupCommand, DataSubject, Origin, RepositoryLocation, RepositoryRecord, RestorePoint, State,
+    BackupCommand, BackupRecord, DataSubject, Origin, RepositoryLocation, RepositoryRecord,
+    RestorePoint, State,
 };
 use prism_types::{Name, NodeId, Reason, Rejection};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 
-use super::{Manifest, blocking, directory_ref, images, new_id, volumes, workspace};
+use super::{Manifest, blocking, directory_ref, images, later, new_id, volumes, workspace};
 use crate::metadata::SnapshotMetadata;
 use crate::{Backups, POLL_INTERVAL, RECONNECT_TIMEOUT};
 
@@ -137,11 +138,12 @@ async fn restore_state(
     }
     // The backup's schedules know the repository by its old name.
     let name = manifest.repository;
-    let later = Box::pin(volumes::later_backups(
+    let found = Box::pin(volumes::later_backups(
         service,
         &locked,
         &name,
         &point,
+        &BTreeSet::new(),
         &mut listed.warnings,
     ))
     .await?;
@@ -157,14 +159,74 @@ async fn restore_state(
             .await?;
     }
     service.propose(put).await?;
-    let (stored, is_drill) = (point.clone(), body.drill == Some(true));
-    let prepare = Box::new(move |state: &mut State| {
-        state.add_later_volumes(&later);
-        state.prepare_restore(&name, stored, is_drill);
+    let download = DownloadedState {
+        dir,
+        repository: name,
+        point,
+        found,
+        warnings: listed.warnings,
+    };
+    Box::pin(install_state(
+        service,
+        download,
+        body.drill == Some(true),
+        origin,
+    ))
+    .await
+}
+
+struct DownloadedState {
+    dir: PathBuf,
+    repository: Name,
+    point: RestorePoint,
+    /// The later backups in the same repository.
+    found: Vec<BackupRecord>,
+    warnings: Vec<String>,
+}
+
+/// Only the backup's state and keys can open its other repositories, so they are searched after it
+/// is read and before it is committed.
+async fn install_state(
+    service: &Backups,
+    download: DownloadedState,
+    is_drill: bool,
+    origin: Option<Origin>,
+) -> Result<RestoreView, Rejection> {
+    let DownloadedState {
+        dir,
+        repository,
+        point,
+        mut found,
+        mut warnings,
+    } = download;
+    let (ask, asked) = oneshot::channel::<Vec<later::SealedRepository>>();
+    let (answer, answered) = oneshot::channel::<Vec<BackupRecord>>();
+    let stored = point.clone();
+    let prepare = Box::new(move |state: &mut State| -> Result<(), Rejection> {
+        let mut others = later::repositories(state);
+        others.retain(|it| it.0.name != repository);
+        // If the request was dropped, the next line fails too.
+        let _ = ask.send(others);
+        found.extend(
+            answered
+                .blocking_recv()
+                .map_err(|_| Rejection::new(Reason::Cancelled, "the restore was interrupted"))?,
+        );
+        found.sort_by_key(|it| it.time);
+        state.add_later_volumes(&found);
+        state.prepare_restore(&repository, stored, is_drill);
+        Ok(())
     });
-    let outcome = control.restore_directory(dir, prepare, origin).await?;
+    let search = async {
+        // The channels close only if the restore has failed.
+        let others = asked.await.unwrap_or_default();
+        let more = later::search(service, others, &point, &BTreeSet::new(), &mut warnings).await;
+        let _ = answer.send(more);
+    };
+    let restore = service.control.restore_directory(dir, prepare, origin);
+    let outcome = futures::future::join(restore, search).await.0?;
     let report = ClusterDataReport {
-        warnings: [listed.warnings, outcome.warnings].concat(),
+        warnings: [warnings, outcome.warnings].concat(),
         ..ClusterDataReport::default()
     };
     Ok(RestoreView {

@@ -11,12 +11,13 @@ use prism_types::{Name, Reason, Rejection};
 use crate::Backups;
 use crate::metadata::catalog_entry;
 
-/// The backups that follow the state's, oldest first. `locked` has the passphrase.
+/// The backups that follow the state's, outside the `skipped` namespaces. `locked` has the passphrase.
 pub(super) async fn later_backups(
     service: &Backups,
     locked: &RepositoryAccess,
     repository: &Name,
     point: &RestorePoint,
+    skipped: &BTreeSet<Name>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<BackupRecord>, Rejection> {
     let (control, node) = (&service.control, service.server_node().await?);
@@ -29,6 +30,9 @@ pub(super) async fn later_backups(
         let Ok(namespace) = namespace.parse::<Name>() else {
             continue;
         };
+        if skipped.contains(&namespace) {
+            continue;
+        }
         let part = (repository.clone(), Some(namespace.clone()));
         let access = RepositoryAccess {
             namespace: part.1.clone(),
@@ -68,7 +72,6 @@ pub(super) async fn later_backups(
             Err(error) => return Err(error),
         }
     }
-    later.sort_by_key(|it| it.time);
     Ok(later)
 }
 
@@ -87,6 +90,7 @@ pub(super) async fn recover(
             ));
         }
     }
+    Box::pin(super::later::report_new_namespaces(service, point, report)).await;
     let earlier = |s: &State| {
         Vec::from_iter(
             s.operations()
@@ -115,7 +119,7 @@ fn add_gaps(state: &State, point: &RestorePoint, report: &mut ClusterDataReport)
             ));
         }
     }
-    // These are disks of unknown VMs, or volumes in another repository.
+    // These are disks of unknown VMs, or volumes whose namespace or repository came back later.
     let later = state.backups().filter(|it| point.includes_later(it));
     for subject in BTreeSet::from_iter(later.map(|it| &it.key.subject)) {
         let is_unknown = match subject {

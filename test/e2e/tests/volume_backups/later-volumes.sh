@@ -1,0 +1,18 @@
+# Two volumes are newer than the state: one in another repository, and one in a new namespace.
+add_other() { prismctl repository add other "$PWD/other" --passphrase-file passphrase; }
+start_server; add_repository; add_other; prismctl backup --repository main
+echo kept > note; tar -cf note.tar note
+volume import data note.tar; volume backup data --repository other
+prismctl namespace create team
+volume import notes note.tar --namespace team; volume backup notes --namespace team
+power_off s1; unset 'pid[s1]'; rm -rf s1
+
+serve new --bootstrap --name=new --serf="$(address)"; use new; healthy new new
+restore() { prismctl restore --repository "$PWD/repository" --passphrase-file passphrase; }
+fails 'namespace team is newer' restore
+says LOST volume get data
+
+add_other; prismctl namespace create team
+fails 'not restored: volume notes' restore
+cmp note "$(directory new)/note"
+volume restore notes --namespace team; restore

@@ -7,12 +7,12 @@ prismctl namespace create team
 volume import notes note.tar --namespace team; volume backup notes --namespace team
 power_off s1; unset 'pid[s1]'; rm -rf s1
 
-serve new --bootstrap --name=new --serf="$(address)"; use new; healthy new new
+serve s1 --bootstrap --name=new --serf="$(address)"; healthy s1 new
 restore() { prismctl restore --repository "$PWD/repository" --passphrase-file passphrase; }
 fails 'namespace team is newer' restore
 says LOST volume get data
 
 add_other; prismctl namespace create team
 fails 'not restored: volume notes' restore
-cmp note "$(directory new)/note"
+cmp note "$(directory s1)/note"
 volume restore notes --namespace team; restore

@@ -21,6 +21,7 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
+pub(crate) use disks::removal_impact as disk_removal_impact;
 pub(crate) use remove::remove;
 pub(crate) use view::{get, list};
 

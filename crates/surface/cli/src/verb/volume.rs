@@ -140,13 +140,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
         }
         VolumeCommand::Rm { node, name } => {
             let preview = ImpactReport::request(Op::VolumeRemove, name.as_str());
-            // Only an unused copy of a VM's disks can be removed.
-            let impact = match name.contains('/') {
-                true => None,
-                false => {
-                    Some(ImpactReport::fetch(preview.maybe("node", node.as_ref()), server).await?)
-                }
-            };
+            let impact = ImpactReport::fetch(preview.maybe("node", node.as_ref()), server).await?;
             server
                 .request(
                     routes::VolumeRemove
@@ -155,9 +149,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
                         .extra_timeout(crate::project::upload::VERIFY_TIMEOUT),
                 )
                 .await?;
-            if let Some(impact) = impact {
-                impact.print(out);
-            }
+            impact.print(out);
             out.note(&format!("removed volume {name}"));
         }
         VolumeCommand::Backup(args) => return operations::back_up(args, server, out).await,

@@ -7,3 +7,23 @@ for boot in 2 3; do wl stop web; wl start web; booted $boot; done
 # The restored disk has seen only the first boot.
 fails stop prismctl volume restore web/0
 prismctl volume restore web/0 --stop; booted 2
+
+says 'web/0 .*s1' prismctl volume ls; says AVAILABLE prismctl volume get web/0
+fails 'no such disks' prismctl volume get web/1
+fails 'are current' prismctl volume rm web/0 --node s1
+
+# A recovery leaves an old copy on w1.
+workers=(w1); worker s1 w1; wl stop web; soon lacks . qemu_pid
+prismctl volume move web/0 --to w1
+crash w1; soon says OFFLINE prismctl volume get web/0
+prismctl node recover w1 --to s1
+worker s1 w1; soon says REPLACED prismctl volume get web/0 --node w1
+
+# The current disks disappear.
+id=$(get id); halt s1
+find s1/data -type d -name "*$id*" -prune -exec rm -r {} +
+start_server; healthy s1 w1; soon says LOST prismctl volume get web/0
+fails 'are lost' prismctl volume rm web/0
+remove_old_copy() { prismctl volume rm web/0 --node w1 2>&1; }
+soon says 'Deletes disk .* on node w1: .*only copy' remove_old_copy
+soon fails 'no such disks' prismctl volume get web/0 --node w1

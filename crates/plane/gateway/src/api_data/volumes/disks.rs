@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{VolumeStatus, VolumeView};
+use prism_api::{DataImpactView, VolumeStatus, VolumeView};
 use prism_protocol::data_tasks::{DataRef, ReplicaDisks};
 use prism_protocol::rpc;
-use prism_state::{DataSubject, State, Subject, WorkloadRecord};
+use prism_state::{DataEffect, DataImpact, DataKind, DataSubject, State, Subject, WorkloadRecord};
 use prism_types::{Bytes, Name, NodeId, NodeState, Reason, TimeMs};
 
 use super::view::backup_health;
@@ -79,6 +79,9 @@ fn view(
                 .lost_data_of_slot(workload, slot)
                 .map(|it| it.explain()),
         )
+    } else if is_old && workload.lost_slots.contains_key(&slot) {
+        let message = "the current disks are lost, so this old copy may be the only one";
+        (VolumeStatus::Replaced, Some(message.to_owned()))
     } else if is_old {
         let message = format!(
             "this old copy is not used; delete it with `prismctl volume rm {name} --node {node_name}`"
@@ -167,17 +170,68 @@ fn removable(state: &State, subject: &DataSubject, node: NodeId) -> Option<Repli
     })
 }
 
+/// The old copy that a removal would delete.
+fn select_removable(
+    state: &State,
+    request: &ApiRequest,
+    subject: &DataSubject,
+    now: TimeMs,
+) -> ApiResult<(NodeId, ReplicaDisks)> {
+    let copy = select(state, request, subject, now)?;
+    let found = copy
+        .node_id
+        .and_then(|node| Some((node, removable(state, subject, node)?)));
+    found.ok_or_else(|| {
+        let why = match (copy.state, copy.message) {
+            (Some(VolumeStatus::Lost), Some(advice)) => format!("are lost: {advice}"),
+            (Some(VolumeStatus::Lost), None) => {
+                "are lost, so there is nothing to delete".to_owned()
+            }
+            (Some(VolumeStatus::Replaced), _) => {
+                "are being transferred; see `prismctl volume operations`".to_owned()
+            }
+            _ => "are current; they are removed with the workload".to_owned(),
+        };
+        ApiError::new(
+            Reason::Conflict,
+            format!("the disks of {} {why}", copy.name),
+        )
+    })
+}
+
+pub(crate) async fn removal_impact(
+    app: &App,
+    request: &ApiRequest,
+) -> ApiResult<Vec<DataImpactView>> {
+    let (subject, now) = (access::subject(app, request).await?, app.control.now());
+    let read = |state: &State| -> ApiResult<Vec<DataImpactView>> {
+        let (node, copy) = select_removable(state, request, &subject, now)?;
+        let is_lost = state
+            .workload(copy.workload)
+            .is_some_and(|it| it.lost_slots.contains_key(&copy.slot));
+        let detail = match is_lost {
+            true => "the current disks are lost, so this may be the only copy",
+            false => "",
+        };
+        let entries = Vec::from_iter(copy.disks.iter().map(|disk| {
+            let name = format!("{} of {}", disk.name, subject.name());
+            DataImpact::new(DataEffect::Delete, DataKind::Disk, name, detail)
+                .within(&copy.spec.namespace)
+                .on(Some(node))
+        }));
+        Ok(crate::api_instances::impact::views(state, entries))
+    };
+    app.control.read(read).await
+}
+
 pub(super) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (subject, now) = (access::subject(app, request).await?, app.control.now());
+    let _guard = app.volumes.lock().await;
     app.control.confirm().await?;
-    let copy = app
+    let (node, disks) = app
         .control
-        .read(|s| select(s, request, &subject, now))
+        .read(|s| select_removable(s, request, &subject, now))
         .await?;
-    let find = |s: &State| Some((copy.node_id?, removable(s, &subject, copy.node_id?)?));
-    let (node, disks) = app.control.read(find).await.ok_or_else(|| {
-        ApiError::new(Reason::Conflict, format!("these disks of {subject} are current or being transferred; a VM's disks are removed with its workload"))
-    })?;
     let service = app.control.node(node).ok_or_else(super::node_unavailable)?;
     let namespace = Subject::Namespace(disks.spec.namespace.clone());
     let data = DataRef::Disks(Box::new(disks));

@@ -14,7 +14,7 @@ use prism_file_tree::{Capture, CaptureMode, Entry, Kind, OwnerMap, Tree};
 use rustic_core::repofile::BlobType;
 
 use crate::chunker::Chunker;
-use crate::error::{Result, local};
+use crate::error::{Result, local_io};
 use crate::index::Index;
 use crate::lock::{Lock, LockMode};
 use crate::packer::{Packer, compressor};
@@ -119,7 +119,7 @@ impl Repository {
             let capture = Tree::new(&source.root, source.owners)
                 .map(|tree| tree.with_view(source.is_view))
                 .and_then(|tree| Capture::begin(tree, &source.spool, CaptureMode::Changes))
-                .map_err(local)?;
+                .map_err(local_io)?;
             let parent = earlier.iter().rfind(|Snapshot { labels, .. }| {
                 labels.cluster == source.labels.cluster && labels.volume == source.labels.volume
             });
@@ -142,7 +142,7 @@ impl Repository {
                 added_bytes: packer.take_added_bytes(),
             });
         }
-        let (time, frozen) = capture_instant(&mut uploads, freezer).map_err(local)?;
+        let (time, frozen) = capture_instant(&mut uploads, freezer).map_err(local_io)?;
         let mut snapshots = Vec::new();
         for (Source { labels, .. }, mut upload) in sources.iter().zip(uploads) {
             let (capture, contents) = (&upload.capture, &mut upload.contents);
@@ -234,7 +234,7 @@ impl Repository {
         parallel::share(segments.len(), &|jobs| {
             let (mut chunker, mut compressor) = (Chunker::new(&self.key.encrypt), compressor()?);
             for (entry, start, content) in jobs.map(|job| &segments[job]) {
-                let Some(file) = capture.open(entry).map_err(local)? else {
+                let Some(file) = capture.open(entry).map_err(local_io)? else {
                     continue;
                 };
                 let mut content = content.lock();

@@ -149,3 +149,24 @@ fn concurrent_creators_get_the_same_key() {
         assert_eq!(create(), other.join().unwrap());
     });
 }
+
+#[test]
+fn a_full_disk_during_the_capture_is_reported_as_no_space() {
+    struct FullDisk;
+    impl prism_repository::Freezer for FullDisk {
+        fn freeze(&mut self) -> std::io::Result<std::time::Instant> {
+            Err(std::io::ErrorKind::StorageFull.into())
+        }
+
+        fn thaw(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+    let fixture = Fixture::new("");
+    let result = fixture.repository.backup(
+        &[fixture.source("volume")],
+        &mut FullDisk,
+        &Progress::default(),
+    );
+    assert!(matches!(result, Err(Error::NoSpace(_))), "{result:?}");
+}

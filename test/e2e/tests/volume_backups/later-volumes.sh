@@ -9,6 +9,7 @@ power_off s1; unset 'pid[s1]'; rm -rf s1
 
 serve s1 --bootstrap --name=new --serf="$(address)"; healthy s1 new
 restore() { prismctl restore --repository "$PWD/repository" --passphrase-file passphrase; }
+mv other unmounted; fails 'repository add other' restore; mv unmounted other
 fails 'namespace team is newer' restore
 says LOST volume get data
 
@@ -16,3 +17,9 @@ add_other; prismctl namespace create team
 fails 'not restored: volume notes' restore
 cmp note "$(directory s1)/note"
 volume restore notes --namespace team; restore
+
+# An empty directory replaces a repository that is gone.
+power_off s1; unset 'pid[s1]'; rm -rf s1 other
+serve s1 --bootstrap --name=new --serf="$(address)"; healthy s1 new
+prismctl repository add other "$PWD/empty" --passphrase-file passphrase
+fails 'restored the cluster' restore

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use prism_api::{ClusterDataItem, ClusterDataReport};
 use prism_state::{BackupRecord, RepositoryLocation, RepositoryRecord, RestorePoint, State};
-use prism_types::{Name, Rejection};
+use prism_types::{Name, Reason, Rejection};
 
 use super::volumes::later_backups;
 use crate::Backups;
@@ -22,8 +22,49 @@ pub(super) fn repositories(state: &State) -> Vec<SealedRepository> {
     }))
 }
 
-/// An unreadable repository is only a warning, because it may have been lost with the cluster.
-pub(super) async fn search(
+/// Fails unless all of a state's other repositories are readable, because a volume that the search
+/// misses would start empty. As in the restore, this cluster's repositories override the state's.
+pub(super) async fn search_others(
+    service: &Backups,
+    others: Vec<SealedRepository>,
+    point: &RestorePoint,
+) -> Result<Vec<BackupRecord>, Rejection> {
+    // A restore to a chosen time includes no later volumes.
+    if !point.as_of.is_empty() {
+        return Ok(Vec::new());
+    }
+    let current = service.control.read(repositories).await;
+    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    for old in others {
+        let repository = current
+            .iter()
+            .find(|it| it.0.name == old.0.name)
+            .cloned()
+            .unwrap_or(old);
+        let name = repository.0.name.clone();
+        found.extend(
+            search(
+                service,
+                vec![repository],
+                point,
+                &BTreeSet::new(),
+                &mut problems,
+            )
+            .await,
+        );
+        if !problems.is_empty() {
+            let message = format!(
+                "{}; nothing was restored, because a volume that is only there would start empty. Run `prismctl repository add {name} LOCATION` with its current location, or with an empty directory to go on without it, then repeat this command",
+                problems.join("; ")
+            );
+            return Err(Rejection::new(Reason::Conflict, message));
+        }
+    }
+    Ok(found)
+}
+
+/// Adds a warning for each repository or part that it cannot read.
+async fn search(
     service: &Backups,
     repositories: Vec<SealedRepository>,
     point: &RestorePoint,

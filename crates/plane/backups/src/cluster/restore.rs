@@ -197,10 +197,10 @@ async fn install_state(
         repository,
         point,
         mut found,
-        mut warnings,
+        warnings,
     } = download;
     let (ask, asked) = oneshot::channel::<Vec<later::SealedRepository>>();
-    let (answer, answered) = oneshot::channel::<Vec<BackupRecord>>();
+    let (answer, answered) = oneshot::channel::<Result<Vec<BackupRecord>, Rejection>>();
     let stored = point.clone();
     let prepare = Box::new(move |state: &mut State| -> Result<(), Rejection> {
         let mut others = later::repositories(state);
@@ -210,7 +210,7 @@ async fn install_state(
         found.extend(
             answered
                 .blocking_recv()
-                .map_err(|_| Rejection::new(Reason::Cancelled, "the restore was interrupted"))?,
+                .map_err(|_| Rejection::new(Reason::Cancelled, "the restore was interrupted"))??,
         );
         found.sort_by_key(|it| it.time);
         state.add_later_volumes(&found);
@@ -220,7 +220,7 @@ async fn install_state(
     let search = async {
         // The channels close only if the restore has failed.
         let others = asked.await.unwrap_or_default();
-        let more = later::search(service, others, &point, &BTreeSet::new(), &mut warnings).await;
+        let more = later::search_others(service, others, &point).await;
         let _ = answer.send(more);
     };
     let restore = service.control.restore_directory(dir, prepare, origin);

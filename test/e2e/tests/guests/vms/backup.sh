@@ -1,4 +1,4 @@
-start_server; tiny_vm; booted 1; qemu=$(qemu_pid)
+short_timeouts; start_server; tiny_vm; booted 1; qemu=$(qemu_pid)
 echo 'a passphrase for the tests' > passphrase
 prismctl repository add main "$PWD/repository" --passphrase-file passphrase
 prismctl volume backup web/0; same "$(qemu_pid)" "$qemu"
@@ -17,12 +17,12 @@ workers=(w1); worker s1 w1; wl stop web; soon lacks . qemu_pid
 prismctl volume move web/0 --to w1
 crash w1; soon says OFFLINE prismctl volume get web/0
 prismctl node recover w1 --to s1
-worker s1 w1; soon says REPLACED prismctl volume get web/0 --node w1
+start w1 --role=worker; soon says REPLACED prismctl volume get web/0 --node w1
 
 # The current disks disappear.
 id=$(get id); halt s1
-find s1/data -type d -name "*$id*" -prune -exec rm -r {} +
-start_server; healthy s1 w1; soon says LOST prismctl volume get web/0
+find s1/data -name "$id.0*" -prune -exec rm -r {} +
+serve s1; healthy s1 w1; soon says LOST prismctl volume get web/0
 fails 'are lost' prismctl volume rm web/0
 remove_old_copy() { prismctl volume rm web/0 --node w1 2>&1; }
 soon says 'Deletes disk .* on node w1: .*only copy' remove_old_copy

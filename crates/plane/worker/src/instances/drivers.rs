@@ -139,7 +139,7 @@ impl DriverSet {
         kinds
     }
 
-    pub(super) fn find(&self, spec: &InstanceSpec) -> DriverResult<&Arc<RegisteredDriver>> {
+    pub(crate) fn find(&self, spec: &InstanceSpec) -> DriverResult<&Arc<RegisteredDriver>> {
         self.find_kind(spec.kind.name())
     }
 

@@ -22,8 +22,8 @@ pub(super) const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(5);
 const CONCURRENCY: usize = 4;
 
 /// A driver with separate queues, so that slow operations do not delay quick ones.
-pub(super) struct RegisteredDriver {
-    pub(super) driver: Arc<dyn Driver>,
+pub(crate) struct RegisteredDriver {
+    pub(crate) driver: Arc<dyn Driver>,
     pub(super) quick_starts: Semaphore,
     /// Sandbox starts that may pull an image or restore a snapshot.
     pub(super) slow_starts: Semaphore,

@@ -255,10 +255,7 @@ impl Worker {
         let observed = runtime.observe().map_err(WorkerError::Runtime)?;
         adapt_to_host(&mut config, &*runtime);
         let table = load_table(&config.data_dir.join("sandboxes"))?;
-        // Without this file, the writability probe is skipped.
-        let _ = std::fs::File::create(config.data_dir.join(facts::WRITE_PROBE_FILE));
-        let (memory, disk) = (config.pressure_memory, config.pressure_disk);
-        let meter = Meter::new(&config.data_dir, memory, disk);
+        let meter = open_meter(&config);
         let (staging, data_requester) = staged::Staging::new();
         let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
@@ -555,4 +552,14 @@ impl Worker {
         };
         self.reports.heartbeat(readings, credits);
     }
+}
+
+fn open_meter(config: &Config) -> Meter {
+    // Without this file, the writability probe is skipped.
+    let _ = std::fs::File::create(config.data_dir.join(facts::WRITE_PROBE_FILE));
+    Meter::new(
+        &config.data_dir,
+        config.pressure_memory,
+        config.pressure_disk,
+    )
 }

@@ -29,7 +29,7 @@ fn holders(state: &State) -> Vec<(NodeId, Name, Vec<String>)> {
     let nodes = state
         .nodes()
         .map(|it| it.record())
-        .filter(|it| it.pool.is_none() && !it.facts.borrowed);
+        .filter(|it| it.pool.is_none());
     nodes
         .filter_map(|node| {
             let loaded = Vec::from_iter(

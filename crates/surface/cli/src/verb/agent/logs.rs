@@ -99,7 +99,9 @@ async fn print_merged(
     }
     notices.skips_output = true;
     tokio::select! {
-        printed = &mut output => _ = printed?,
+        printed = &mut output => {
+            printed?;
+        }
         ended = follow::until(AgentState::is_finished, agent, notices) => {
             ended?;
             output.await?;

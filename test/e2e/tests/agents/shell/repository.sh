@@ -29,7 +29,7 @@ soon prismctl node cordon new
 fails 'not restored: volume data' restore key; test ! -e outside/seen
 
 worker new w2
-says 'restored volume data .* old' restore key --nodes 2
+restore key --nodes 2 | tee report; grep -q '^restored volume data .* old' report
 soon cmp before outside/seen
 prismctl node uncordon new
 settles ledger PARKED; agent release --all; check_ledger

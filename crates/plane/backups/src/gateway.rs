@@ -21,6 +21,7 @@ pub fn backup_service(control: Control) -> Arc<dyn BackupService> {
         control,
         stop: CancellationToken::new(),
         repositories: Mutex::default(),
+        verified: Mutex::default(),
         progress: Mutex::default(),
         clients: Mutex::default(),
         written: Mutex::default(),

@@ -26,6 +26,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prism_control::Control;
 use prism_gateway::backups::OperationProgress;
+use prism_protocol::RedactedBytes;
+use prism_protocol::data_tasks::RepositoryAccess;
 use prism_state::{BackupCommand, OperationRequest, State};
 use prism_types::{Id, Name, NodeId, NodeState, Rejection};
 use tokio::time::{Instant, sleep};
@@ -47,6 +49,8 @@ struct Backups {
     /// Cancelled when the leadership ends.
     stop: CancellationToken,
     repositories: Mutex<BTreeMap<Name, Arc<repository::RepositorySession>>>,
+    /// The latest passphrase check and the key that it derived, until a session takes them.
+    verified: Mutex<Option<(RepositoryAccess, RedactedBytes)>>,
     progress: Mutex<BTreeMap<Id, OperationProgress>>,
     clients: Mutex<BTreeMap<Id, archive::ArchiveClient>>,
     /// The parts that have had a backup since retention was last applied.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use prism_gateway::backups::{BackupFuture, RepositoryCredentials};
 use prism_protocol::RedactedBytes;
 use prism_protocol::data_tasks::{
-    DataTaskSpec, RepositoryAccess, RepositoryLocation as TaskLocation,
+    DataOutcome, DataTaskSpec, RepositoryAccess, RepositoryLocation as TaskLocation,
 };
 use prism_state::{BackupCommand, RepositoryLocation, RepositoryRecord, State};
 use prism_types::{Name, NodeId, Reason, Rejection};
@@ -66,7 +66,8 @@ pub(crate) async fn prepare(
     let location = service.control.read(parse).await?;
     let access = service.passphrase_access(&location, &credentials).await?;
     let creating = CREATING.lock().await;
-    service.unlock(access, true).await?;
+    let key = service.unlock(access.clone(), true).await?;
+    *service.verified.lock() = Some((access, key));
     drop(creating);
     let (namespace, secret) = RepositoryRecord::secret(name);
     let json = serde_json::to_vec(&credentials).expect("the credentials are strings");
@@ -158,6 +159,9 @@ impl Backups {
                 ..root.clone()
             };
             let _opening = session.opening.lock().await;
+            if let Some((_, key)) = self.verified.lock().take_if(|it| it.0 == root) {
+                session.keys.lock().insert(None, key);
+            }
             let cached = session.keys.lock().get(&part.namespace).cloned();
             let opened = match cached {
                 Some(key) => Ok(key),
@@ -166,7 +170,7 @@ impl Backups {
             part.secret = match opened {
                 Err(missing) if missing.reason == Reason::NotFound => {
                     // An unmounted disk must not pass for an empty repository.
-                    self.unlock(root, false).await.map_err(|error| match error.reason {
+                    self.check_exists(&session, root).await.map_err(|error| match error.reason {
                         Reason::NotFound => Rejection::new(Reason::Lost, format!("repository {name} is missing from {location}; bring its files back, or run `prismctl repository add` again")),
                         _ => error,
                     })?;
@@ -183,6 +187,28 @@ impl Backups {
                 .insert(part.namespace.clone(), part.secret.clone());
             Ok(part)
         })
+    }
+
+    /// Reads the cluster's part, and derives its key only if the cached one does not work.
+    async fn check_exists(
+        &self,
+        session: &RepositorySession,
+        root: RepositoryAccess,
+    ) -> Result<(), Rejection> {
+        let cached = session.keys.lock().remove(&None);
+        if let Some(key) = cached {
+            let list = DataTaskSpec::List(RepositoryAccess {
+                secret: key.clone(),
+                ..root.clone()
+            });
+            if self.run_on_server(list).await.is_ok() {
+                session.keys.lock().insert(None, key);
+                return Ok(());
+            }
+        }
+        let key = self.unlock(root, false).await?;
+        session.keys.lock().insert(None, key);
+        Ok(())
     }
 
     /// Drops a cached key after a failure, because the part may have been removed or replaced.
@@ -226,23 +252,37 @@ impl Backups {
     }
 
     /// Returns a part's master key.
-    pub(crate) fn unlock(
+    pub(crate) async fn unlock(
         &self,
         repository: RepositoryAccess,
         create: bool,
-    ) -> BackupFuture<'_, RedactedBytes> {
+    ) -> Result<RedactedBytes, Rejection> {
+        Ok(self.open(repository, create).await?.0)
+    }
+
+    /// Like [`Self::unlock`]. For the cluster's part, also returns the namespaces that have a part.
+    pub(crate) async fn open(
+        &self,
+        repository: RepositoryAccess,
+        create: bool,
+    ) -> Result<(RedactedBytes, Vec<String>), Rejection> {
+        let spec = DataTaskSpec::OpenRepository { repository, create };
+        let outcome = self.run_on_server(spec).await?;
+        let key = outcome.key.ok_or_else(|| {
+            Rejection::new(Reason::Internal, "opening the repository returned no key")
+        })?;
+        Ok((key, outcome.namespaces))
+    }
+
+    fn run_on_server(&self, spec: DataTaskSpec) -> BackupFuture<'_, DataOutcome> {
         Box::pin(async move {
-            let spec = DataTaskSpec::OpenRepository { repository, create };
             let task = self.control.run_data_task(self.server_node().await?, spec);
-            let outcome = timeout(OPEN_TIMEOUT, task).await.map_err(|_| {
+            timeout(OPEN_TIMEOUT, task).await.map_err(|_| {
                 Rejection::new(
                     Reason::Timeout,
                     format!("the repository did not respond within {OPEN_TIMEOUT:?}"),
                 )
-            })??;
-            outcome.key.ok_or_else(|| {
-                Rejection::new(Reason::Internal, "opening the repository returned no key")
-            })
+            })?
         })
     }
 }

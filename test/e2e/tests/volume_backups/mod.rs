@@ -41,6 +41,11 @@ fn a_cluster_restore_finds_volumes_newer_than_its_state() {
 }
 
 #[test]
+fn a_cluster_restore_refuses_a_damaged_namespace() {
+    run(AS_ROOT, "damaged-namespace");
+}
+
+#[test]
 fn archives_are_compatible_with_gnu_tar() {
     run(AS_ROOT, "archives");
 }

@@ -1,8 +1,9 @@
-//! Finds data that is newer than a restored state in other repositories and in new namespaces.
+//! Finds data that is newer than a restored state.
 
 use std::collections::BTreeSet;
 
 use prism_api::{ClusterDataItem, ClusterDataReport};
+use prism_protocol::data_tasks::RepositoryAccess;
 use prism_state::{BackupRecord, RepositoryLocation, RepositoryRecord, RestorePoint, State};
 use prism_types::{Name, Reason, Rejection};
 
@@ -20,6 +21,31 @@ pub(super) fn repositories(state: &State) -> Vec<SealedRepository> {
             .map(|it| Vec::from(&it.sealed[..]));
         (record.clone(), sealed.unwrap_or_default())
     }))
+}
+
+/// Searches the repository that has the state. Like [`search_others`], fails on any damage.
+pub(super) async fn search_main(
+    service: &Backups,
+    locked: &RepositoryAccess,
+    name: &Name,
+    point: &RestorePoint,
+    namespaces: Vec<String>,
+) -> Result<Vec<BackupRecord>, Rejection> {
+    if !point.as_of.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut problems = Vec::new();
+    let found = later_backups(service, locked, name, point, namespaces, &mut problems).await?;
+    if problems.is_empty() {
+        return Ok(found);
+    }
+    let message = format!(
+        "{}; nothing was restored, because a volume that is newer than the state could start empty. Repair the repository, or add `--backup {:.8}` to restore the cluster as of {}, without newer data",
+        problems.join("; "),
+        point.backup,
+        point.time.utc()
+    );
+    Err(Rejection::new(Reason::Conflict, message))
 }
 
 /// Fails unless all of a state's other repositories are readable, because a volume that the search
@@ -78,7 +104,9 @@ async fn search(
             let credentials = service.unseal(name, &sealed).await?;
             let location = locate(service, record.location.clone()).await?;
             let locked = service.passphrase_access(&location, &credentials).await?;
-            later_backups(service, &locked, name, point, skipped, warnings).await
+            let mut namespaces = service.open(locked.clone(), false).await?.1;
+            namespaces.retain(|it| it.parse::<Name>().is_ok_and(|it| !skipped.contains(&it)));
+            later_backups(service, &locked, name, point, namespaces, warnings).await
         })
         .await;
         match listed {

@@ -1,7 +1,7 @@
 //! Restores a cluster in two repeatable steps: first its state, which restarts the leader, and then
 //! its nodes' data. In between, volumes count as lost, so nothing starts without them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use prism_api::{ClusterDataItem, ClusterDataReport, RepositoryRestoreBody, RestoreView};
@@ -120,11 +120,12 @@ async fn restore_state(
         variables: body.variables.unwrap_or_default(),
     };
     let locked = service.passphrase_access(location, &credentials).await?;
+    let (secret, namespaces) = service.open(locked.clone(), false).await?;
     let access = RepositoryAccess {
-        secret: service.unlock(locked.clone(), false).await?,
+        secret,
         ..locked.clone()
     };
-    let mut listed = control
+    let listed = control
         .run_data_task(node, DataTaskSpec::List(access.clone()))
         .await?;
     let point = choose(
@@ -138,13 +139,8 @@ async fn restore_state(
     }
     // The backup's schedules know the repository by its old name.
     let name = manifest.repository;
-    let found = Box::pin(volumes::later_backups(
-        service,
-        &locked,
-        &name,
-        &point,
-        &BTreeSet::new(),
-        &mut listed.warnings,
+    let found = Box::pin(later::search_main(
+        service, &locked, &name, &point, namespaces,
     ))
     .await?;
     let put = crate::repository::prepare(service, &name, &body.location, credentials).await?;

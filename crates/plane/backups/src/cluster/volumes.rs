@@ -11,28 +11,21 @@ use prism_types::{Name, Reason, Rejection};
 use crate::Backups;
 use crate::metadata::catalog_entry;
 
-/// The backups that follow the state's, outside the `skipped` namespaces. `locked` has the passphrase.
+/// The backups that follow the state's in these namespaces. `locked` has the passphrase.
 pub(super) async fn later_backups(
     service: &Backups,
     locked: &RepositoryAccess,
     repository: &Name,
     point: &RestorePoint,
-    skipped: &BTreeSet<Name>,
+    namespaces: Vec<String>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<BackupRecord>, Rejection> {
     let (control, node) = (&service.control, service.server_node().await?);
-    let open = DataTaskSpec::OpenRepository {
-        repository: locked.clone(),
-        create: false,
-    };
     let mut later = Vec::<BackupRecord>::new();
-    for namespace in control.run_data_task(node, open).await?.namespaces {
+    for namespace in namespaces {
         let Ok(namespace) = namespace.parse::<Name>() else {
             continue;
         };
-        if skipped.contains(&namespace) {
-            continue;
-        }
         let part = (repository.clone(), Some(namespace.clone()));
         let access = RepositoryAccess {
             namespace: part.1.clone(),
@@ -50,14 +43,22 @@ pub(super) async fn later_backups(
             Err(error) => Err(error),
         };
         match listed {
-            Ok(listed) => later.extend(
-                listed
-                    .backups
-                    .iter()
-                    .filter_map(|it| catalog_entry(&part, it))
-                    .filter(|it| point.includes_later(it)),
-            ),
-            // One damaged part must not prevent the restore of the others.
+            Ok(listed) => {
+                warnings.extend(
+                    listed
+                        .warnings
+                        .iter()
+                        .map(|it| format!("cannot read a backup of namespace {namespace}: {it}")),
+                );
+                later.extend(
+                    listed
+                        .backups
+                        .iter()
+                        .filter_map(|it| catalog_entry(&part, it))
+                        .filter(|it| point.includes_later(it)),
+                );
+            }
+            // Continue, so that the caller can report all the damage at once.
             Err(error)
                 if matches!(
                     error.reason,

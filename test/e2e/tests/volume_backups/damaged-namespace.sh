@@ -8,7 +8,7 @@ serve s1 --bootstrap --name=new --serf="$(address)"; healthy s1 new
 restore() { prismctl restore --repository "$PWD/repository" --passphrase-file passphrase "$@"; }
 backup=$(ls repository/cluster/snapshots | cut -c 1-8)
 truncate -s 10 repository/namespaces/default/snapshots/*
-fails "add .--backup $backup" restore
+fails "--backup $backup" restore
 rm repository/namespaces/default/config
-fails "add .--backup $backup" restore
+fails "--backup $backup" restore
 says '^restored the cluster' restore --backup "$backup"

@@ -4,11 +4,12 @@ start_server; launch ledger; held_at second
 worker s1 w1; prismctl node cordon s1; load_image loaded
 echo secret | prismctl secret set word
 echo 'test -e /data/id || cat /proc/sys/kernel/random/uuid > /data/id
-echo $(cat /version /data/id) $WORD > /outside/seen; exec sleep 600' > serve.sh
+echo $(cat /version /data/id) $WORD; exec sleep 600' > serve.sh
 echo '{workload: db, image: tools, user: "0", command: [sh, serve.sh], files: [serve.sh], grace: 1s,
     secrets: [{name: word, env: WORD}], resources: {cpu: 50m, memory: 64Mi},
-    volumes: [{name: shared, at: /outside}, {name: data, at: /data, size: 16Mi, keep: true}]}' > db.yaml
-prismctl workload apply db.yaml; soon says '^loaded .+ secret$' cat outside/seen; mv outside/seen before
+    volumes: [{name: data, at: /data, size: 16Mi, keep: true}]}' > db.yaml
+seen() { prismctl workload logs db | grep -oE 'loaded .+ secret$'; }
+prismctl workload apply db.yaml; soon seen; before=$(seen)
 
 echo 'a long passphrase' > key; echo 'another passphrase' > wrong
 prismctl repository add main "$PWD/repository" --passphrase-file key
@@ -26,11 +27,11 @@ fails passphrase restore wrong
 prismctl restore --repository "$PWD/repository" --drill --passphrase-file key --nodes 2 2> said & client=$!
 soon grep -q 'waiting for 2 nodes' said; kill $client; wait $client || true
 soon prismctl node cordon new
-fails 'not restored: volume data' restore key; test ! -e outside/seen
+fails 'not restored: volume data' restore key; says '^db .* 0/1' prismctl workload ls
 
 worker new w2
 restore key --nodes 2 | tee report; grep -q '^restored volume data .* old' report
-soon cmp before outside/seen
+soon seen; same "$(seen)" "$before"
 prismctl node uncordon new
 settles ledger PARKED; agent release --all; check_ledger
 same "$(files)" "$stored"

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prism_api::{ClusterDataItem, ClusterDataReport};
 use prism_gateway::cluster_data::DataResults;
 use prism_protocol::data_tasks::{DataTaskSpec, RepositoryAccess};
-use prism_state::{BackupRecord, DataSubject, OperationKind, RestorePoint, State};
+use prism_state::{BackupRecord, DataSubject, LostSource, OperationKind, RestorePoint, State};
 use prism_types::{Name, Reason, Rejection};
 
 use crate::Backups;
@@ -114,9 +114,20 @@ fn add_gaps(state: &State, point: &RestorePoint, report: &mut ClusterDataReport)
     for workload in state.workloads() {
         if let Some(lost) = state.lost_data_of_workload(workload) {
             let name = format!("workload {} ({})", workload.name, workload.namespace);
+            let advice = match lost.source {
+                LostSource::Replica { slot, .. }
+                    if workload
+                        .lost_slots
+                        .get(&slot)
+                        .is_some_and(|it| !it.had_disks) =>
+                {
+                    ", which backups do not include; copy the files to the new node, then deploy with --accept-data-loss"
+                }
+                _ => "",
+            };
             report.items.push(ClusterDataItem::new(
                 name,
-                Err(format!("it waits for {}", lost.subject())),
+                Err(format!("it waits for {}{advice}", lost.subject())),
             ));
         }
     }

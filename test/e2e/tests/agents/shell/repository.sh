@@ -4,11 +4,11 @@ start_server; launch ledger; held_at second
 worker s1 w1; prismctl node cordon s1; load_image loaded
 echo secret | prismctl secret set word
 echo 'test -e /data/id || cat /proc/sys/kernel/random/uuid > /data/id
-echo $(cat /version /data/id) $WORD; exec sleep 600' > serve.sh
+echo $(cat /version /data/id) $(echo $WORD | tr a-z A-Z); exec sleep 600' > serve.sh
 echo '{workload: db, image: tools, user: "0", command: [sh, serve.sh], files: [serve.sh], grace: 1s,
     secrets: [{name: word, env: WORD}], resources: {cpu: 50m, memory: 64Mi},
     volumes: [{name: data, at: /data, size: 16Mi, keep: true}]}' > db.yaml
-seen() { prismctl workload logs db | grep -oE 'loaded .+ secret$'; }
+seen() { prismctl workload logs db | grep -oE 'loaded .+ SECRET$'; }
 prismctl workload apply db.yaml; soon seen; before=$(seen)
 
 echo 'a long passphrase' > key; echo 'another passphrase' > wrong

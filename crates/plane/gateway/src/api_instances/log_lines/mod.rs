@@ -39,7 +39,11 @@ fn list_node(
     id: NodeId,
     seen: Option<u64>,
 ) -> BoxFuture<'static, NodeLogs> {
-    let (app, owners, is_current) = (app.clone(), Some(scope.owners()), scope.nodes.contains(&id));
+    let (app, owners, is_current) = (
+        app.clone(),
+        Some(scope.owners()),
+        scope.required_nodes.contains(&id),
+    );
     Box::pin(async move {
         if is_current {
             app.await_node(id).await;
@@ -79,7 +83,7 @@ async fn list_nodes(
             Ok((_, listing)) => !listing.ranges.is_empty(),
             Err(error) => error.reason == Reason::Internal,
         };
-        if is_relevant || scope.nodes.contains(&id) {
+        if is_relevant || scope.required_nodes.contains(&id) {
             found.push((id, result));
         } else if result.is_err_and(|error| error.reason != Reason::Unsupported) {
             unreachable.push(id);

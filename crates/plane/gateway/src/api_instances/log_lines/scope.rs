@@ -32,8 +32,10 @@ pub(super) struct LogScope {
     instances: BTreeSet<Id>,
     /// When the oldest owner was created.
     pub(super) created: TimeMs,
-    /// The nodes of the current instances.
+    /// The nodes of the selected instances, including recently deleted ones.
     pub(super) nodes: BTreeSet<NodeId>,
+    /// The nodes without which the output counts as incomplete.
+    pub(super) required_nodes: BTreeSet<NodeId>,
     /// Whether more output can follow.
     pub(super) is_active: bool,
 }
@@ -84,6 +86,7 @@ impl LogScope {
             instances: BTreeSet::new(),
             created: TimeMs(u64::MAX),
             nodes: BTreeSet::new(),
+            required_nodes: BTreeSet::new(),
             is_active: false,
         };
         app.control.read(|s| scope.refresh(s)).await;
@@ -96,14 +99,16 @@ impl LogScope {
 
     pub(super) fn refresh(&mut self, state: &State) {
         self.nodes.clear();
+        self.required_nodes.clear();
         self.instances.clear();
         self.is_active = false;
         for (id, owner) in &mut self.owners {
             if let Some(agent) = state.agents().agent(AgentId(*id)) {
                 self.created = self.created.min(agent.created);
                 self.is_active |= !agent.is_finished() || agent.run.is_some();
-                self.nodes
-                    .extend(agent.last_node.and_then(|no| state.node_id(no)));
+                let node = agent.last_node.and_then(|no| state.node_id(no));
+                self.nodes.extend(node);
+                self.required_nodes.extend(node);
             }
             let Some(workload) = state.workload(WorkloadId(*id)) else {
                 continue;
@@ -123,6 +128,10 @@ impl LogScope {
                     self.is_active = true;
                     self.instances.insert(instance.id.0);
                     self.nodes.extend(instance.node);
+                    let is_former = instance.is_deleted() && instance.state.is_final();
+                    if !is_former || matches!(self.selector, InstanceSelector::Id(_)) {
+                        self.required_nodes.extend(instance.node);
+                    }
                 }
             }
         }

@@ -49,7 +49,7 @@ impl Query {
                     "is empty; give it a value, or leave it out",
                 ));
             }
-            let value = validate_value(param, pair.contains('='), value)?;
+            let value = validate_value(route.op, param, pair.contains('='), value)?;
             if !may_repeat && found.iter().any(|(n, _)| *n == param.name) {
                 return Err(invalid_param(
                     param.name,
@@ -180,7 +180,7 @@ fn find_param<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
     .detail("field", name))
 }
 
-fn validate_value(param: &Param, has_value: bool, value: String) -> ApiResult<String> {
+fn validate_value(op: Op, param: &Param, has_value: bool, value: String) -> ApiResult<String> {
     let shown: String = value.chars().take(40).collect();
     match param.kind {
 ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(invalid_param(param.name, "has a NUL character")),
@@ -190,6 +190,8 @@ ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(invalid_param(
                 &format!("is {shown:?}; expected a time with its zone such as 2026-01-31T12:00:00Z, a date, or Unix milliseconds"),
             )
         }),
+        // This stands for a path parameter, such as `web/0`, which the previewed operation validates.
+        ParamKind::Text if op == Op::DataImpactGet && param.name == "name" => Ok(value),
         ParamKind::Text if matches!(param.name, "namespace" | "name" | "group") => match value.parse::<prism_types::Name>() {
             Ok(_) => Ok(value),
             Err(why) => Err(ApiError::invalid(format!("query parameter {}: {why}", param.name)).detail("field", param.name)),

@@ -3,7 +3,7 @@
 PATH=$PATH:$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)
 export PGHOST=127.0.0.1 PGUSER=postgres PGPASSWORD=not-the-default PGCONNECT_TIMEOUT=10
 sql() { psql -XAt -F ' ' -c "$1"; }
-is_ready() { same "$(prismctl stack get guestbook -o json | field services_ready)" 5; }
+is_ready() { same "$(prismctl stack get guestbook -o json | field services_ready)" 5 || { prismctl stack get guestbook; false; }; }
 
 mkdir -p minio/backups
 MINIO_ROOT_USER=test-user MINIO_ROOT_PASSWORD=test-password MINIO_UPDATE=off MINIO_BROWSER=off MINIO_CALLHOME_ENABLE=off \
@@ -24,7 +24,8 @@ services:
   db: {ports: ["127.0.0.1:5432:5432"]}
 END
 for node in w1 w2; do prismctl node cordon $node; done
-(cd stack; DB_PASSWORD=$PGPASSWORD prismctl stack up --engine prism)
+# Backups include copied binds, but not a mounted directory.
+(cd stack; DB_PASSWORD=$PGPASSWORD prismctl stack up --engine prism --binds copy)
 for node in w1 w2; do prismctl node uncordon $node; done
 database=$(volume ls -o json | jq -er '.items[] | select(.users == ["workload guestbook-db"]).name')
 fetch -d 'before the loss' 127.0.0.1:8080

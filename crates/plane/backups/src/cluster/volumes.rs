@@ -131,6 +131,20 @@ fn add_gaps(state: &State, point: &RestorePoint, report: &mut ClusterDataReport)
             ));
         }
     }
+    for stack in state.stacks() {
+        if let Some(host) = stack
+            .files
+            .host()
+            .filter(|it| state.node(it.node).is_none())
+        {
+            let name = format!("stack {} ({})", stack.name, stack.namespace);
+            let why = format!(
+                "it mounted files from {}, which backups do not include; run `prismctl stack up` in a copy of that directory",
+                host.path
+            );
+            report.items.push(ClusterDataItem::new(name, Err(why)));
+        }
+    }
     // These are disks of unknown VMs, or volumes whose namespace or repository came back later.
     let later = state.backups().filter(|it| point.includes_later(it));
     for subject in BTreeSet::from_iter(later.map(|it| &it.key.subject)) {

@@ -55,6 +55,10 @@ wire! {
         pub bytes: u64,
         /// Number of files.
         pub files: u64,
+        /// Whether it is of a removed volume whose name is in use again.
+        pub earlier_volume: bool,
+        /// Whether its repository is on a node that is not in the cluster.
+        pub repository_lost: bool,
     }
 
     /// The state of a volume's backups.

@@ -31,7 +31,13 @@ pub(crate) async fn run(
             })
             .await?;
     }
-    write(op, repository, node, sources, hook).await
+    let mut outcome = write(op, repository, node, sources, hook).await?;
+    let find = |state: &State| {
+        let subjects = op.record.subjects.iter();
+        Vec::from_iter(subjects.filter_map(|it| state.local_backup_warning(it, repository)))
+    };
+    outcome.warnings.extend(control.read(find).await);
+    Ok(outcome)
 }
 
 /// Backs up `sources`, which are the operation's subjects in order.

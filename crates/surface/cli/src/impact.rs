@@ -79,6 +79,12 @@ impl ImpactReport {
         self
     }
 
+    pub(crate) fn print_kind(&self, kind: &str, out: &CliOutput) {
+        for entry in self.0.iter().flatten().filter(|it| it.kind == kind) {
+            out.note(&entry.message);
+        }
+    }
+
     pub(crate) fn print(&self, out: &CliOutput) {
         for line in DataImpactView::lines(self.0.as_deref().unwrap_or_default()) {
             out.note(&line);

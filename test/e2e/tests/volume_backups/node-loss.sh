@@ -11,3 +11,8 @@ runs_on s1; is_intact "$(directory s1)"
 start w1 --role=worker; healthy s1 w1; soon says REPLACED volume ls
 wl restart web; runs_on s1; same "$(in_web 'cat /data/tree/note')" first
 same "$(cat "$(directory w1)"/{starts,tree/note} | xargs)" 'started stale'
+
+# Removing a node that holds backups needs consent.
+prismctl repository add second node://w1 --passphrase-file passphrase; volume backup data --repository second
+fails accept-data-loss prismctl node rm w1
+prismctl node rm w1 --accept-data-loss; says 'repository lost' volume backups data

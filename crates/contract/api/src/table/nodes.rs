@@ -2,6 +2,7 @@
 
 use prism_types::Noun;
 
+use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::ParamKind;
 use crate::row::{CURSOR, LIMIT, NAMESPACE, delete, get, param, post};
 use crate::{
@@ -76,5 +77,6 @@ declare_routes! {
 
     /// Remove an idle node and revoke its membership
     NodeRemove() = delete("/api/v1/nodes/{id}", Noun::Nodes)
+        .query(&[ACCEPT_DATA_LOSS])
         .role(Role::Admin);
 }

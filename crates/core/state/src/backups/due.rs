@@ -36,7 +36,9 @@ impl State {
         let last = self.backups_of(subject).iter().rfind(|it| {
             self.owns_backup(it) && it.key.repository == policy.repository && it.time <= now
         });
-        let last = last.filter(|it| !it.is_final).map(|it| it.time);
+        let last = last
+            .filter(|it| !it.is_final && !self.is_repository_lost(&policy.repository))
+            .map(|it| it.time);
         let since = policy
             .updated
             .max(self.data_since(subject).unwrap_or_default())
@@ -188,10 +190,13 @@ impl State {
             namespace: subject.namespace(),
             ..kind.of(&subject.name())
         };
-        let mut found = Vec::new();
+        let mut found = self.lost_repository_conditions();
         for status in self.backup_statuses(now).iter().filter(|it| it.is_overdue) {
             let message = match status.last {
                 Some(time) => format!("the last backup is from {}", time.utc()),
+                None if self.is_repository_lost(&status.policy.repository) => {
+                    "the repository's node is not in the cluster".to_owned()
+                }
                 None => "no scheduled backup has completed".to_owned(),
             };
             found.push(key(ConditionKind::BackupOverdue, &status.subject).critical(message));

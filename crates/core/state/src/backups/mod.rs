@@ -8,6 +8,7 @@ pub(crate) mod decide;
 mod due;
 mod operation;
 mod policy;
+mod protection;
 mod queue;
 mod repository;
 mod restore_point;

@@ -154,10 +154,12 @@ impl State {
     }
 
     /// The newest backup by this cluster, or else the one that belongs to its restore point.
+    /// One in a lost repository is returned only if the volume has no other.
     pub fn latest_related_backup(&self, subject: &DataSubject) -> Option<&BackupRecord> {
         let all = self.backups_of(subject);
-        all.iter()
-            .rfind(|it| self.owns_backup(it))
+        self.current_backups(subject)
+            .next()
+            .or_else(|| all.iter().rfind(|it| self.owns_backup(it)))
             .or_else(|| self.restore_point()?.1.select(all))
     }
 }

@@ -76,6 +76,8 @@ pub enum DataKind {
     Secret,
     /// The services of a stack.
     Stack,
+    /// A backup repository in a directory.
+    Repository,
 }
 
 impl DataKind {
@@ -93,6 +95,7 @@ impl DataKind {
             Self::AgentState => "agent_state",
             Self::Stack => "stack",
             Self::Secret => "secret",
+            Self::Repository => "repository",
         }
     }
 
@@ -109,6 +112,7 @@ impl DataKind {
             Self::AgentState => "the stored state of",
             Self::Stack => "stack",
             Self::Secret => "secret",
+            Self::Repository => "repository",
         }
     }
 }

@@ -27,6 +27,10 @@ pub(super) fn drain(state: &State, id: NodeId, snapshots: &[KnownSnapshot]) -> V
                 DataEffect::Keep,
                 "removing the node loses it, unless the bucket has a copy",
             ),
+            DataKind::Repository => (
+                DataEffect::Unavailable,
+                "a drain does not move its backups, and removing the node loses them; back up to another repository first",
+            ),
             _ => (
                 DataEffect::Unavailable,
                 "work that needs this data cannot run until the node is uncordoned, and removing the node loses the data",
@@ -69,6 +73,7 @@ pub(super) fn remove(
             .chain(state.instances_on(node).map(|i| i.id));
         let sandboxes = instances.filter_map(|id| state.sandbox(id));
         entries.extend(sandboxes.filter_map(|it| DataImpact::of_sandbox(Abandon, it)));
+        entries.extend(repositories(state, id));
         // A borrowed node has sent its logs and outputs to the servers.
         if node.record.pool.is_none() {
             entries.extend(task_files(state, node.record()));
@@ -90,6 +95,24 @@ pub(super) fn remove(
         );
     }
     entries
+}
+
+/// Leaves out repositories that are known to be empty.
+fn repositories(state: &State, node: NodeId) -> Vec<DataImpact> {
+    state
+        .repositories()
+        .filter(|it| state.repository_node(&it.name) == Some(node))
+        .filter(|it| {
+            !it.is_listed
+                || state
+                    .backups()
+                    .any(|backup| backup.key.repository == it.name)
+        })
+        .map(|it| {
+            let detail = "its backups can no longer be restored";
+            DataImpact::new(Abandon, DataKind::Repository, &it.name, detail).on(Some(node))
+        })
+        .collect()
 }
 
 fn task_files(state: &State, node: &NodeRecord) -> Vec<DataImpact> {

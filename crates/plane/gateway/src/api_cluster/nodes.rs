@@ -329,6 +329,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         ));
     }
     if is_node {
+        check_repositories(app, &request, id).await?;
         save_logs(app, id).await?;
         let command = Command::Cluster(ClusterCommand::RemoveNode { id });
         app.propose(&request, command).await?;
@@ -346,6 +347,23 @@ pub(super) async fn save_logs(app: &App, id: prism_types::NodeId) -> ApiResult<(
         let message = format!("cannot copy the node's logs to another node: {}; try again, or stop the node to remove it without them", error.message);
         ApiError::new(Reason::WrongState, message)
     })
+}
+
+/// Refuses to remove a node that holds backups, unless the caller accepts their loss.
+pub(super) async fn check_repositories(
+    app: &App,
+    request: &ApiRequest,
+    id: prism_types::NodeId,
+) -> ApiResult<()> {
+    use crate::api_instances::impact;
+    let read = |s: &State| {
+        let mut entries =
+            prism_state::data_impact(s, &prism_state::DataAction::RemoveNode(id, &[]));
+        entries.retain(|it| it.kind == prism_state::DataKind::Repository);
+        impact::views(s, entries)
+    };
+    let entries = app.control.read(read).await;
+    impact::require_consent(request, &entries)
 }
 
 /// Whether a request with this idempotency key was already applied.

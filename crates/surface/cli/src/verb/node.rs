@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::sandbox::node_storage::note_data_on_node;
 use super::volume::progress::{finish_all, print_document};
 use crate::exit::{CliResult, Exit, Failure};
-use crate::impact::ImpactReport;
+use crate::impact::{DataLossArgs, ImpactReport};
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed};
@@ -103,6 +103,9 @@ wait but not the drain. Undo with: prismctl node uncordon NODE")]
     Rm {
         /// Node name or ID
         node: String,
+        /// Consent to losing the backups in a repository on the node.
+        #[command(flatten)]
+        loss: DataLossArgs,
     },
 }
 
@@ -125,7 +128,7 @@ impl NodeCommand {
             | Self::Cordon { node }
             | Self::Label { node, .. }
             | Self::Uncordon { node }
-            | Self::Rm { node } => (Some(node.clone()), true),
+            | Self::Rm { node, .. } => (Some(node.clone()), true),
         }
     }
 }
@@ -180,7 +183,7 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             print_changed(&response, out)?;
             out.note(&format!("updated the labels of node {node}"));
         }
-        NodeCommand::Rm { node } => remove(&node, server, out).await?,
+        NodeCommand::Rm { node, loss } => remove(&node, loss, server, out).await?,
     }
     Ok(Exit::Ok)
 }
@@ -198,12 +201,18 @@ async fn recover(
     result.and(print_document(&response, out))
 }
 
-async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+async fn remove(
+    node: &str,
+    loss: DataLossArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     let impact = ImpactReport::of(Op::NodeRemove, node, server).await?;
     if !impact.is_known() {
         note_data_on_node(node, server, out).await;
     }
-    server.request(routes::NodeRemove.at(node)).await?;
+    let request = loss.add_to(routes::NodeRemove.at(node), server).await;
+    server.request(request).await?;
     impact.print(out);
     out.note(&format!("removed node {node}"));
     Ok(())
@@ -285,7 +294,9 @@ async fn drain(
     };
     let impact = ImpactReport::of(Op::NodeDrain, node, server).await?;
     let mut response = server.request(request).await?;
-    if !(move_volumes && detach) {
+    if move_volumes && detach {
+        impact.print_kind("repository", out);
+    } else {
         impact.print(out);
     }
     let mut last_progress = String::new();

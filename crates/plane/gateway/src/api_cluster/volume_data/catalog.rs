@@ -85,7 +85,7 @@ pub(super) async fn remove_repository(
     Ok(response::no_content())
 }
 
-pub(super) fn backup_view(record: &BackupRecord) -> BackupView {
+pub(super) fn backup_view(state: &State, record: &BackupRecord) -> BackupView {
     BackupView {
         id: record.key.id.clone(),
         volume: record.key.subject.name(),
@@ -94,6 +94,8 @@ pub(super) fn backup_view(record: &BackupRecord) -> BackupView {
         time: record.time,
         bytes: record.bytes,
         files: record.files,
+        earlier_volume: state.is_of_earlier_volume(record),
+        repository_lost: state.is_repository_lost(&record.key.repository),
     }
 }
 
@@ -123,7 +125,7 @@ pub(super) async fn list_backups(app: &App, request: &ApiRequest) -> ApiResult<R
         all.sort_by_cached_key(|it| cursor_key(it));
         let Page { items, next } = list::paginate(request, all, "b", |it| cursor_key(it))?;
         Ok(Page {
-            items: items.into_iter().map(backup_view).collect(),
+            items: items.into_iter().map(|it| backup_view(s, it)).collect(),
             next,
         })
     };

@@ -58,7 +58,11 @@ pub(super) fn view(app: &App, state: &State, record: &OperationRecord) -> Volume
         pause_ms: outcome.pause.map(|it| it.0),
         data_time: outcome.data_time.or(sources.map(|it| it.time).min()),
         node: node.map(|it| it.record().name.to_string()),
-        backups: outcome.backups.iter().map(backup_view).collect(),
+        backups: outcome
+            .backups
+            .iter()
+            .map(|it| backup_view(state, it))
+            .collect(),
         warnings: outcome.warnings.clone(),
         reason: error.map(|it| it.reason),
         message: error.map(|it| it.message.clone()),

@@ -46,8 +46,14 @@ pub(super) fn backup_table(items: Vec<BackupView>) -> Table {
         ("size", Column::Right),
         ("files", Column::ExtraRight),
         ("repository", Column::Cut),
+        ("note", Column::IfUsed),
     ]);
     for it in items {
+        let note = match (it.repository_lost, it.earlier_volume) {
+            (true, _) => "repository lost",
+            (false, true) => "earlier volume",
+            (false, false) => "",
+        };
         table.row([
             it.id.chars().take(12).collect::<String>(),
             it.volume,
@@ -60,6 +66,7 @@ pub(super) fn backup_table(items: Vec<BackupView>) -> Table {
             human::size(it.bytes),
             human::count(it.files),
             it.repository.to_string(),
+            note.to_owned(),
         ]);
     }
     table

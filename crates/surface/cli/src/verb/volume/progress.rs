@@ -147,7 +147,7 @@ pub async fn finish_all(
         out.note(&format!("skipped {skipped}"));
     }
     if plan.operations.is_empty() && problems == 0 {
-        out.note("the node has no data to transfer");
+        out.note("the node has no volumes to transfer");
     }
     for op in &plan.operations {
         let age = data_age(op, now())

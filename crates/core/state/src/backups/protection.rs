@@ -1,0 +1,72 @@
+//! Decides whether the backups in the catalog still protect their data.
+
+use prism_types::{Condition, ConditionKind, Name, NodeId};
+
+use crate::{BackupRecord, DataSubject, RepositoryLocation, State};
+
+impl State {
+    /// The node with a repository's directory. `None` for a bucket, or if the node is gone.
+    pub(crate) fn repository_node(&self, name: &Name) -> Option<NodeId> {
+        let RepositoryLocation::Directory { node, .. } = &self.repository(name)?.location else {
+            return None;
+        };
+        self.index.cluster.node_by_name.get(node).copied()
+    }
+
+    /// Whether a repository is a directory on a node that is not in the cluster.
+    pub fn is_repository_lost(&self, name: &Name) -> bool {
+        let location = self.repository(name).map(|it| &it.location);
+        matches!(location, Some(RepositoryLocation::Directory { .. }))
+            && self.repository_node(name).is_none()
+    }
+
+    /// Whether the backup is of a removed volume whose name is in use again.
+    pub fn is_of_earlier_volume(&self, backup: &BackupRecord) -> bool {
+        let subject = &backup.key.subject;
+        let newest_first = self.backups_of(subject).iter().rev();
+        self.last_data_node(subject).is_some()
+            && newest_first
+                .take_while(|it| it.time >= backup.time)
+                .any(|it| it.is_final && it.cluster == backup.cluster)
+    }
+
+    /// Warns if `repository` is in the data directory of the subject's node, and no other has a backup.
+    pub fn local_backup_warning(&self, subject: &DataSubject, repository: &Name) -> Option<String> {
+        let RepositoryLocation::Directory { node, path: None } =
+            &self.repository(repository)?.location
+        else {
+            return None;
+        };
+        let is_local = self.data_node(subject)? == self.repository_node(repository)?;
+        let has_other = self
+            .current_backups(subject)
+            .any(|it| it.key.repository != *repository);
+        (is_local && !has_other).then(|| {
+            format!("{subject} and all its backups are in the data directory of node {node}; use a repository on another node or in a bucket")
+        })
+    }
+
+    /// This cluster's backups, newest first, without those of removed volumes or in lost repositories.
+    pub(super) fn current_backups<'a>(
+        &'a self,
+        subject: &DataSubject,
+    ) -> impl Iterator<Item = &'a BackupRecord> + use<'a> {
+        self.backups_of(subject)
+            .iter()
+            .rev()
+            .filter(move |it| self.owns_backup(it))
+            .take_while(|it| !it.is_final)
+            .filter(move |it| !self.is_repository_lost(&it.key.repository))
+    }
+
+    /// An unlisted repository gets its condition from the leader's attempts to list it.
+    pub(super) fn lost_repository_conditions(&self) -> Vec<Condition> {
+        self.repositories()
+            .filter(|it| it.is_listed && self.is_repository_lost(&it.name))
+            .map(|it| {
+                let message = "its node is not in the cluster, so its backups cannot be restored; give it a new location with `prismctl repository add`, or remove it";
+                ConditionKind::BackupRepository.of(it.name.as_str()).critical(message)
+            })
+            .collect()
+    }
+}

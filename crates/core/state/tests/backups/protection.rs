@@ -1,0 +1,90 @@
+//! Tests repositories that depend on a node.
+
+use super::*;
+
+/// The volume is on n0, and its backup is in the data directory of `node`.
+fn backed_up_to(node: &str) -> World {
+    let mut w = scheduled();
+    w.ok(report(1, &[]));
+    w.ok(BackupCommand::PutRepository {
+        name: name("main"),
+        location: RepositoryLocation::Directory {
+            node: name(node),
+            path: None,
+        },
+        sealed: vec![1],
+    });
+    let updated = w.state.find_repository(None).unwrap().updated;
+    w.ok(BackupCommand::RepositoryListed(name("main"), updated));
+    back_up(&mut w);
+    w
+}
+
+fn with_lost_repository() -> World {
+    let mut w = backed_up_to("n1");
+    w.ok(ClusterCommand::RemoveNode { id: node_id(1) });
+    w
+}
+
+#[test]
+fn drains_and_removals_list_a_nodes_repository() {
+    let w = backed_up_to("n1");
+    for (action, effect) in [
+        (
+            DataAction::DrainNode(node_id(1), &[]),
+            DataEffect::Unavailable,
+        ),
+        (DataAction::RemoveNode(node_id(1), &[]), DataEffect::Abandon),
+    ] {
+        let entry = data_impact(&w.state, &action).remove(0);
+        assert_eq!((entry.kind, entry.effect), (DataKind::Repository, effect));
+    }
+}
+
+#[test]
+fn a_lost_repository_is_a_condition() {
+    let w = with_lost_repository();
+    let conditions = w.state.derive_conditions(w.now);
+    assert!(
+        conditions
+            .iter()
+            .any(|it| it.key.kind == "backup_repository")
+    );
+}
+
+#[test]
+fn a_lost_backup_does_not_satisfy_the_schedule() {
+    let w = with_lost_repository();
+    assert_eq!(w.state.backup_status(&db(), w.now).unwrap().last, None);
+}
+
+#[test]
+fn an_older_backup_is_preferred_to_a_lost_one() {
+    let (mut w, mut older) = (with_lost_repository(), entry(Id(9), TimeMs(0)));
+    older.key.repository = name("extra");
+    w.ok(put_repository("extra"));
+    w.ok(BackupCommand::AddBackups(vec![older.clone()]));
+    assert_eq!(w.state.latest_backup(&db()).unwrap().key, older.key);
+}
+
+#[test]
+fn only_a_backup_beside_its_volume_gets_a_warning() {
+    for (node, expected) in [("n0", true), ("n1", false)] {
+        let warning = backed_up_to(node)
+            .state
+            .local_backup_warning(&db(), &name("main"));
+        assert_eq!(warning.is_some(), expected);
+    }
+}
+
+#[test]
+fn backups_up_to_a_final_one_are_of_an_earlier_volume() {
+    let mut w = world();
+    let mut all = [1_u8, 2, 3].map(|n| entry(Id(n.into()), TimeMs(n.into())));
+    all[1].is_final = true;
+    w.ok(BackupCommand::AddBackups(all.to_vec()));
+    assert_eq!(
+        all.map(|it| w.state.is_of_earlier_volume(&it)),
+        [true, true, false]
+    );
+}

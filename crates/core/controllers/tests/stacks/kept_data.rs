@@ -235,3 +235,56 @@ fn a_lost_host_path_is_reported_after_rm() {
 fn rm_with_volumes_keeps_no_mounts() {
     assert!(effects_of_apply(&after_rm(true).state, "/srv/b").is_empty());
 }
+
+/// Two services that share a node, each with an image volume.
+fn colocated_pair() -> Vec<StackService> {
+    let mut services = vec![service("db", "a", &[]), service("web", "a", &[])];
+    for it in &mut services {
+        it.workload.policy.colocate = Some(name("shop"));
+        Arc::make_mut(&mut it.workload.instance)
+            .resolved
+            .image_config
+            .volumes = ["/data".to_owned()].into();
+    }
+    services
+}
+
+fn volume_of(called: &str) -> String {
+    format!(
+        "default.{}",
+        prism_spec::image_volume_name(&name(called), 0, "/data")
+    )
+}
+
+fn report_volumes(cluster: &mut TestCluster, number: u32, services: &[&str]) {
+    cluster.register_with(number, 8, |node| {
+        node.offers.managed_volumes = services
+            .iter()
+            .map(|it| (volume_of(it), prism_types::Bytes(0)))
+            .collect();
+    });
+}
+
+#[test]
+fn a_group_whose_volumes_are_on_two_nodes_is_refused() {
+    let (mut cluster, services) = (TestCluster::new(&[8, 8]), colocated_pair());
+    let specs = Vec::from_iter(services.iter().map(|it| &it.workload));
+    report_volumes(&mut cluster, 0, &["db"]);
+    cluster
+        .state
+        .check_colocated_volumes(specs.clone())
+        .unwrap();
+    report_volumes(&mut cluster, 1, &["web"]);
+    assert!(cluster.state.check_colocated_volumes(specs).is_err());
+}
+
+#[test]
+fn a_removed_volume_returns_to_the_node_of_its_stack() {
+    let mut cluster = TestCluster::new(&[8, 8]);
+    report_volumes(&mut cluster, 1, &["db", "web"]);
+    cluster.up(colocated_pair());
+    down(&mut cluster);
+    report_volumes(&mut cluster, 1, &["db"]);
+    let subject = prism_state::DataSubject::Volume(volume_of("web"));
+    assert_eq!(cluster.state.kept_volume_node(&subject), Some(node(1)));
+}

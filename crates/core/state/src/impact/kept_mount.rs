@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::mounts::{DataMount, MountSource, MountedData};
 use super::remount::image_declares;
-use crate::{StackRecord, State, WorkloadRecord};
+use crate::{DataSubject, StackRecord, State, WorkloadRecord};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum KeptKind {
@@ -120,5 +120,30 @@ impl KeptMount {
             .ok()
             .filter(|_| self.is_managed)?;
         Some(NamedVolume::key(namespace, &name, None))
+    }
+}
+
+impl State {
+    /// The best node for a removed volume of a stack that is down: the one that now has the data
+    /// that was beside it, or else its own former node.
+    pub fn kept_volume_node(&self, subject: &DataSubject) -> Option<NodeId> {
+        let namespace = subject.namespace()?;
+        let subject_of = |it: &KeptMount| it.volume_key(&namespace).map(DataSubject::Volume);
+        let stacks = self.stacks().chain(self.removed_stacks.values());
+        stacks
+            .filter(|it| it.namespace == namespace)
+            .find_map(|stack| {
+                let kept = &stack.volumes.kept;
+                let own = kept
+                    .iter()
+                    .find(|it| subject_of(it).as_ref() == Some(subject))?;
+                let mut beside = Vec::from_iter(kept.iter().filter(|it| it.node == own.node));
+                beside.sort_by_key(|it| it.workload != own.workload);
+                let current = beside.into_iter().find_map(|it| match subject_of(it) {
+                    Some(volume) => self.data_node(&volume),
+                    None => Some(it.node),
+                });
+                current.or(Some(own.node))
+            })
     }
 }

@@ -74,7 +74,8 @@ impl DataUser<'_> {
 }
 
 impl TargetSearch<'_> {
-    /// Returns `wanted` if it is suitable, or by default the suitable node with the most free memory.
+    /// Returns `wanted` if it is suitable, or by default the data's former node, or else the
+    /// suitable node with the most free memory.
     pub fn choose(&self, wanted: Option<NodeId>) -> Result<NodeId, Rejection> {
         let (state, subject) = (self.state, &self.subjects[0]);
         let source = state.last_data_node(subject);
@@ -92,10 +93,11 @@ impl TargetSearch<'_> {
             Some(id) => vec![state.find_node(&id.to_string())?],
             None => Vec::from_iter(state.nodes()),
         };
+        let preferred = source.or_else(|| state.kept_volume_node(subject));
         nodes.sort_by_key(|it| {
             (
                 !it.is_schedulable(),
-                Some(it.record().id) != source,
+                Some(it.record().id) != preferred,
                 Reverse(free(it).memory.0),
             )
         });

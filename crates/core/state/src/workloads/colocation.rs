@@ -1,8 +1,11 @@
 //! Derives the node that the workloads of a `colocate` group share from their data and instances.
 
-use prism_types::{InstanceRole, Name, NodeId, TimeMs};
+use std::collections::BTreeMap;
 
-use crate::{InstanceRecord, Node, State, WorkloadRecord, unmet_constraint};
+use prism_spec::{InstanceSpec, WorkloadSpec};
+use prism_types::{InstanceRole, Name, NodeId, Reason, Rejection, TimeMs};
+
+use crate::{InstanceRecord, Node, State, VolumeRecord, WorkloadRecord, unmet_constraint};
 
 impl WorkloadRecord {
     /// The `colocate` group, if it affects this workload's placement.
@@ -57,15 +60,50 @@ impl State {
     /// Volumes can exist before a workload first runs, such as those that `stack down` has kept.
     fn volume_node(&self, workload: &WorkloadRecord) -> Option<NodeId> {
         let spec = self.workload_spec(workload.id)?;
-        let named = spec
-            .attached
-            .volumes
+        volume_keys(&workload.name, spec)
             .iter()
-            .filter_map(|volume| volume.managed.clone());
-        let of_image = crate::volumes::image_volume_keys(&workload.name, spec, 0);
-        named
-            .chain(of_image)
-            .find_map(|key| self.volume_node_for(&key, spec))
+            .find_map(|key| self.volume_node_for(key, spec))
+    }
+
+    /// Checks that the services of each group can reach their volumes from one node.
+    ///
+    /// # Errors
+    /// `conflict` if a service that has no node yet would wait forever.
+    pub fn check_colocated_volumes(
+        &self,
+        mut services: Vec<&WorkloadSpec>,
+    ) -> Result<(), Rejection> {
+        let is_bound = |it: &WorkloadSpec| {
+            self.workload_named(&it.instance.namespace, &it.name)
+                .is_some_and(|old| !old.data_nodes.is_empty())
+        };
+        services.retain(|it| !it.policy.per_node);
+        services.sort_by_key(|it| !is_bound(it));
+        let mut anchors = BTreeMap::<&Name, &VolumeRecord>::new();
+        for service in services {
+            let Some(group) = &service.policy.colocate else {
+                continue;
+            };
+            for key in volume_keys(&service.name, &service.instance) {
+                let node = self.volume_node_for(&key, &service.instance);
+                let Some(volume) = node.and_then(|node| self.volume_on(&key, node)) else {
+                    continue;
+                };
+                let anchor = *anchors.entry(group).or_insert(volume);
+                let is_beside = self
+                    .volume_on(&key, anchor.node)
+                    .is_some_and(VolumeRecord::is_available);
+                if !is_beside && !is_bound(service) {
+                    let (name, from) = (volume.name(), &volume.node_name);
+                    let (other, to) = (anchor.name(), &anchor.node_name);
+                    let message = format!(
+                        "volume {name} is on node {from} and volume {other} is on node {to}, but their services must share a node; run: prismctl volume move {name} --to {to}"
+                    );
+                    return Err(Rejection::new(Reason::Conflict, message));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Ranks an instance that ties its group to a node: active ones win, then newer ones.
@@ -86,4 +124,16 @@ impl State {
         self.workload_spec(workload.id)
             .is_some_and(|spec| unmet_constraint(&node.record, &spec.attached).is_none())
     }
+}
+
+/// The managed volumes of a workload's first replica.
+fn volume_keys(workload: &Name, spec: &InstanceSpec) -> Vec<String> {
+    let named = spec
+        .attached
+        .volumes
+        .iter()
+        .filter_map(|it| it.managed.clone());
+    named
+        .chain(crate::volumes::image_volume_keys(workload, spec, 0))
+        .collect()
 }

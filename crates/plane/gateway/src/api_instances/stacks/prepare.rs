@@ -107,6 +107,7 @@ impl PreparedStack {
 
     /// A volume ties its colocation group to its node, so that node must suit the whole group.
     fn place_volumes(&mut self, state: &State) -> ApiResult<()> {
+        state.check_colocated_volumes(self.services.iter().map(|(_, it)| &it.spec).collect())?;
         let creating = self
             .services
             .iter()

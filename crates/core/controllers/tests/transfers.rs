@@ -419,3 +419,34 @@ fn automatic_recovery_ignores_the_backups_of_other_data() {
         assert!(!c.state.has_due_recovery(node(0), c.now.after(Millis::DAY)));
     }
 }
+
+#[test]
+fn the_pause_includes_the_hold_of_an_earlier_leader() {
+    let mut c = running();
+    run_until(&mut c, move_request, Step::Hold);
+    c.now = c.now.after(DELAY);
+    c.run(advance(Step::Copy));
+    c.run(advance(Step::Hold));
+    let transfer = c.state.operation(OPERATION).unwrap().transfer.as_ref();
+    assert!(transfer.unwrap().pause(c.now) >= Some(DELAY));
+}
+
+#[test]
+fn a_short_gap_between_backups_matters_only_within_a_replica() {
+    let [first, second] = subjects();
+    let other = DataSubject::Volume("default.other".to_owned());
+    for (subject, gap, matters) in [
+        (&second, 5, true),
+        (&other, 5, false),
+        (&other, 90_000, true),
+    ] {
+        let mut c = backed_up(std::slice::from_ref(&first));
+        let earlier = c.state.latest_backup(&first).unwrap().clone();
+        let mut later = earlier.clone();
+        later.key.subject = subject.clone();
+        later.time = earlier.time.after(Millis(gap));
+        let backups = [earlier.key, later.key.clone()];
+        c.run(BackupCommand::AddBackups(vec![later]).into());
+        assert_eq!(c.state.backup_gap(&backups), matters.then_some(Millis(gap)));
+    }
+}

@@ -157,6 +157,8 @@ fn plan(
             Resources::default()
         },
         interrupted: BTreeSet::new(),
+        held_since: None,
+        released: None,
         prefetches: Vec::new(),
     })
 }
@@ -185,13 +187,7 @@ pub(crate) fn advance(
         (Step::Hold, Some(old)) if old.step == Step::Copy => {
             check_users(state, &record.kind, &record.subjects)?;
             let mut new = check_again(state, &record, old)?;
-            let users = state.active_transfer_users(&record);
-            new.interrupted.extend(
-                users
-                    .iter()
-                    .filter(|it| it.is_ready())
-                    .filter_map(|it| it.workload_slot()),
-            );
+            new.begin_hold(state, &record, d.now);
             new
         }
         (Step::Install, Some(old)) if old.step == Step::Hold => {
@@ -218,7 +214,7 @@ pub(crate) fn advance(
             )));
         }
     };
-    transfer.step = step;
+    transfer.enter(step, d.now);
     if record.transfer.is_none() && matches!(record.kind, OperationKind::Move { .. }) {
         transfer.prefetches = prefetch(d, &transfer)?;
     }

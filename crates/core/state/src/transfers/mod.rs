@@ -12,10 +12,10 @@ mod users;
 
 use std::collections::BTreeSet;
 
-use prism_types::{InstanceId, NodeId, Reason, Rejection, Resources};
+use prism_types::{InstanceId, Millis, NodeId, Reason, Rejection, Resources, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::WorkloadSlot;
+use crate::{OperationRecord, State, WorkloadSlot};
 
 pub use plan::DataPlan;
 
@@ -50,6 +50,12 @@ pub struct Transfer {
     pub demand: Resources,
     /// The replicas that were ready when the hold began.
     pub interrupted: BTreeSet<WorkloadSlot>,
+    /// When the first hold began, plus any time for which the users ran between holds.
+    #[serde(default)]
+    pub held_since: Option<TimeMs>,
+    /// When a new leader last released the hold.
+    #[serde(default)]
+    pub released: Option<TimeMs>,
     /// The instances that download the users' images to the target.
     pub prefetches: Vec<InstanceId>,
 }
@@ -58,6 +64,29 @@ impl Transfer {
     /// The source, unless the data stays on its node.
     pub fn former_node(&self) -> Option<NodeId> {
         self.source.filter(|node| *node != self.target)
+    }
+
+    /// How long the users have been paused, under all leaders. `None` if none was interrupted.
+    pub fn pause(&self, now: TimeMs) -> Option<Millis> {
+        let since = self.held_since.filter(|_| !self.interrupted.is_empty())?;
+        Some(now.since(since))
+    }
+
+    fn enter(&mut self, step: TransferStep, now: TimeMs) {
+        if (self.step, step) == (TransferStep::Hold, TransferStep::Copy) {
+            self.released = Some(now);
+        }
+        self.step = step;
+    }
+
+    fn begin_hold(&mut self, state: &State, record: &OperationRecord, now: TimeMs) {
+        let resumed = self.released.filter(|_| state.have_users_resumed(self));
+        let ran_for = resumed.map_or(Millis(0), |it| now.since(it));
+        self.held_since = Some(self.held_since.map_or(now, |it| it.after(ran_for)));
+        let users = state.active_transfer_users(record);
+        let ready = users.iter().filter(|it| it.is_ready());
+        self.interrupted
+            .extend(ready.filter_map(|it| it.workload_slot()));
     }
 
     fn is_holding(&self) -> bool {

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use prism_types::offer::DataGuards;
-use prism_types::{LEASE_WAIT, NodeId, NodeState, Rejection, TimeMs};
+use prism_types::{LEASE_WAIT, Millis, NodeId, NodeState, Rejection, TimeMs};
 
 use super::target::TargetSearch;
 use super::users::UserIndex;
 use super::{DataPlan, wrong_state};
-use crate::{DataSubject, OperationKind, OperationRequest, State};
+use crate::{BackupKey, DataSubject, OperationKind, OperationRequest, State};
+
+/// Services are frozen separately, so one round of backups has small gaps between them.
+const SERVICE_GAP_MAX: Millis = Millis(60_000);
 
 impl State {
     /// Finds a node by its name or ID. A removed node with lost data overrides a new node with its name.
@@ -97,6 +100,24 @@ impl State {
             ))),
             None => Ok(plan),
         }
+    }
+
+    /// The time between backups that are restored together, if it is long or separates one user's volumes.
+    pub fn backup_gap(&self, keys: &[BackupKey]) -> Option<Millis> {
+        let gap_among = |subjects: &[DataSubject]| -> Option<Millis> {
+            let chosen = keys.iter().filter(|it| subjects.contains(&it.subject));
+            let times = Vec::from_iter(chosen.filter_map(|it| Some(self.backup(it)?.time)));
+            let gap = times.iter().max()?.since(*times.iter().min()?);
+            (gap.0 > 0).then_some(gap)
+        };
+        let subjects = Vec::from_iter(keys.iter().map(|it| it.subject.clone()));
+        let gap = gap_among(&subjects)?;
+        if gap > SERVICE_GAP_MAX {
+            return Some(gap);
+        }
+        let index = UserIndex::new(self, false);
+        let users = index.group(&subjects).users;
+        users.iter().filter_map(|it| gap_among(&it.data)).max()
     }
 
     /// Why a policy cannot safely recover the data.

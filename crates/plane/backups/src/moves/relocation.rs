@@ -8,7 +8,7 @@ use prism_gateway::backups::BackupFuture;
 use prism_protocol::data_tasks::{DataOutcome, DataProgress, DataTaskSpec};
 use prism_state::{OperationOutcome, OperationRecord, State, Transfer};
 use prism_types::{Reason, Rejection};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::old_copies;
 use super::steps::timed_out;
@@ -27,14 +27,14 @@ struct TaskPair {
 
 pub(crate) async fn relocate(op: &Operation) -> Result<OperationOutcome, Rejection> {
     let transfer = op.begin().await?;
-    let (mut outcome, mut held_since) = (OperationOutcome::default(), None);
+    let mut outcome = OperationOutcome::default();
     if !op.record.committed {
         await_images(op, &transfer).await?;
         op.wait_for_work().await;
-        held_since = Some(Box::pin(copy(op, &transfer, &mut outcome)).await?);
+        Box::pin(copy(op, &transfer, &mut outcome)).await?;
     }
     op.install(&transfer).await?;
-    if op.resume_users(held_since, &mut outcome).await {
+    if op.resume_users(&mut outcome).await {
         op.set_phase("removing the old copy");
         match Box::pin(old_copies::remove_source(op, &transfer)).await {
             Ok(()) => return Ok(outcome),
@@ -76,12 +76,12 @@ async fn await_images(op: &Operation, transfer: &Transfer) -> Result<(), Rejecti
     op.service.control.read(failure).await.map_or(Ok(()), Err)
 }
 
-/// Leaves verified copies staged and the users stopped. Returns when the hold began.
+/// Leaves verified copies staged and the users stopped.
 async fn copy(
     op: &Operation,
     transfer: &Transfer,
     outcome: &mut OperationOutcome,
-) -> Result<Instant, Rejection> {
+) -> Result<(), Rejection> {
     let control = &op.service.control;
     let (node, sources) = control
         .read(|state| locate(state, &op.record.subjects))
@@ -112,7 +112,7 @@ async fn copy(
             return Err(pair.cause(error).await);
         }
     }
-    let held_since = op.hold().await?;
+    op.hold().await?;
     op.set_phase("copying the last changes");
     let passes = Vec::from_iter(pairs.iter().map(TaskPair::last_pass));
     let mut passes = Box::pin(try_join_all(passes));
@@ -129,7 +129,7 @@ async fn copy(
         outcome.warnings.extend(copy.warnings);
     }
     outcome.transferred = sent_bytes(&pairs);
-    Ok(held_since)
+    Ok(())
 }
 
 fn sent_bytes(pairs: &[TaskPair]) -> u64 {

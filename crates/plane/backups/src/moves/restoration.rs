@@ -41,10 +41,11 @@ pub(crate) async fn restore(op: &Operation) -> Result<OperationOutcome, Rejectio
         }
     }
     outcome.data_time = times.iter().min().copied();
-    if times.iter().max().copied() != outcome.data_time {
+    let find_gap = |state: &State| state.backup_gap(op.record.kind.sources());
+    if let Some(gap) = service.control.read(find_gap).await {
         outcome
             .warnings
-            .push("the volumes were backed up at different times".to_owned());
+            .push(format!("the volumes were backed up {gap} apart"));
     }
     Box::pin(swap(op, &transfer, outcome)).await
 }
@@ -105,10 +106,9 @@ async fn swap(
     transfer: &Transfer,
     mut outcome: OperationOutcome,
 ) -> Result<OperationOutcome, Rejection> {
-    let held_since = match op.record.committed {
-        true => None,
-        false => Some(op.hold().await?),
-    };
+    if !op.record.committed {
+        op.hold().await?;
+    }
     op.install(transfer).await?;
     let former = |state: &State| {
         Some(state.node(transfer.former_node()?)?.record())
@@ -118,6 +118,6 @@ async fn swap(
     if let Some(node) = op.service.control.read(former).await {
         outcome.warnings.push(format!("if node {node} is still running, its workloads can write to the old copy until it reconnects"));
     }
-    op.resume_users(held_since, &mut outcome).await;
+    op.resume_users(&mut outcome).await;
     Ok(outcome)
 }

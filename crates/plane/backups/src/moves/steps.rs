@@ -98,11 +98,10 @@ impl Operation {
         }
     }
 
-    /// Stops the users, dependents first. Returns when the hold began.
-    pub(super) async fn hold(&self) -> Result<Instant, Rejection> {
+    /// Stops the users, dependents first.
+    pub(super) async fn hold(&self) -> Result<(), Rejection> {
         self.wait_for_work().await;
         self.set_phase("stopping its users");
-        let since = Instant::now();
         loop {
             self.advance(TransferStep::Hold).await?;
             if let Some(grace) = self.longest_grace().await {
@@ -118,7 +117,7 @@ impl Operation {
                 }
             }
             if self.longest_grace().await.is_none() {
-                return Ok(since);
+                return Ok(());
             }
         }
     }
@@ -173,11 +172,7 @@ impl Operation {
     }
 
     /// Waits for the interrupted users, and completes the outcome. Returns whether they are ready.
-    pub(super) async fn resume_users(
-        &self,
-        held_since: Option<Instant>,
-        outcome: &mut OperationOutcome,
-    ) -> bool {
+    pub(super) async fn resume_users(&self, outcome: &mut OperationOutcome) -> bool {
         let Some(transfer) = self.transfer().await else {
             return false;
         };
@@ -190,9 +185,7 @@ impl Operation {
                 .push("the data's users are not ready yet; see `prismctl workload ls`".to_owned());
         }
         outcome.node = Some(transfer.target);
-        outcome.pause = held_since
-            .filter(|_| !transfer.interrupted.is_empty())
-            .map(|it| Millis(u64::try_from(it.elapsed().as_millis()).unwrap_or(u64::MAX)));
+        outcome.pause = transfer.pause(self.service.control.now());
         super::update_guards(&self.service, Some(transfer.target)).await;
         has_resumed
     }

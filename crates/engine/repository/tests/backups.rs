@@ -5,12 +5,12 @@ use std::thread;
 
 use prism_repository::{Error, NoFreeze, Progress, Repository, Storage, serve, unlock};
 
-use crate::fixture::{Fixture, Hooks, PASSPHRASE, TEMPLATE};
+use crate::fixture::{Fixture, Hooks, KEY, PASSPHRASE};
 
 fn varied_volume() -> Fixture {
     let fixture = Fixture::new(
         r#"mkdir -p a/b/c a.b empty; echo text >a/b/c/file; ln a/b/c/file linked; : >nothing
-        head -c 9000000 /dev/urandom >large; cp large a/copy; mkfifo fifo; ln -s /missing link
+        head -c 2200000 /dev/urandom >large; cp large a/copy; mkfifo fifo; ln -s /missing link
         name=$(printf 'odd\377\n"\\\001'); echo odd >"$name"; ln -s "$name" odd-link
         if [ "$(id -u)" = 0 ]; then chown -h 999:70 . linked link; mknod whiteout c 0 0; fi
         chmod 6751 linked; chmod 1777 empty; chmod 750 .; touch -d '1969-07-20 20:17:40.25' nothing"#,
@@ -63,11 +63,12 @@ fn holes_stay_holes() {
 
 #[test]
 fn an_insertion_stores_only_part_of_the_file() {
-    let fixture = Fixture::new("head -c 12M /dev/urandom >dump");
+    let fixture = Fixture::new("head -c 9M /dev/urandom >dump");
     let first = fixture.backup();
     fixture.run("echo inserted | cat - volume/dump >new; mv new volume/dump");
     let second = fixture.backup();
     assert!(second.added_bytes < first.added_bytes * 3 / 4, "{second:?}");
+    fixture.assert_restores(&second, "volume");
 }
 
 #[test]
@@ -127,7 +128,7 @@ fn a_served_directory_holds_backups() {
     fixture.run("mkdir namespaces; mv repo namespaces/team");
     let storage = served(&fixture, "");
     assert_eq!(storage.namespaces().unwrap(), ["team"]);
-    fixture.repository = Repository::open(storage.child("namespaces/team"), &TEMPLATE.0).unwrap();
+    fixture.repository = Repository::open(storage.child("namespaces/team"), &KEY).unwrap();
     fixture.assert_restores(&fixture.backup(), "volume");
 }
 
@@ -135,7 +136,7 @@ fn a_served_directory_holds_backups() {
 fn a_served_directory_refuses_paths_outside_it() {
     let fixture = Fixture::new("");
     for path in ["../repo", fixture.path("repo").to_str().unwrap()] {
-        let opened = Repository::open(served(&fixture, "volume").child(path), &TEMPLATE.0);
+        let opened = Repository::open(served(&fixture, "volume").child(path), &KEY);
         assert!(matches!(opened, Err(Error::Unreachable(_))), "{opened:?}");
     }
 }
@@ -169,4 +170,11 @@ fn a_full_disk_during_the_capture_is_reported_as_no_space() {
         &Progress::default(),
     );
     assert!(matches!(result, Err(Error::NoSpace(_))), "{result:?}");
+}
+
+#[test]
+fn stock_restic_opens_a_new_repository() {
+    let fixture = Fixture::new("rm -r ../repo");
+    unlock(&Storage::directory(&fixture.path("repo")), PASSPHRASE, true).unwrap();
+    fixture.restic("check");
 }

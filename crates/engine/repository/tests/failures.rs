@@ -9,7 +9,7 @@ use prism_repository::{Error, Freezer, NoFreeze, Repository, Storage, unlock};
 use prism_test_kit::skip;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
-use crate::fixture::{Fixture, PASSPHRASE, TEMPLATE};
+use crate::fixture::{Fixture, KEY, PASSPHRASE};
 
 const RANDOM_FILE: &str = "head -c 100K /dev/urandom >file";
 const DATA_PACK: &str = "$(find repo/data -type f -size +50k)";
@@ -23,7 +23,7 @@ fn only_the_right_passphrase_unlocks() {
     let fixture = Fixture::new("");
     let storage = Storage::directory(&fixture.path("repo"));
     assert_eq!(unlock(&storage, "wrong", true), Err(Error::WrongPassphrase));
-    assert_eq!(unlock(&storage, PASSPHRASE, true).unwrap(), TEMPLATE.0);
+    assert_eq!(unlock(&storage, PASSPHRASE, true).unwrap(), *KEY);
 }
 
 #[test]
@@ -135,11 +135,8 @@ fn a_full_target_fails_the_backup_and_stays_restorable() {
         skip!("needs user namespaces");
     }
     let small = format!("/proc/{}/cwd/small", holder.id());
-    fixture.repository = Repository::open(
-        Storage::directory(small.as_ref()).child("repo"),
-        &TEMPLATE.0,
-    )
-    .unwrap();
+    fixture.repository =
+        Repository::open(Storage::directory(small.as_ref()).child("repo"), &KEY).unwrap();
     let good = fixture.backup();
     fixture.run("cp -a volume before; head -c 2M /dev/urandom >volume/large");
     let result = fixture.backup_with(&mut NoFreeze);
@@ -154,7 +151,7 @@ fn a_full_target_fails_the_backup_and_stays_restorable() {
 #[test]
 fn a_closed_stream_is_unreachable() {
     let (client, _) = UnixStream::pair().unwrap();
-    let result = Repository::open(Storage::stream(client), &TEMPLATE.0);
+    let result = Repository::open(Storage::stream(client), &KEY);
     assert!(matches!(result, Err(Error::Unreachable(_))), "{result:?}");
 }
 

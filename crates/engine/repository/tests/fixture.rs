@@ -17,19 +17,21 @@ use tempfile::TempDir;
 pub const PASSPHRASE: &str = "correct horse";
 const RESTIC: &str = "/opt/prism-test/restic/bin/restic";
 
-/// A key and the tar archive of its empty repository, so that scrypt runs once.
-pub static TEMPLATE: LazyLock<(MasterKey, Vec<u8>)> = LazyLock::new(|| {
+const CREATE_REPOSITORY: &str = include_str!("empty-repository.sh");
+
+/// The key of every fixture's repository.
+pub static KEY: LazyLock<MasterKey> = LazyLock::new(|| {
     let dir = TempDir::new().unwrap();
-    let key = unlock(
+    shell(dir.path(), CREATE_REPOSITORY);
+    unlock(
         &Storage::directory(&dir.path().join("repo")),
         PASSPHRASE,
-        true,
+        false,
     )
-    .unwrap();
-    (key, shell(dir.path(), "tar c repo"))
+    .unwrap()
 });
 
-fn shell(dir: &Path, script: &str) -> Vec<u8> {
+fn shell(dir: &Path, script: &str) {
     let script = format!("restic() {{ {RESTIC} --no-cache -r repo \"$@\"; }}\n{script}");
     let output = Command::new("sh")
         .args(["-ec", &script])
@@ -38,7 +40,6 @@ fn shell(dir: &Path, script: &str) -> Vec<u8> {
         .output()
         .unwrap();
     assert!(output.status.success(), "{script}: {output:?}");
-    output.stdout
 }
 
 pub struct Fixture {
@@ -50,13 +51,12 @@ impl Fixture {
     /// Fills the directory `volume` with a script.
     pub fn new(script: &str) -> Self {
         let dir = TempDir::new().unwrap();
-        fs::write(dir.path().join("repo.tar"), &TEMPLATE.1).unwrap();
         shell(
             dir.path(),
-            &format!("tar xf repo.tar; mkdir volume; cd volume\n{script}"),
+            &format!("{CREATE_REPOSITORY}mkdir volume; cd volume\n{script}"),
         );
         let repository =
-            Repository::open(Storage::directory(&dir.path().join("repo")), &TEMPLATE.0).unwrap();
+            Repository::open(Storage::directory(&dir.path().join("repo")), &KEY).unwrap();
         Self { dir, repository }
     }
 

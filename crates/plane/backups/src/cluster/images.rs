@@ -136,23 +136,25 @@ async fn fetch(
     dir: &Path,
 ) -> Result<(), Rejection> {
     for layer in &image.layers {
-        let (path, partial) = (
-            archive(dir, layer),
-            dir.join(LAYERS).join(new_id(service).to_string()),
-        );
+        let path = archive(dir, layer);
         if path.exists() {
             continue;
         }
         let spec = DataTaskSpec::Export(directory_ref(&layers.join(layer)));
         let task = service.control.start_data_task(node, spec).await?;
         let mut output = task.output(None).await?;
-        let mut file = File::create(&partial).map_err(disk_error)?;
-        let partial = PartialFile(partial);
+        let mut pending = prism_fs::AtomicWrite::new(&path)
+            .begin()
+            .map_err(disk_error)?;
         while let Some(item) = output.next().await {
             let StreamItem::Data(chunk) = item? else {
                 continue;
             };
-            file = blocking(move || file.write_all(&chunk).map(|()| file)).await?;
+            pending = blocking(move || {
+                pending.file().write_all(&chunk)?;
+                Ok(pending)
+            })
+            .await?;
         }
         // A layer that was removed meanwhile may have been read only in part.
         if !list(service, node)
@@ -166,19 +168,9 @@ async fn fetch(
                 "it was removed during the backup",
             ));
         }
-        blocking(move || file.sync_all()).await?;
-        fs::rename(&partial.0, path).map_err(disk_error)?;
+        blocking(move || pending.commit()).await?;
     }
     Ok(())
-}
-
-struct PartialFile(PathBuf);
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        // A complete file has been renamed.
-        let _ = fs::remove_file(&self.0);
-    }
 }
 
 pub(super) fn remove_unused(dir: &Path, images: &[StoredImage]) -> io::Result<()> {

@@ -111,7 +111,9 @@ async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {
 
 async fn of_volume(app: &App, request: &ApiRequest) -> Entries {
     if request.param("name")?.contains('/') {
-        return crate::api_data::volumes::disk_removal_impact(app, request).await;
+        let entries = crate::api_data::volumes::disk_removal_impact(app, request).await?;
+        let read = |s: &State| crate::api_instances::impact::views(s, entries);
+        return Ok(app.control.read(read).await);
     }
     let name = request.param("name")?.parse::<Name>();
     let name = name.map_err(|why| ApiError::invalid(why.to_string()))?;

@@ -2,6 +2,7 @@
 //! cluster.
 
 mod disks;
+pub(crate) mod names;
 pub(crate) mod quota;
 mod remove;
 mod view;

@@ -35,7 +35,9 @@ pub(super) fn commit(
     }
     match copy {
         _ if path.exists() => Ok(()),
-        Some(copy) => std::fs::rename(copy.dir.join("data"), path).map_err(io_rejection),
+        Some(copy) => prism_fs::AtomicWrite::new(path)
+            .publish(&copy.dir.join("data"))
+            .map_err(io_rejection),
         None => Err(not_found("the node has no complete copy of the backup")),
     }
 }

@@ -37,10 +37,9 @@ pub(crate) fn archive(shared: &WorkerShared, id: InstanceId) -> Option<PathBuf> 
 
 /// Removes the archive once the disk that was unpacked from it is durable.
 pub(super) fn remove_archive(shared: &WorkerShared, id: InstanceId) -> io::Result<()> {
-    let dir = fs::File::open(dir(shared))?;
-    rustix::fs::syncfs(&dir)?;
+    rustix::fs::syncfs(fs::File::open(dir(shared))?)?;
     if_found(fs::remove_file(path(shared, id)))?;
-    dir.sync_all()
+    prism_fs::sync(dir(shared))
 }
 
 /// Archives a sandbox's files, whether or not they have been unpacked.
@@ -115,7 +114,9 @@ pub(crate) fn install(
         shared
             .table
             .sync()
-            .and_then(|()| fs::rename(staged.join(ARCHIVE), path(shared, id)))
+            .and_then(|()| {
+                prism_fs::AtomicWrite::new(&path(shared, id)).publish(&staged.join(ARCHIVE))
+            })
             .map_err(io_rejection)?;
     }
     archive(shared, id)

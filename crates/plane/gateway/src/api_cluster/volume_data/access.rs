@@ -1,7 +1,6 @@
 //! Resolves the data that a request names, and checks permissions beyond those of its route.
 
 use prism_api::{Op, Route};
-use prism_spec::NamedVolume;
 use prism_state::{DataSubject, State};
 use prism_types::{Name, Reason};
 
@@ -10,15 +9,7 @@ use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 
-pub(super) fn parse_name(text: &str) -> ApiResult<Name> {
-    text.parse::<Name>()
-        .map_err(|why| ApiError::invalid(why.to_string()))
-}
-
-/// The data that the path names. It need not exist.
-pub(crate) async fn subject(app: &App, request: &ApiRequest) -> ApiResult<DataSubject> {
-    parse_subject(app.namespace(request).await?, request.param("name")?)
-}
+pub(super) use crate::api_data::volumes::names::{parse_name, parse_subject, subject};
 
 /// The data that a list is limited to.
 pub(super) async fn filter(app: &App, request: &ApiRequest) -> ApiResult<Option<DataSubject>> {
@@ -26,22 +17,6 @@ pub(super) async fn filter(app: &App, request: &ApiRequest) -> ApiResult<Option<
         Some(text) => parse_subject(app.namespace(request).await?, text).map(Some),
         None => Ok(None),
     }
-}
-
-pub(super) fn parse_subject(namespace: Name, text: &str) -> ApiResult<DataSubject> {
-    let Some((workload, slot)) = text.split_once('/') else {
-        return Ok(DataSubject::Volume(NamedVolume::key(
-            &namespace,
-            &parse_name(text)?,
-            None,
-        )));
-    };
-    let expected = "expected a volume's name, or a VM's name and replica number, such as web/0";
-    Ok(DataSubject::Replica {
-        namespace,
-        workload: parse_name(workload)?,
-        slot: slot.parse().map_err(|_| ApiError::invalid(expected))?,
-    })
 }
 
 /// Applies the token's scope and the `namespace` filter. `None` is the cluster's own data.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{DataImpactView, VolumeStatus, VolumeView};
+use prism_api::{VolumeStatus, VolumeView};
 use prism_protocol::data_tasks::{DataRef, ReplicaDisks};
 use prism_protocol::rpc;
 use prism_state::{DataEffect, DataImpact, DataKind, DataSubject, State, Subject, WorkloadRecord};
 use prism_types::{Bytes, Name, NodeId, NodeState, Reason, TimeMs};
 
+use super::names;
 use super::view::backup_health;
-use crate::api_cluster::volume_data::access;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -145,7 +145,7 @@ fn select(
 }
 
 pub(super) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (subject, now) = (access::subject(app, request).await?, app.control.now());
+    let (subject, now) = (names::subject(app, request).await?, app.control.now());
     response::json(
         &app.control
             .read(|s| select(s, request, &subject, now))
@@ -199,12 +199,9 @@ fn select_removable(
     })
 }
 
-pub(crate) async fn removal_impact(
-    app: &App,
-    request: &ApiRequest,
-) -> ApiResult<Vec<DataImpactView>> {
-    let (subject, now) = (access::subject(app, request).await?, app.control.now());
-    let read = |state: &State| -> ApiResult<Vec<DataImpactView>> {
+pub(crate) async fn removal_impact(app: &App, request: &ApiRequest) -> ApiResult<Vec<DataImpact>> {
+    let (subject, now) = (names::subject(app, request).await?, app.control.now());
+    let read = |state: &State| -> ApiResult<Vec<DataImpact>> {
         let (node, copy) = select_removable(state, request, &subject, now)?;
         let is_lost = state
             .workload(copy.workload)
@@ -219,13 +216,13 @@ pub(crate) async fn removal_impact(
                 .within(&copy.spec.namespace)
                 .on(Some(node))
         }));
-        Ok(crate::api_instances::impact::views(state, entries))
+        Ok(entries)
     };
     app.control.read(read).await
 }
 
 pub(super) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (subject, now) = (access::subject(app, request).await?, app.control.now());
+    let (subject, now) = (names::subject(app, request).await?, app.control.now());
     let _guard = app.volumes.lock().await;
     app.control.confirm().await?;
     let (node, disks) = app

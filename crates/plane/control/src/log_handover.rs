@@ -17,11 +17,11 @@ const TARGETS_MAX: usize = 3;
 
 impl Control {
     /// Copies an idle, connected node's logs to another node, preferably a server. Does nothing for
-    /// other nodes, or if no node can take them.
+    /// other nodes, or if no node can take them. Returns false if the node is unreachable.
     ///
     /// # Errors
     /// Fails if the logs cannot be read or stored. Another call continues the copy.
-    pub async fn hand_over_logs(&self, id: NodeId) -> Result<(), NodeError> {
+    pub async fn hand_over_logs(&self, id: NodeId) -> Result<bool, NodeError> {
         let applies = self
             .read(|s| {
                 s.node(id)
@@ -29,7 +29,7 @@ impl Control {
             })
             .await;
         let Some(source) = self.node(id).filter(|_| applies) else {
-            return Ok(());
+            return Ok(!applies);
         };
         let mut ranges = match call_node(
             &source,
@@ -46,7 +46,7 @@ impl Control {
                     Reason::Unsupported | Reason::Lost | Reason::Timeout
                 ) =>
             {
-                return Ok(());
+                return Ok(error.reason == Reason::Unsupported);
             }
             listing => listing?.ranges,
         };
@@ -65,7 +65,7 @@ impl Control {
         };
         let targets = self.read(choose).await;
         if ranges.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         let targets = Vec::from_iter(
             targets
@@ -73,10 +73,10 @@ impl Control {
                 .filter_map(|it| self.node(it.2))
                 .take(TARGETS_MAX),
         );
-        let mut result = Ok(());
+        let mut result = Ok(true);
         for target in targets {
             match Box::pin(copy_logs(&source, &target, ranges.clone())).await {
-                Ok(()) => return Ok(()),
+                Ok(()) => return Ok(true),
                 Err(error) if error.reason == Reason::Unsupported => {}
                 Err(error) => result = Err(error),
             }
@@ -105,12 +105,15 @@ async fn copy_after_drains(control: Control) {
         for drain in nodes {
             if control.node(drain.0).is_none() {
                 copied.remove(&drain);
-            } else if copied.insert(drain)
-                && let Err(error) = control.hand_over_logs(drain.0).await
-            {
-                tracing::warn!(node = %drain.0, error = %error.message, "could not copy a drained node's logs; trying again later");
-                copied.remove(&drain);
-                has_failed = true;
+            } else if !copied.contains(&drain) {
+                match control.hand_over_logs(drain.0).await {
+                    Ok(true) => _ = copied.insert(drain),
+                    Ok(false) => has_failed = true,
+                    Err(error) => {
+                        tracing::warn!(node = %drain.0, error = %error.message, "could not copy a drained node's logs; trying again later");
+                        has_failed = true;
+                    }
+                }
             }
         }
         tokio::time::sleep(if has_failed {

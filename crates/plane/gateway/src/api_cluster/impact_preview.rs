@@ -98,7 +98,7 @@ async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {
     };
     let snapshots = snapshots::known_on(app, id).await.unwrap_or_else(|| {
         request.effect.warn(&format!(
-            "node {text} is not responding, so any snapshots on it are not listed"
+            "node {text} is not responding, so any snapshots on it are not listed, and its logs cannot be copied until it reconnects"
         ));
         Vec::new()
     });

@@ -330,7 +330,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     }
     if is_node {
         check_repositories(app, &request, id).await?;
-        save_logs(app, id).await?;
+        save_logs(app, &request, id).await?;
         let command = Command::Cluster(ClusterCommand::RemoveNode { id });
         app.propose(&request, command).await?;
     }
@@ -342,28 +342,33 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     Ok(response::no_content())
 }
 
-pub(super) async fn save_logs(app: &App, id: prism_types::NodeId) -> ApiResult<()> {
-    app.control.hand_over_logs(id).await.map_err(|error| {
-        let message = format!("cannot copy the node's logs to another node: {}; try again, or stop the node to remove it without them", error.message);
-        ApiError::new(Reason::WrongState, message)
-    })
-}
-
-/// Refuses to remove a node that holds backups, unless the caller accepts their loss.
-pub(super) async fn check_repositories(
+/// Copies the logs of a node that is about to be removed, or warns that they are lost.
+pub(super) async fn save_logs(
     app: &App,
     request: &ApiRequest,
     id: prism_types::NodeId,
 ) -> ApiResult<()> {
-    use crate::api_instances::impact;
-    let read = |s: &State| {
-        let mut entries =
-            prism_state::data_impact(s, &prism_state::DataAction::RemoveNode(id, &[]));
-        entries.retain(|it| it.kind == prism_state::DataKind::Repository);
-        impact::views(s, entries)
+    const RECONNECT_POLLS: u32 = 30;
+    const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
+    // The node may be restarting, or looking for a new leader.
+    let may_reconnect = |s: &prism_state::State| {
+        s.node(id)
+            .is_some_and(|it| it.is_idle() && it.record().state != prism_types::NodeState::Offline)
     };
-    let entries = app.control.read(read).await;
-    impact::require_consent(request, &entries)
+    for _ in 0..RECONNECT_POLLS {
+        if app.control.node(id).is_some() || !app.control.read(may_reconnect).await {
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let was_reachable = app.control.hand_over_logs(id).await.map_err(|error| {
+        let message = format!("cannot copy the node's logs to another node: {}; try again, or stop the node to remove it without them", error.message);
+        ApiError::new(Reason::WrongState, message)
+    })?;
+    if !was_reachable {
+        request.effect.warn("the node's workload and agent logs are removed with it, unless it was drained while connected");
+    }
+    Ok(())
 }
 
 /// Whether a request with this idempotency key was already applied.

@@ -41,6 +41,11 @@ wire! {
     }
 }
 
+impl LogLine {
+    /// The size of each part of a long line, except the last.
+    pub const PART_BYTES: usize = 64 << 10;
+}
+
 /// Converts an age such as `10m` to a value for `since` or `until`. Returns other text unchanged.
 pub fn log_time(text: &str, now: TimeMs) -> String {
     /// The server refuses smaller values, except 0, as Unix seconds.

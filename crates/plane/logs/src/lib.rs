@@ -10,7 +10,7 @@ pub mod segments;
 mod store;
 
 pub use copy::copy_logs;
-pub use lines::{LineMatcher, RangeReader};
+pub use lines::{LINE_MAX, LineMatcher, RangeReader};
 pub use merge::{LogMerge, MergeInput, MergeItem, call_node};
 pub use retention::LogLimits;
 pub use store::{LogStore, MAIN_LOG, StoredLog};

@@ -1,5 +1,6 @@
 //! Splits a stream into timestamped lines and filters them.
 
+use std::borrow::Cow;
 use std::io;
 use std::path::Path;
 
@@ -13,7 +14,9 @@ use regex::bytes::{Regex, RegexBuilder};
 use crate::segments::{modified, segments};
 
 /// Longer lines are returned in parts.
-const LINE_MAX: usize = 64 << 10;
+pub const LINE_MAX: usize = 64 << 10;
+/// Longer lines are searched in sections of this size, to bound memory.
+const SEARCH_BYTES: u64 = 16 << 20;
 const BLOCK_BYTES: u64 = 256 << 10;
 /// A page's charge for each line, in addition to its bytes.
 const LINE_OVERHEAD: usize = 64;
@@ -77,12 +80,12 @@ impl std::fmt::Debug for RangeReader<'_> {
 }
 
 impl RangeReader<'_> {
-    fn block(&self, start: u64, end: u64) -> io::Result<LogBlock> {
+    fn block(&self, start: u64, end: u64, max: u64) -> io::Result<LogBlock> {
         let all = segments(self.dir, self.range.stream)?;
         let Chunk {
             offset, mut data, ..
-        } = (self.read)(start, end.saturating_sub(start).min(BLOCK_BYTES) as usize)?;
-        data.truncate(end.saturating_sub(offset).min(BLOCK_BYTES) as usize);
+        } = (self.read)(start, end.saturating_sub(start).min(max) as usize)?;
+        data.truncate(end.saturating_sub(offset).min(max) as usize);
         let (end, mut stamps) = (offset + data.len() as u64, Vec::new());
         let first = all.partition_point(|it| it.0 <= offset).saturating_sub(1);
         for (base, path) in all[first..].iter().take_while(|it| it.0 < end) {
@@ -102,7 +105,7 @@ impl RangeReader<'_> {
 
     /// Returns the start of the range, small enough for one message.
     pub fn first_block(&self) -> io::Result<LogBlock> {
-        let mut block = self.block(self.range.start, self.range.end)?;
+        let mut block = self.block(self.range.start, self.range.end, BLOCK_BYTES)?;
         if let Some(&(offset, _)) = block.stamps.get(COPY_STAMPS_MAX) {
             block
                 .data
@@ -112,32 +115,58 @@ impl RangeReader<'_> {
         Ok(block)
     }
 
-    /// Returns about `max` bytes of the matching lines in the range's first block.
+    /// Completes the line that begins with `head` at `start`. Returns `None` if it may still grow.
+    fn whole_line(&self, start: u64, head: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        let mut line = head.to_vec();
+        while !line.ends_with(b"\n") && (line.len() as u64) < SEARCH_BYTES {
+            let offset = start + line.len() as u64;
+            let block = self.block(offset, self.range.end, BLOCK_BYTES)?;
+            let rest = block.data.split_inclusive(|byte| *byte == b'\n').next();
+            match rest.filter(|_| block.offset == offset) {
+                Some(rest) => line.extend_from_slice(rest),
+                None => return Ok((!self.range.is_open).then_some(line)),
+            }
+        }
+        Ok(Some(line))
+    }
+
+    /// Returns about `max` bytes of the matching lines in the range's first block. If the page ends
+    /// inside a line, the caller must read the rest of that line without a filter.
     pub fn page(&self, matcher: &LineMatcher, max: usize) -> io::Result<LinePage> {
-        let block = self.block(self.range.start, self.range.end)?;
+        let block = self.block(self.range.start, self.range.end, BLOCK_BYTES)?;
         let length = block.data.len() as u64;
         let is_last = length < BLOCK_BYTES || block.offset + length >= self.range.end;
         let may_continue = self.range.is_open || !is_last;
         let (mut lines, mut next, mut size) = (Vec::new(), block.offset, 0);
-        for line in block
-            .data
-            .split_inclusive(|byte| *byte == b'\n')
-            .flat_map(|line| line.chunks(LINE_MAX))
-        {
-            if size > max || may_continue && line.len() < LINE_MAX && !line.ends_with(b"\n") {
+        for line in block.data.split_inclusive(|byte| *byte == b'\n') {
+            let is_cut = may_continue && !line.ends_with(b"\n");
+            if size > max || is_cut && line.len() < LINE_MAX {
                 break;
             }
-            let time = time_at(&block, next);
-            if matcher.matches(time, line) {
-                size += line.len() + LINE_OVERHEAD;
+            let (time, mut whole) = (time_at(&block, next), Cow::Borrowed(line));
+            if is_cut && (matcher.pattern.is_some() || !matcher.matches(time, line)) {
+                let Some(completed) = self.whole_line(next, line)? else {
+                    break;
+                };
+                whole = Cow::Owned(completed);
+            }
+            if !matcher.matches(time, &whole) {
+                next += whole.len() as u64;
+                continue;
+            }
+            for part in line.chunks(LINE_MAX) {
+                if size > max || is_cut && part.len() < LINE_MAX {
+                    break;
+                }
+                size += part.len() + LINE_OVERHEAD;
                 // A slice would keep the whole block in memory.
                 lines.push(StoredLine {
                     offset: next,
                     time,
-                    data: Bytes::copy_from_slice(line),
+                    data: Bytes::copy_from_slice(part),
                 });
+                next += part.len() as u64;
             }
-            next += line.len() as u64;
         }
         Ok(LinePage {
             lines,
@@ -163,10 +192,27 @@ impl RangeReader<'_> {
         })
     }
 
+    /// Returns a block that ends at `end` and includes the start of its last line.
+    fn block_before(&self, floor: u64, end: u64) -> io::Result<LogBlock> {
+        let mut size = BLOCK_BYTES;
+        loop {
+            let start = end.saturating_sub(size).max(floor);
+            let block = self.block(start, end, size)?;
+            let has_start = block
+                .data
+                .split_last()
+                .is_some_and(|(_, rest)| rest.contains(&b'\n'));
+            if has_start || start == floor || size >= SEARCH_BYTES {
+                return Ok(block);
+            }
+            size *= 4;
+        }
+    }
+
     fn seek_back(&self, matcher: &LineMatcher, floor: u64, wanted: u64) -> io::Result<(u64, u64)> {
         let (mut start, mut end, mut count) = (self.range.end, self.range.end, 0);
         while end > floor {
-            let block = self.block(end.saturating_sub(BLOCK_BYTES).max(floor), end)?;
+            let block = self.block_before(floor, end)?;
             if block.data.is_empty() {
                 break;
             }

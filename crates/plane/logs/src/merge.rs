@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use prism_protocol::logs::{LogFilter, LogRange, StoredLine};
+use prism_protocol::logs::{LinePage, LogFilter, LogRange, StoredLine};
 use prism_protocol::{NodeCall, NodeError, NodeRpc, Stream, rpc};
 use prism_types::{Id, Reason, Rejection};
+
+use crate::LINE_MAX;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const CONCURRENT_CALLS: usize = 16;
@@ -48,6 +50,8 @@ pub struct MergeInput {
     node: Arc<dyn NodeRpc>,
     range: LogRange,
     items: VecDeque<MergeItem>,
+    /// The time of the long line inside which the last page ended.
+    unfinished: Option<u64>,
 }
 
 prism_types::opaque_debug!(MergeInput);
@@ -59,6 +63,7 @@ impl MergeInput {
             node,
             range,
             items: VecDeque::new(),
+            unfinished: None,
         }
     }
 
@@ -99,22 +104,40 @@ impl MergeInput {
 
     async fn fill(&mut self, filter: &LogFilter, max: usize) {
         while self.items.is_empty() && self.range.start < self.range.end {
+            // An unfinished line has already matched, so read just its next part.
+            let (filter, max) = match self.unfinished {
+                Some(_) => (LogFilter::default(), 0),
+                None => (filter.clone(), max),
+            };
             let call = rpc::LogLines {
                 range: Box::new(self.range.clone()),
-                filter: filter.clone(),
+                filter,
                 max,
             };
             match call_node(&self.node, call).await {
                 Ok(page) if page.next <= self.range.start => return,
-                Ok(page) => {
-                    self.range.start = page.next;
-                    self.items
-                        .extend((page.dropped > 0).then_some(MergeItem::Dropped(page.dropped)));
-                    self.items
-                        .extend(page.lines.into_iter().map(MergeItem::Line));
-                }
+                Ok(page) => self.add(page),
                 Err(error) => self.fail(error),
             }
+        }
+    }
+
+    fn add(&mut self, page: LinePage) {
+        if page.dropped > 0 {
+            self.items.push_back(MergeItem::Dropped(page.dropped));
+            if self.unfinished.take().is_some() {
+                // The page was not filtered, and may hold another line.
+                self.range.start += page.dropped;
+                return;
+            }
+        }
+        self.range.start = page.next;
+        for mut line in page.lines {
+            // Equal times keep the parts together in the merge.
+            line.time = self.unfinished.unwrap_or(line.time);
+            let continues = line.data.len() == LINE_MAX && !line.data.ends_with(b"\n");
+            self.unfinished = continues.then_some(line.time);
+            self.items.push_back(MergeItem::Line(line));
         }
     }
 

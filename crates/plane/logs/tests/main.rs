@@ -184,6 +184,34 @@ async fn a_line_longer_than_a_block_is_complete() {
     );
 }
 
+#[tokio::test]
+async fn a_search_matches_and_returns_long_lines_whole() {
+    for length in [70_000, 300_000] {
+        let (nodes, filler) = ([node()], "x".repeat(length));
+        let wanted = format!("A{filler}B\n");
+        nodes[0].print(1, Stdout, 1, &format!("first\n{wanted}C{filler}D\n"));
+        for (pattern, tail) in [("A", None), ("B", None), ("^[Ax]", None), ("B", Some(1))] {
+            let filter = LogFilter {
+                grep: Some(pattern.to_owned()),
+                ..LogFilter::default()
+            };
+            let found = merged(&nodes, filter, tail).await;
+            assert_eq!(found.replace('x', ""), "AB\n", "{pattern}");
+            assert_eq!(found.len(), wanted.len(), "{pattern}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_line_comes_between_the_parts_of_another() {
+    let nodes = [node()];
+    nodes[0].print(1, Stdout, 1, "A");
+    nodes[0].print(1, Stderr, 2, "other\n");
+    nodes[0].print(1, Stdout, 3, &format!("{}B\n", "x".repeat(300_000)));
+    let text = merged(&nodes, LogFilter::default(), None).await;
+    assert_eq!(text.replace('x', ""), "AB\nother\n");
+}
+
 #[test]
 fn an_unfinished_line_of_a_running_program_is_withheld() {
     let node = node();

@@ -217,24 +217,24 @@ impl LineFormat {
         if new.is_empty() {
             return;
         }
+        let is_adjacent = line.offset <= *printed;
         *printed = line.offset + data.len() as u64;
-        if self
-            .unfinished
-            .remove(&line.stream)
-            .is_some_and(|source| source != line.source)
-        {
+        let unfinished = self.unfinished.remove(&line.stream);
+        let starts_line = !is_adjacent || unfinished.as_ref() != Some(&line.source);
+        if starts_line && unfinished.is_some() {
             output.push(b'\n');
         }
-        if self.timestamps {
+        if starts_line && self.timestamps {
             output.extend(format!("{} ", line.time).bytes());
         }
-        if let Some(label) = &line.label {
+        if starts_line && let Some(label) = &line.label {
             output.extend(format!("[{label}] ").bytes());
         }
         output.extend_from_slice(new);
+        let has_prefix = self.timestamps || line.label.is_some();
         match new.ends_with(b"\n") {
             true => {}
-            false if self.timestamps || line.label.is_some() => output.push(b'\n'),
+            false if has_prefix && data.len() < LogLine::PART_BYTES => output.push(b'\n'),
             false => _ = self.unfinished.insert(line.stream, line.source),
         }
     }
@@ -245,10 +245,14 @@ mod tests {
     use super::*;
 
     fn printed(lines: &[(&str, u64, &str)]) -> Vec<u8> {
-        let (mut format, mut output) = (LineFormat::default(), Vec::new());
+        printed_with(LineFormat::default(), lines)
+    }
+
+    fn printed_with(mut format: LineFormat, lines: &[(&str, u64, &str)]) -> Vec<u8> {
+        let mut output = Vec::new();
         for &(source, offset, text) in lines {
             let line = LogLine {
-                time: String::new(),
+                time: "T".to_owned(),
                 source: source.to_owned(),
                 label: None,
                 stream: Stream::Stdout,
@@ -271,6 +275,20 @@ mod tests {
                 ("a", 2, "23\n")
             ]),
             b"1\n23\n"
+        );
+    }
+
+    #[test]
+    fn a_long_line_has_one_timestamp() {
+        let format = LineFormat {
+            timestamps: true,
+            ..LineFormat::default()
+        };
+        let part = "x".repeat(LogLine::PART_BYTES);
+        let lines = [("a", 0, part.as_str()), ("a", part.len() as u64, "end\n")];
+        assert_eq!(
+            printed_with(format, &lines),
+            format!("T {part}end\n").into_bytes()
         );
     }
 

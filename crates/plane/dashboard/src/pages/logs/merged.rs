@@ -80,6 +80,7 @@ pub(super) async fn open(cx: &PageContext, as_events: bool) -> PageResult<Option
         timestamps: cx.query("timestamps").is_some(),
         resumed,
         pending: Vec::new(),
+        next_part: None,
     };
     let chunks = response
         .into_body()
@@ -98,6 +99,8 @@ struct ViewerEncoder {
     /// The time of the last line that the viewer has.
     resumed: Option<Timestamp>,
     pending: Vec<u8>,
+    /// The source, stream and offset that continue a long line.
+    next_part: Option<(String, prism_api::Stream, u64)>,
 }
 
 impl ViewerEncoder {
@@ -108,17 +111,15 @@ impl ViewerEncoder {
             .iter()
             .rposition(|byte| *byte == b'\n')
             .map_or(0, |at| at + 1);
-        let events =
-            serde_json::Deserializer::from_slice(&self.pending[..complete]).into_iter::<LogEvent>();
-        let output = events
+        let lines = Vec::from_iter(self.pending.drain(..complete));
+        let events = serde_json::Deserializer::from_slice(&lines).into_iter::<LogEvent>();
+        events
             .map_while(Result::ok)
             .flat_map(|event| self.encode(event))
-            .collect();
-        self.pending.drain(..complete);
-        output
+            .collect()
     }
 
-    fn encode(&self, event: LogEvent) -> Vec<u8> {
+    fn encode(&mut self, event: LogEvent) -> Vec<u8> {
         let text = match (
             event.line,
             event.notice.or(event.unavailable),
@@ -139,11 +140,18 @@ impl ViewerEncoder {
         text.into_bytes()
     }
 
-    fn text(&self, line: &LogLine) -> Vec<u8> {
+    fn text(&mut self, line: &LogLine) -> Vec<u8> {
         let time = self.timestamps.then(|| format!("{} ", line.time));
         let label = line.label.as_ref().map(|label| format!("[{label}] "));
         let mut text = String::from_iter(time.into_iter().chain(label)).into_bytes();
         let has_prefix = !text.is_empty();
+        let position = |skip: usize| (line.source.clone(), line.stream, line.offset + skip as u64);
+        match self.next_part.take() {
+            Some(next) if next == position(0) => text.clear(),
+            Some(_) => text.insert(0, b'\n'),
+            None => {}
+        }
+        let start = text.len();
         text.extend(line.text.as_deref().unwrap_or_default().bytes());
         if let Some(encoded) = &line.base64 {
             text.extend(
@@ -152,7 +160,10 @@ impl ViewerEncoder {
                     .unwrap_or_default(),
             );
         }
-        if has_prefix && !text.ends_with(b"\n") {
+        let is_unfinished = !text.ends_with(b"\n");
+        if is_unfinished && text.len() - start == LogLine::PART_BYTES {
+            self.next_part = Some(position(LogLine::PART_BYTES));
+        } else if is_unfinished && has_prefix {
             text.push(b'\n');
         }
         text
@@ -172,6 +183,7 @@ mod tests {
             timestamps: true,
             resumed: None,
             pending: Vec::new(),
+            next_part: None,
         };
         assert!(encoder.push(&event[..9]).is_empty());
         assert_eq!(encoder.push(&event[9..]), b"T [web] up\n");

@@ -16,6 +16,8 @@ use super::{LogScope, NodeLogs, describe_failure};
 use crate::app::App;
 use crate::handler::stream::{ReaderGone, Sink};
 
+const _: () = assert!(LogLine::PART_BYTES == prism_logs::LINE_MAX);
+
 pub(super) struct ReadOptions {
     pub(super) filter: LogFilter,
     /// Applies only to the first write.

@@ -30,7 +30,7 @@ fn a_cluster_backup_and_its_restore_report_a_mounted_directory() {
         r#"project one; stack one up; inside sh -c 'echo row > /data/db'
 echo 'a passphrase' > key; prismctl repository add main "$PWD/repository" --passphrase-file key
 prismctl backup --repository main 2> warnings; says 'stack app .* mounts files from' cat warnings
-power_off s1; rm -rf s1; start_server --allow-plain
+power_off s1; rm -rf s1; start_server
 restore() { prismctl restore --repository "$PWD/repository" --passphrase-file key; }
 fails 'not restored: stack app' restore
 stack one up --accept-data-loss; same "$(inside cat /data/db)" row; restore"#,

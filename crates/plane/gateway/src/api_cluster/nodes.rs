@@ -351,9 +351,9 @@ pub(super) async fn save_logs(
     const RECONNECT_POLLS: u32 = 30;
     const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
     // The node may be restarting, or looking for a new leader.
-    let may_reconnect = |s: &prism_state::State| {
+    let may_reconnect = |s: &State| {
         s.node(id)
-            .is_some_and(|it| it.is_idle() && it.record().state != prism_types::NodeState::Offline)
+            .is_some_and(|it| it.is_idle() && it.record().state != NodeState::Offline)
     };
     for _ in 0..RECONNECT_POLLS {
         if app.control.node(id).is_some() || !app.control.read(may_reconnect).await {

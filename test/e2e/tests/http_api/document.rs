@@ -44,9 +44,10 @@ fn a_generated_rust_client_works() {
 
 #[test]
 fn example_requests_are_accepted() {
-    // These examples are expected to fail: the test has no archive, registry, Vault, remote cluster or `--serf`.
+    // These examples are expected to fail: the test has no archive, registry, Vault, second node (which would hold
+    // the repository), remote cluster or `--serf`.
     without_network(
-        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan ImageLoad SecretLink ImagePull RemoteClusterPut PoolApply""#,
+        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan ImageLoad SecretLink ImagePull RepositoryPut VolumeBackup VolumeRestore VolumeMove VolumeBackupSchedule StackBackupSchedule ClusterBackupSchedule NodeMoveVolumes NodeRecover RemoteClusterPut PoolApply""#,
     );
 }
 

@@ -45,9 +45,16 @@ fn an_offline_former_host_causes_a_warning() {
     in_cluster(
         r#"worker s1 w1; prismctl node cordon s1; apply "command: 'echo one; exec $nap'"
 prismctl node uncordon s1; prismctl node cordon w1; apply "command: 'echo two; exec $nap'"
-crash w1; says 'may be missing.* w1' logs; soon says '^two$' wl logs web
-remove() { prismctl node rm w1 2> warnings; }; soon remove
-says 'logs are removed with it' cat warnings; wl rm web"#,
+crash w1; says 'may be missing.* w1' logs; soon says '^two$' wl logs web; wl rm web"#,
+    );
+}
+
+#[test]
+fn removing_a_disconnected_node_warns_about_its_logs() {
+    in_cluster(
+        r#"worker s1 w1; crash w1
+prismctl node drain w1 2> warnings; says 'logs cannot be copied' cat warnings
+prismctl node rm w1 2> warnings; says 'logs are removed with it' cat warnings"#,
     );
 }
 

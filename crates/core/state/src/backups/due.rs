@@ -44,6 +44,12 @@ impl State {
             .max(self.data_since(subject).unwrap_or_default())
             .min(now);
         let due = match (last, timing) {
+            // A changed schedule runs at once, which tests its hook.
+            (Some(last), BackupTiming::Every(_))
+                if last < policy.updated && policy.updated <= now =>
+            {
+                since
+            }
             (Some(last), _) => timing.next_after(last).max(since),
             (None, BackupTiming::Every(_)) => since,
             (None, BackupTiming::Cron { .. }) => timing.next_after(since),

@@ -20,6 +20,12 @@ impl State {
             && self.repository_node(name).is_none()
     }
 
+    /// Whether a backup exists that does not depend on `node`.
+    pub(crate) fn has_backup_outside(&self, subject: &DataSubject, node: NodeId) -> bool {
+        self.current_backups(subject)
+            .any(|it| self.repository_node(&it.key.repository) != Some(node))
+    }
+
     /// Whether the backup is of a removed volume whose name is in use again.
     pub fn is_of_earlier_volume(&self, backup: &BackupRecord) -> bool {
         let subject = &backup.key.subject;
@@ -47,7 +53,7 @@ impl State {
     }
 
     /// This cluster's backups, newest first, without those of removed volumes or in lost repositories.
-    pub(super) fn current_backups<'a>(
+    pub(crate) fn current_backups<'a>(
         &'a self,
         subject: &DataSubject,
     ) -> impl Iterator<Item = &'a BackupRecord> + use<'a> {

@@ -54,7 +54,11 @@ pub(super) fn remove(
             if volume.is_available() {
                 let users = users.get(&volume.key).into_iter().flatten();
                 entry.users = users.map(ToString::to_string).collect();
-                entry = entry.because("it is lost unless the node joins again");
+                let subject = crate::DataSubject::Volume(volume.key.clone());
+                entry = entry.because(match state.has_backup_outside(&subject, id) {
+true => "writes since its latest backup are lost; `prismctl node recover` restores that backup",
+false => "it is lost unless the node joins again",
+});
             }
             entries.push(entry);
         }

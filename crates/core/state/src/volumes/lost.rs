@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::name_from_key;
 use super::{VolumeRecord, image_volume_keys};
-use crate::{InstanceRecord, State, WorkloadRecord, replicas_after_apply};
+use crate::{DataSubject, InstanceRecord, State, WorkloadRecord, replicas_after_apply};
 
 /// Data of a slot that was lost and has no volume record: VM disks, host paths or offered volumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +47,7 @@ pub struct LostData {
     pub node_name: Name,
     subject: String,
     is_node_removed: bool,
+    has_backup: bool,
 }
 
 impl LostData {
@@ -58,9 +59,17 @@ impl LostData {
     /// The cause, and how to get the data back.
     pub fn recovery(&self) -> String {
         let (id, name) = (self.node, &self.node_name);
+        let backup = match self.has_backup {
+            true => format!("restore the latest backup with `prismctl node recover {name}`, or "),
+            false => String::new(),
+        };
         match self.is_node_removed {
-            true => format!("node {name} ({id}) was removed; bring that node back with its data"),
-            false => format!("node {name} no longer has the files; restore them on that node"),
+            true => format!(
+                "node {name} ({id}) was removed; {backup}bring that node back with its data"
+            ),
+            false => {
+                format!("node {name} no longer has the files; {backup}restore them on that node")
+            }
         }
     }
 
@@ -94,6 +103,10 @@ impl State {
             node_name: volume.node_name.clone(),
             subject: format!("volume {}", volume.name()),
             is_node_removed: self.node(volume.node).is_none(),
+            has_backup: self
+                .current_backups(&DataSubject::Volume(volume.key.clone()))
+                .next()
+                .is_some(),
         }
     }
 
@@ -208,6 +221,11 @@ impl State {
             .get(&slot)
             .filter(|_| !workload.policy.per_node)?;
         let data = spec.unmanaged_data(|_| true)?;
+        let disks = DataSubject::Replica {
+            namespace: workload.namespace.clone(),
+            workload: workload.name.clone(),
+            slot,
+        };
         Some(LostData {
             source: LostSource::Replica {
                 workload: workload.id,
@@ -217,6 +235,7 @@ impl State {
             node_name: lost.node_name.clone(),
             subject: format!("{data} of replica {slot} of {}", workload.name),
             is_node_removed: self.node(lost.node).is_none(),
+            has_backup: self.current_backups(&disks).next().is_some(),
         })
     }
 }

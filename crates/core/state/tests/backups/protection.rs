@@ -88,3 +88,13 @@ fn backups_up_to_a_final_one_are_of_an_earlier_volume() {
         [true, true, false]
     );
 }
+
+#[test]
+fn a_loss_suggests_recovery_only_with_a_usable_backup() {
+    for (node, expected) in [("n0", false), ("n1", true)] {
+        let mut w = backed_up_to(node);
+        w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
+        let message = w.state.lost_volume_message(DB).unwrap();
+        assert_eq!(message.contains("node recover n0"), expected, "{message}");
+    }
+}

@@ -122,3 +122,16 @@ fn the_backup_of_an_offline_node_becomes_overdue() {
     w.advance(2 * MINUTE);
     assert_eq!(conditions(&w), ["backup_overdue default/db"]);
 }
+
+#[test]
+fn a_changed_interval_schedule_starts_at_once() {
+    let mut w = scheduled();
+    back_up(&mut w);
+    w.advance(MINUTE);
+    w.ok(schedule(|_| {}));
+    assert!(due(&w).is_empty());
+    w.ok(schedule(|it| it.hook = Some("dump".to_owned())));
+    assert_eq!(due(&w), [db()]);
+    back_up(&mut w);
+    assert!(due(&w).is_empty());
+}

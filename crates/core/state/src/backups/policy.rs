@@ -126,14 +126,19 @@ impl State {
 
     /// The narrowest policy that covers a subject.
     pub fn backup_policy_for(&self, subject: &DataSubject) -> Option<&BackupPolicy> {
-        let own = self.backup_policy(&BackupScope::Subject(subject.clone()));
+        self.backup_policy(&BackupScope::Subject(subject.clone()))
+            .or_else(|| self.inherited_policy(subject))
+    }
+
+    /// The policy that covers a subject that has none of its own.
+    pub(super) fn inherited_policy(&self, subject: &DataSubject) -> Option<&BackupPolicy> {
         let cluster = self.backup_policy(&BackupScope::Cluster);
         match subject {
-            DataSubject::Sandbox { .. } => own,
+            DataSubject::Sandbox { .. } => None,
             // A volume with an owner is the scratch space of one job or sandbox.
-            DataSubject::Volume(key) if key.split('.').count() > 2 => own,
-            DataSubject::Volume(key) => own.or_else(|| self.stack_policy_for(key)).or(cluster),
-            DataSubject::Replica { .. } | DataSubject::Cluster => own.or(cluster),
+            DataSubject::Volume(key) if key.split('.').count() > 2 => None,
+            DataSubject::Volume(key) => self.stack_policy_for(key).or(cluster),
+            DataSubject::Replica { .. } | DataSubject::Cluster => cluster,
         }
     }
 

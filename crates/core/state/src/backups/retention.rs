@@ -3,7 +3,7 @@
 use prism_types::{Millis, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{BackupKey, DataSubject, State};
+use crate::{BackupKey, BackupPolicy, BackupScope, DataSubject, State};
 
 /// How many backups to keep. A backup stays if any rule keeps it, and the newest always stays.
 /// Periods are in UTC, and count only if they have a backup.
@@ -49,6 +49,13 @@ impl BackupRetention {
         kept
     }
 
+    fn covers(self, other: Self) -> bool {
+        self.last >= other.last
+            && self.daily >= other.daily
+            && self.weekly >= other.weekly
+            && self.monthly >= other.monthly
+    }
+
     pub(super) fn check(self) -> Result<(), String> {
         let most = super::catalog::BACKUPS_PER_SUBJECT_MAX as u64 / 2;
         let total: u64 = [self.last, self.daily, self.weekly, self.monthly]
@@ -65,6 +72,43 @@ impl BackupRetention {
 }
 
 impl State {
+    /// The data whose existing backups would expire sooner if `scope` had the policy `new`, or none.
+    pub fn shortened_retention(
+        &self,
+        scope: &BackupScope,
+        new: Option<&BackupPolicy>,
+    ) -> Vec<DataSubject> {
+        let mut subjects = self.data_in_scope(scope);
+        subjects.retain(|subject| {
+            let old = self.backup_policy_for(subject);
+            // Narrower scopes sort first.
+            if old.is_some_and(|it| it.scope < *scope) {
+                return false;
+            }
+            let next = new.or_else(|| match scope {
+                BackupScope::Subject(_) => self.inherited_policy(subject),
+                BackupScope::Stack(..) => self.backup_policy(&BackupScope::Cluster),
+                BackupScope::Cluster => None,
+            });
+            let Some(next) = next else {
+                return false;
+            };
+            let backups = self.backups_of(subject).iter().rev().filter(|it| {
+                self.owns_backup(it) && it.key.repository == next.repository && !it.is_final
+            });
+            let times = Vec::from_iter(backups.map(|it| it.time));
+            !times.is_empty()
+                && match old.filter(|it| it.repository == next.repository) {
+                    Some(old) => !next.retention.covers(old.retention),
+                    None => {
+                        !next.retention.covers(BackupRetention::default())
+                            || next.retention.keeps(&times).contains(&false)
+                    }
+                }
+        });
+        subjects
+    }
+
     /// This cluster's backups of a subject that its policy no longer keeps. Nothing expires while
     /// the data itself is missing.
     pub fn expired_backups(&self, subject: &DataSubject, now: TimeMs) -> Vec<BackupKey> {

@@ -122,7 +122,9 @@ impl State {
         let missing = || {
             Rejection::new(
                 Reason::NotFound,
-                format!("no node has the data of {subject}"),
+                format!(
+                    "no node has the data of {subject}; check its name and state with `prismctl volume ls`"
+                ),
             )
         };
         self.data_node(subject).ok_or_else(missing)

@@ -98,3 +98,23 @@ fn a_loss_suggests_recovery_only_with_a_usable_backup() {
         assert_eq!(message.contains("node recover n0"), expected, "{message}");
     }
 }
+
+#[test]
+fn a_new_namespace_gets_no_backups_of_an_earlier_one() {
+    let mut w = world();
+    let before = w.now;
+    w.advance(HOUR);
+    let quota = w.state.namespace(&name("default")).unwrap().quota;
+    w.ok(Command::Access(AccessCommand::PutNamespace {
+        name: name("team"),
+        quota,
+        new: None,
+        require_microvm: None,
+    }));
+    for (time, count) in [(before, 0), (w.now, 1)] {
+        let mut backup = entry(Id(1), time);
+        backup.key.subject = DataSubject::Volume("team.db".to_owned());
+        w.ok(BackupCommand::AddBackups(vec![backup]));
+        assert_eq!(w.state.backups().count(), count);
+    }
+}

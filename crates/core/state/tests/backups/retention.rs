@@ -89,3 +89,22 @@ fn an_empty_replacement_does_not_displace_a_lost_volumes_backup() {
     back_up(&mut w);
     assert_eq!(expired(&w), [second]);
 }
+
+#[test]
+fn lower_counts_shorten_the_retention_of_existing_backups() {
+    let mut w = world();
+    w.ok(schedule(|it| it.scope = BackupScope::Cluster));
+    w.ok(schedule(|it| it.retention.last = 3));
+    let scope = BackupScope::Subject(db());
+    assert!(w.state.shortened_retention(&scope, None).is_empty());
+    back_up(&mut w);
+    assert_eq!(w.state.shortened_retention(&scope, None), [db()]);
+    let mut policy = w.state.backup_policy(&scope).unwrap().clone();
+    for (last, count) in [(2, 1), (3, 0)] {
+        policy.retention.last = last;
+        assert_eq!(
+            w.state.shortened_retention(&scope, Some(&policy)).len(),
+            count
+        );
+    }
+}

@@ -11,6 +11,26 @@ use crate::{
     VolumeState, WorkloadRecord, WorkloadRecordChange,
 };
 
+/// Adds backups that were found in a repository.
+pub(super) fn add_listed(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
+    let mut backups = backups.to_vec();
+    backups.retain(|it| !is_of_earlier_namespace(d.state, it));
+    add(d, &backups);
+}
+
+/// A removed namespace's backups stay in the repository, and its name may go to another team.
+fn is_of_earlier_namespace(state: &State, backup: &BackupRecord) -> bool {
+    let name = backup.key.subject.namespace();
+    let Some(namespace) = name.and_then(|it| state.namespace(&it)) else {
+        return false;
+    };
+    // After a restore, an admin recreates the newer namespaces to reach their backups.
+    let is_inherited = state.restore_point().is_some_and(|(_, point)| {
+        point.clusters.contains(&backup.cluster) && namespace.created <= point.time
+    });
+    backup.time < namespace.created && (state.owns_backup(backup) || is_inherited)
+}
+
 pub(super) fn add(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
     let (state, everything) = (d.state, Visibility::everything());
     let mut added = BTreeMap::<&DataSubject, Vec<&BackupRecord>>::new();

@@ -26,7 +26,7 @@ pub(super) fn decide(
         BackupCommand::RepositoryListed(name, updated) => settings::mark_listed(d, name, *updated),
         BackupCommand::PutPolicy(policy) => settings::put_policy(d, policy)?,
         BackupCommand::RemovePolicy(scope) => settings::remove_policy(d, scope)?,
-        BackupCommand::AddBackups(backups) => catalog::add(d, backups),
+        BackupCommand::AddBackups(backups) => catalog::add_listed(d, backups),
         BackupCommand::RemoveBackups(keys) => catalog::remove(d, keys),
         BackupCommand::DeleteBackup(key) => catalog::delete(d, key)?,
         BackupCommand::Request(id, request) => {

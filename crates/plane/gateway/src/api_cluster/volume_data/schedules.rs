@@ -141,18 +141,42 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         })
     };
     let policy = app.control.read(build).await?;
+    let warnings = app
+        .control
+        .read(|s| check_retention(s, request, &scope, Some(&policy)))
+        .await?;
     let saved = view(request, &policy);
     app.propose(
         request,
         Command::Backup(BackupCommand::PutPolicy(Box::new(policy))),
     )
     .await?;
+    for warning in warnings {
+        request.effect.warn(&warning);
+    }
     if body.recover_after.is_some() {
         app.control
             .read(|s| warn_of_obstacles(s, request, &scope))
             .await;
     }
     response::json(&saved)
+}
+
+/// A shorter retention deletes backups, so it needs that permission. Returns warnings.
+fn check_retention(
+    state: &State,
+    request: &ApiRequest,
+    scope: &BackupScope,
+    new: Option<&BackupPolicy>,
+) -> ApiResult<Vec<String>> {
+    let subjects = state.shortened_retention(scope, new);
+    if let Some(subject) = subjects.first() {
+        let action = format!("keeping fewer backups of {subject}");
+        access::require(request, Op::VolumeBackupDelete, &action)?;
+    }
+    Ok(Vec::from_iter(subjects.iter().take(WARNINGS_MAX).map(
+        |it| format!("{it} now keeps fewer backups; older ones will be deleted"),
+    )))
 }
 
 fn warn_of_obstacles(state: &State, request: &ApiRequest, scope: &BackupScope) {
@@ -166,7 +190,15 @@ fn warn_of_obstacles(state: &State, request: &ApiRequest, scope: &BackupScope) {
 }
 
 pub(super) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let command = BackupCommand::RemovePolicy(scope(app, request).await?);
+    let scope = scope(app, request).await?;
+    let warnings = app
+        .control
+        .read(|s| check_retention(s, request, &scope, None))
+        .await?;
+    let command = BackupCommand::RemovePolicy(scope);
     app.propose(request, Command::Backup(command)).await?;
+    for warning in warnings {
+        request.effect.warn(&warning);
+    }
     Ok(response::no_content())
 }

@@ -540,6 +540,12 @@ pub trait Runtime: Send + Sync + 'static {
         false
     }
 
+    /// Like [`Self::user_namespace`], but also if it maps only this account. A process in it can
+    /// access sandbox files regardless of their modes.
+    fn file_access_namespace(&self) -> Option<PathBuf> {
+        self.user_namespace()
+    }
+
     /// Returns the user namespace that owns sandbox files, if it differs from this process's.
     fn user_namespace(&self) -> Option<PathBuf> {
         None

@@ -629,6 +629,14 @@ impl Runtime for ProcessRuntime {
     }
 
     fn user_namespace(&self) -> Option<PathBuf> {
+        let users = self.file_access_namespace()?;
+        let ids = std::fs::read_to_string(users.ancestors().nth(2)?.join("uid_map")).ok()?;
+        // If only one ID is mapped, this account already owns all files.
+        let counts = ids.split_whitespace().skip(2).step_by(3);
+        counts.ne(["1"]).then_some(users)
+    }
+
+    fn file_access_namespace(&self) -> Option<PathBuf> {
         if crate::supervisor::has_file_capabilities() {
             return None;
         }
@@ -637,14 +645,10 @@ impl Runtime for ProcessRuntime {
             .ok()?
             .pid;
         let supervisor = PathBuf::from(format!("/proc/{supervisor}"));
-        let ids = std::fs::read_to_string(supervisor.join("uid_map")).ok()?;
-        // If only one ID is mapped, this account already owns all files.
-        let counts = ids.split_whitespace().skip(2).step_by(3);
-        let has_several = counts.ne(["1"]);
         let users = supervisor.join("ns/user");
         let is_other_namespace =
             std::fs::read_link(&users).ok() != std::fs::read_link("/proc/self/ns/user").ok();
-        (has_several && is_other_namespace).then_some(users)
+        is_other_namespace.then_some(users)
     }
 
     fn shutdown(&self) {

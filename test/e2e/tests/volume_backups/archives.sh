@@ -11,3 +11,7 @@ in_web 'echo second > /data/tree/note; touch /data/tree/extra'
 fails --stop volume import data packed.tar.gz
 volume import data packed.tar.gz --stop; is_intact "$(directory s1)"
 soon says first in_web 'cat /data/tree/note'
+
+# The workload's root can read a file of any mode, so an export must too.
+in_web 'echo hidden > /data/locked; chmod 0 /data/locked'
+volume export data locked.tar; says locked tar -tf locked.tar

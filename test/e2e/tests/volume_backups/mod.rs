@@ -46,6 +46,11 @@ fn a_cluster_restore_refuses_a_damaged_namespace() {
 }
 
 #[test]
+fn a_failed_hook_reveals_no_secret() {
+    run(AS_ROOT, "hook-secret");
+}
+
+#[test]
 fn archives_are_compatible_with_gnu_tar() {
     run(AS_ROOT, "archives");
 }

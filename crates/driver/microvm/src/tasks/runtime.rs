@@ -191,6 +191,10 @@ impl Runtime for TaskRuntime {
         self.0.inner.narrows_affinity()
     }
 
+    fn file_access_namespace(&self) -> Option<PathBuf> {
+        self.0.inner.file_access_namespace()
+    }
+
     fn user_namespace(&self) -> Option<PathBuf> {
         self.0.inner.user_namespace()
     }

@@ -8,9 +8,10 @@ use prism_types::{ExitStatus, InstanceId, Reason, Rejection, RunReport, StopCaus
 
 use super::process::TICK;
 use super::{TaskState, sources};
+use crate::redact::Redactor;
 use crate::session::WorkerShared;
 
-const ERROR_TAIL_BYTES: u64 = 1024;
+const ERROR_TAIL_BYTES: usize = 1024;
 const SIGKILL: i32 = 9;
 
 /// A running instance that writes to one of the task's sources.
@@ -28,6 +29,7 @@ pub(super) fn find_instance(shared: &WorkerShared, task: &TaskState) -> Option<I
 
 /// Runs the task's hook, if it has one. Returns a warning if the hook was skipped.
 pub(super) async fn run(
+    shared: &WorkerShared,
     service: &Arc<dyn NodeRpc>,
     task: &TaskState,
     instance: Option<InstanceId>,
@@ -59,6 +61,8 @@ pub(super) async fn run(
         login: false,
         tag: None,
     };
+    // The secrets are deleted if the instance stops during the hook.
+    let mask = Redactor::for_owner(&shared.config, sandbox.0).0;
     let report = execute(service, task, sandbox, exec)
         .await
         .map_err(|error| Rejection {
@@ -72,15 +76,17 @@ pub(super) async fn run(
         (_, ExitStatus::Signal(signal)) => format!("was killed by {}", signal_text(signal)),
         (_, ExitStatus::Unknown) => format!("failed: {}", report.detail),
     };
+    // Includes all of a secret that begins before the tail.
+    let window = ERROR_TAIL_BYTES + mask.longest();
     let tail = service.call(rpc::Output {
         of: LogOf::Exec(sandbox, task.id.to_string()),
         stream: Stream::Stderr,
-        offset: report.stderr_bytes.saturating_sub(ERROR_TAIL_BYTES),
-        max: ERROR_TAIL_BYTES as usize,
+        offset: report.stderr_bytes.saturating_sub(window as u64),
+        max: window,
         wait: None,
     });
     let tail = tail.await.unwrap_or_default().data;
-    let message = match String::from_utf8_lossy(&tail).trim() {
+    let message = match mask.tail(tail.to_vec(), ERROR_TAIL_BYTES).trim() {
         "" => format!("the backup hook {problem}"),
         tail => format!("the backup hook {problem}: {tail}"),
     };

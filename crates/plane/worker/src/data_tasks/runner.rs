@@ -52,7 +52,7 @@ fn run(
 ) -> Result<DataOutcome, NodeError> {
     let mut plan = TaskPlan {
         spec: task.spec.clone(),
-        user_namespace: shared.runtime.user_namespace(),
+        user_namespace: shared.runtime.file_access_namespace(),
         sources: Vec::new(),
         staging: None,
         repository: local_repository(shared, &task.spec),
@@ -81,8 +81,12 @@ fn run(
         plan.staging = Some(work.create(&root).map_err(io_rejection)?);
         staging = Some(work);
     }
-    let warning =
-        Handle::current().block_on(hook::run(service, task, hook::find_instance(shared, task)))?;
+    let warning = Handle::current().block_on(hook::run(
+        shared,
+        service,
+        task,
+        hook::find_instance(shared, task),
+    ))?;
     let process = TaskProcess::spawn(&plan, data).map_err(process_error)?;
     let mut outcome = supervise(shared, task, &plan, process)?;
     if let DataTaskSpec::Send(source) = &task.spec {

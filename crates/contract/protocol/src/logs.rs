@@ -89,4 +89,6 @@ pub struct LogBlock {
     pub data: Bytes,
     /// Offsets and their times, in order.
     pub stamps: Vec<(u64, u64)>,
+    /// In a copy from a node that exports logs, the offset up to which it has done so.
+    pub exported: Option<u64>,
 }

@@ -100,6 +100,7 @@ impl RangeReader<'_> {
             offset,
             data,
             stamps,
+            exported: None,
         })
     }
 

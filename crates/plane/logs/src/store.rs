@@ -241,7 +241,7 @@ impl LogStore {
         }
         if read_origin(&log.dir).is_none() {
             fs::create_dir_all(&log.dir)?;
-            // Only the original is exported.
+            // A stream is not exported until a block gives its position.
             log.set_exported([u64::MAX; 2])?;
             prism_fs::replace(
                 &log.dir.join(ORIGIN_FILE),
@@ -252,6 +252,16 @@ impl LogStore {
                 .skip(1)
                 .take(2)
                 .try_for_each(prism_fs::sync)?;
+        }
+        if let Some(offset) = block.exported {
+            let mut offsets = log.exported();
+            let own = &mut offsets[usize::from(range.stream == prism_protocol::Stream::Stderr)];
+            *own = if *own == u64::MAX {
+                offset
+            } else {
+                offset.max(*own)
+            };
+            log.set_exported(offsets)?;
         }
         if start > end {
             // Segments must be contiguous, and the original has dropped these too.

@@ -283,3 +283,14 @@ fn the_size_limit_removes_the_oldest_log() {
 fn the_age_limit_spares_the_segment_being_written() {
     assert_eq!(after_trim(u64::MAX, u64::MAX), [3]);
 }
+
+#[test]
+fn a_copy_continues_the_export_of_its_original() {
+    let (old, new) = (node(), node());
+    old.print(1, Stream::Stdout, 1, "a\nb\n");
+    let range = old.ranges().remove(0);
+    let mut block = old.read(&range, |it| it.first_block());
+    block.exported = Some(2);
+    new.store.write_copy(&range, &block).unwrap();
+    assert_eq!(new.store.find(&range.origin).exported(), [2, u64::MAX]);
+}

@@ -85,7 +85,7 @@ impl LogHistory {
         }
     }
 
-    fn announce(&self, origin: LogOrigin) {
+    pub(crate) fn announce(&self, origin: LogOrigin) {
         if prism_telemetry::logs::is_enabled() {
             self.unexported.lock().insert(origin.id, origin);
         }

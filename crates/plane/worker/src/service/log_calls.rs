@@ -10,7 +10,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use prism_logs::{LineMatcher, RangeReader};
 use prism_protocol::logs::{LogBlock, LogFilter, LogListing, LogRange};
-use prism_protocol::{NodeError, NodeFuture};
+use prism_protocol::{NodeError, NodeFuture, Stream};
 use prism_types::Id;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -113,13 +113,31 @@ impl Service {
         })
     }
 
+    pub(super) fn read_log_copy(&self, range: LogRange) -> NodeFuture<'_, LogBlock> {
+        self.blocking(move |shared| {
+            log_history::read(shared, &range, |reader| {
+                let offsets = shared.log_history.store.find(&range.origin).exported();
+                let offset = offsets[usize::from(range.stream == Stream::Stderr)];
+                let mut block = reader.first_block()?;
+                block.exported = prism_telemetry::logs::is_enabled().then_some(offset);
+                Ok(block)
+            })
+            .map_err(|e| disk_error("read the log", &e))
+        })
+    }
+
     pub(super) fn write_log_copy(&self, range: LogRange, block: LogBlock) -> NodeFuture<'_, ()> {
         self.blocking(move |shared| {
             shared
                 .log_history
                 .store
                 .write_copy(&range, &block)
-                .map_err(|e| disk_error("store the log", &e))
+                .map_err(|e| disk_error("store the log", &e))?;
+            // An earlier block may end within a line.
+            if block.offset + block.data.len() as u64 >= range.end {
+                shared.log_history.announce(range.origin);
+            }
+            Ok(())
         })
     }
 }

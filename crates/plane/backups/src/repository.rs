@@ -53,7 +53,7 @@ pub(crate) async fn prepare(
             RepositoryLocation::parse(location, &state.find_node(&server)?.record().name)?;
         if let RepositoryLocation::Directory { node, .. } = &mut location {
             let record = state.find_node(node.as_str())?.record();
-            if let Some(pool) = &record.pool {
+            if let Some(pool) = state.pool_of(record.id) {
                 let message = format!(
                     "pool {pool} may remove node {node} at any time; choose a permanent node"
                 );

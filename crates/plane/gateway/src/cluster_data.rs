@@ -118,3 +118,14 @@ impl DataResults {
         }
     }
 }
+
+/// A warning for each stack whose mounted files a cluster backup omits.
+pub fn mounted_bind_warnings(state: &prism_state::State) -> Vec<String> {
+    Vec::from_iter(state.stacks().filter_map(|stack| {
+        let path = &stack.files.host()?.path;
+        Some(format!(
+            "stack {} ({}) mounts files from {path}, which backups do not include; back them up separately, or deploy with --binds copy",
+            stack.name, stack.namespace
+        ))
+    }))
+}

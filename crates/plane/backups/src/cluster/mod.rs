@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use prism_gateway::cluster_data::mounted_bind_warnings;
 use prism_protocol::data_tasks::DataRef;
 use prism_protocol::{NodeRpc, rpc};
 use prism_state::{DataSubject, OperationOutcome};
@@ -158,5 +159,7 @@ pub(crate) async fn back_up(op: &Operation) -> Result<OperationOutcome, Rejectio
             .iter()
             .map(|it| format!("the backup lacks {it}")),
     );
+    let binds = service.control.read(mounted_bind_warnings).await;
+    outcome.warnings.extend(binds);
     Ok(outcome)
 }

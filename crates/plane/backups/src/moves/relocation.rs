@@ -19,6 +19,7 @@ const PREFETCH_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The users are down during the last pass, so it must not hang.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const PEER_ERROR_WAIT: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 struct TaskPair {
     sender: DataTask,
@@ -34,7 +35,7 @@ pub(crate) async fn relocate(op: &Operation) -> Result<OperationOutcome, Rejecti
         Box::pin(copy(op, &transfer, &mut outcome)).await?;
     }
     op.install(&transfer).await?;
-    if op.resume_users(&mut outcome).await {
+    if op.resume_users(&mut outcome).await && users_stay_ready(op, &transfer, &mut outcome).await {
         op.set_phase("removing the old copy");
         match Box::pin(old_copies::remove_source(op, &transfer)).await {
             Ok(()) => return Ok(outcome),
@@ -46,6 +47,24 @@ pub(crate) async fn relocate(op: &Operation) -> Result<OperationOutcome, Rejecti
         "the old copy was kept; delete it with `prismctl volume rm NAME --node NODE`".to_owned(),
     );
     Ok(outcome)
+}
+
+/// A service without a health check is ready before it can fail on changed owners or attributes.
+async fn users_stay_ready(
+    op: &Operation,
+    transfer: &Transfer,
+    outcome: &mut OperationOutcome,
+) -> bool {
+    if outcome.warnings.is_empty() || transfer.interrupted.is_empty() {
+        return true;
+    }
+    let is_down = |state: &State, _: &OperationRecord| !state.have_users_resumed(transfer);
+    let has_failed = op.wait_until(SETTLE_TIME, &is_down).await;
+    if has_failed {
+        let warning = "the data's users failed on the new node; see `prismctl workload ls`";
+        outcome.warnings.push(warning.to_owned());
+    }
+    !has_failed
 }
 
 async fn await_images(op: &Operation, transfer: &Transfer) -> Result<(), Rejection> {

@@ -86,24 +86,15 @@ async fn back_up_to_repository(app: &App, request: &ApiRequest) -> ApiResult<Res
     );
     let ids = results.request(control, plan, request.origin()).await?;
     report.operations = ids.iter().map(ToString::to_string).collect();
-    if !request.query.flag("detach") {
+    if request.query.flag("detach") {
+        report.warnings = control
+            .read(crate::cluster_data::mounted_bind_warnings)
+            .await;
+    } else {
         results.wait(control, ids).await?;
     }
     results.add_to(&mut report);
-    report
-        .warnings
-        .extend(control.read(mounted_bind_warnings).await);
     response::json(&report)
-}
-
-fn mounted_bind_warnings(state: &prism_state::State) -> Vec<String> {
-    Vec::from_iter(state.stacks().filter_map(|stack| {
-        let path = &stack.files.host()?.path;
-        Some(format!(
-            "stack {} ({}) mounts files from {path}, which backups do not include; back them up separately, or deploy with --binds copy",
-            stack.name, stack.namespace
-        ))
-    }))
 }
 
 async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -355,7 +355,7 @@ impl NodeRpc for Service {
                 self.read_log(*range, filter, move |log, matcher| log.seek(matcher, tail)),
             LogLines { range, filter, max } =>
                 self.read_log(*range, filter, move |log, matcher| log.page(matcher, max)),
-            LogCopyRead { range } => self.read_log(*range, Default::default(), |log, _| log.first_block()),
+            LogCopyRead { range } => self.read_log_copy(*range),
             LogCopyWrite { range, block } => self.write_log_copy(*range, block),
             TakeTraffic {} => self.take_traffic(),
             AppendMetrics { at, samples } => self.write_metrics(move |it| it.append(at, &samples)),

@@ -56,9 +56,9 @@ pub(super) fn remove(
                 entry.users = users.map(ToString::to_string).collect();
                 let subject = crate::DataSubject::Volume(volume.key.clone());
                 entry = entry.because(match state.has_backup_outside(&subject, id) {
-true => "writes since its latest backup are lost; `prismctl node recover` restores that backup",
-false => "it is lost unless the node joins again",
-});
+                    true => "writes since its latest backup are lost; `prismctl node recover` restores that backup",
+                    false => "it is lost unless the node joins again",
+                });
             }
             entries.push(entry);
         }

@@ -113,3 +113,8 @@ fn a_drain_moves_a_stopped_sandbox() {
     run(AS_ROOT, "sandbox-drain");
     run(AS_USER, "sandbox-drain");
 }
+
+#[test]
+fn a_move_fails_if_its_service_crashes_on_the_target() {
+    run(AS_ROOT, "move-crash");
+}

@@ -7,7 +7,7 @@ use prism_control::DataTask;
 use prism_gateway::backups::BackupFuture;
 use prism_protocol::data_tasks::{DataOutcome, DataProgress, DataTaskSpec};
 use prism_state::{OperationOutcome, OperationRecord, State, Transfer};
-use prism_types::{Reason, Rejection};
+use prism_types::{NodeId, Reason, Rejection};
 use tokio::time::timeout;
 
 use super::old_copies;
@@ -19,7 +19,8 @@ const PREFETCH_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The users are down during the last pass, so it must not hang.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const PEER_ERROR_WAIT: Duration = Duration::from_secs(2);
-const SETTLE_TIME: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+const INEXACT_COPY_SETTLE_TIME: Duration = Duration::from_secs(10);
 
 struct TaskPair {
     sender: DataTask,
@@ -35,13 +36,18 @@ pub(crate) async fn relocate(op: &Operation) -> Result<OperationOutcome, Rejecti
         Box::pin(copy(op, &transfer, &mut outcome)).await?;
     }
     op.install(&transfer).await?;
-    if op.resume_users(&mut outcome).await && users_stay_ready(op, &transfer, &mut outcome).await {
-        op.set_phase("removing the old copy");
-        match Box::pin(old_copies::remove_source(op, &transfer)).await {
-            Ok(()) => return Ok(outcome),
-            Err(error) if error.reason == Reason::NotLeader => return Err(error),
-            Err(error) => outcome.warnings.push(error.message),
-        }
+    let has_resumed = op.resume_users(&mut outcome).await;
+    // Only the stored transfer lists the users that the hold interrupted.
+    let transfer = op.transfer().await.unwrap_or(transfer);
+    if !has_resumed || !users_stay_ready(op, &transfer, &outcome).await {
+        let explain = |state: &State| users_failed(state, &op.record, &transfer, &outcome);
+        return Err(op.service.control.read(explain).await);
+    }
+    op.set_phase("removing the old copy");
+    match Box::pin(old_copies::remove_source(op, &transfer)).await {
+        Ok(()) => return Ok(outcome),
+        Err(error) if error.reason == Reason::NotLeader => return Err(error),
+        Err(error) => outcome.warnings.push(error.message),
     }
     outcome.warnings.push(
         "the old copy was kept; delete it with `prismctl volume rm NAME --node NODE`".to_owned(),
@@ -49,22 +55,44 @@ pub(crate) async fn relocate(op: &Operation) -> Result<OperationOutcome, Rejecti
     Ok(outcome)
 }
 
-/// A service without a health check is ready before it can fail on changed owners or attributes.
-async fn users_stay_ready(
-    op: &Operation,
-    transfer: &Transfer,
-    outcome: &mut OperationOutcome,
-) -> bool {
-    if outcome.warnings.is_empty() || transfer.interrupted.is_empty() {
-        return true;
-    }
+/// A service without a health check is ready before it has had time to fail.
+async fn users_stay_ready(op: &Operation, transfer: &Transfer, outcome: &OperationOutcome) -> bool {
+    // The warnings of a previous leader's copy are unknown.
+    let limit = match outcome.warnings.is_empty() && !op.record.committed {
+        true => SETTLE_TIME,
+        false => INEXACT_COPY_SETTLE_TIME,
+    };
     let is_down = |state: &State, _: &OperationRecord| !state.have_users_resumed(transfer);
-    let has_failed = op.wait_until(SETTLE_TIME, &is_down).await;
-    if has_failed {
-        let warning = "the data's users failed on the new node; see `prismctl workload ls`";
-        outcome.warnings.push(warning.to_owned());
+    transfer.interrupted.is_empty() || !op.wait_until(limit, &is_down).await
+}
+
+/// The switch is not undone, because the users may have written to the new copy.
+fn users_failed(
+    state: &State,
+    record: &OperationRecord,
+    transfer: &Transfer,
+    outcome: &OperationOutcome,
+) -> Rejection {
+    let name_of = |id: NodeId| state.node(id).map(|it| it.record().name.to_string());
+    let target = name_of(transfer.target).unwrap_or_else(|| transfer.target.to_string());
+    let mut message = format!("the data is now on node {target}, but its users do not run there");
+    for warning in &outcome.warnings {
+        message = format!("{message}; {warning}");
     }
-    !has_failed
+    if let Some(source) = transfer.former_node().and_then(name_of)
+        && let Some(first) = record.subjects.first()
+    {
+        let removals = record
+            .subjects
+            .iter()
+            .map(|it| format!("`prismctl volume rm {} --node {source}`", it.name()));
+        message = format!(
+            "{message}. Node {source} keeps an unused old copy. To go back, uncordon {source} if it was drained, delete that copy with {}, then run `prismctl volume move {} --to {source}`",
+            Vec::from_iter(removals).join(" and "),
+            first.name()
+        );
+    }
+    Rejection::new(Reason::StartFailed, message)
 }
 
 async fn await_images(op: &Operation, transfer: &Transfer) -> Result<(), Rejection> {

@@ -110,6 +110,19 @@ pub fn tail(dir: &Path, stream: Stream, max: usize) -> io::Result<Vec<u8>> {
         .to_vec())
 }
 
+/// Ends the last line of each stream, if it is unfinished. No program may be writing to the log.
+pub fn end_lines(dir: &Path) -> io::Result<()> {
+    for stream in STREAMS {
+        if tail(dir, stream, 1)?.last().is_some_and(|it| *it != b'\n')
+            && let Some((_, newest)) = segments(dir, stream)?.pop()
+        {
+            let mut file = File::options().append(true).open(newest)?;
+            io::Write::write_all(&mut file, b"\n")?;
+        }
+    }
+    Ok(())
+}
+
 /// When a segment was last written, in Unix nanoseconds, or 0 if it was deleted.
 pub(crate) fn modified(segment: &Path) -> u64 {
     fs::metadata(segment)

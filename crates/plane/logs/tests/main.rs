@@ -294,3 +294,14 @@ fn a_copy_continues_the_export_of_its_original() {
     new.store.write_copy(&range, &block).unwrap();
     assert_eq!(new.store.find(&range.origin).exported(), [2, u64::MAX]);
 }
+
+#[test]
+fn only_an_unfinished_line_is_ended() {
+    let node = node();
+    node.print(1, Stdout, 1, "half");
+    node.print(1, Stderr, 1, "whole\n");
+    let dir = node.store.instance_log(Id(1)).unwrap().dir;
+    segments::end_lines(&dir).unwrap();
+    assert_eq!(segments::tail(&dir, Stdout, 99).unwrap(), b"half\n");
+    assert_eq!(segments::tail(&dir, Stderr, 99).unwrap(), b"whole\n");
+}

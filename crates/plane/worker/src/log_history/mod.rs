@@ -75,6 +75,16 @@ impl LogHistory {
         })
     }
 
+    fn prepare(&self, origin: LogOrigin) {
+        // An agent's previous process may have crashed in the middle of a line.
+        if origin.replica.is_none()
+            && let Err(error) = prism_logs::segments::end_lines(&self.store.find(&origin).dir)
+        {
+            tracing::warn!(%error, name = %origin.name, "could not end a log's last line");
+        }
+        self.register(origin);
+    }
+
     fn register(&self, origin: LogOrigin) {
         match self.store.register(&origin) {
             Ok(()) => self.announce(origin),
@@ -109,7 +119,7 @@ pub(crate) fn start(shared: &Arc<WorkerShared>) {
 pub(crate) async fn before_start(shared: &Arc<WorkerShared>, record: &SavedInstance) {
     if let Some(origin) = shared.log_history.origin(record) {
         let shared = shared.clone();
-        let _logged = prism_spawn::blocking(move || shared.log_history.register(origin)).await;
+        let _logged = prism_spawn::blocking(move || shared.log_history.prepare(origin)).await;
     }
 }
 

@@ -67,6 +67,7 @@ fn backed_up(subjects: &[DataSubject]) -> TestCluster {
         bytes: 1,
         files: 1,
         is_final: false,
+        is_on_demand: false,
     }));
     c.run(BackupCommand::AddBackups(backups).into());
     c

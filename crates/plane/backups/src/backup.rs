@@ -111,6 +111,7 @@ fn with_metadata(state: &State, op: &Operation, source: DataSource) -> BackupSou
         .rev()
         .filter(|it| it.is_final);
     let metadata = SnapshotMetadata {
+        is_on_demand: state.is_backup_on_demand(&op.record, &source.subject),
         subject: source.subject,
         operation: op.record.id,
         time: op.record.started.unwrap_or(op.record.created),

@@ -16,6 +16,8 @@ pub(crate) struct SnapshotMetadata {
     pub operation: Id,
     pub time: TimeMs,
     pub size_limit: u64,
+    #[serde(default)]
+    pub is_on_demand: bool,
     /// The operations that wrote the subject's final backups, which retention must keep.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub final_backups: Vec<Id>,
@@ -45,6 +47,7 @@ pub(crate) fn catalog_entry(
         bytes: info.bytes,
         files: info.files,
         is_final: false,
+        is_on_demand: metadata.is_on_demand,
     })
 }
 

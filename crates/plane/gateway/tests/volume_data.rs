@@ -1,6 +1,7 @@
 //! The routes for backups and volume operations.
 
 use prism_api::Role;
+use prism_state::{BackupCommand, BackupRecord, Command, DataSubject, State};
 use prism_types::{Noun, Scope};
 use serde_json::{Value, json};
 
@@ -43,6 +44,15 @@ impl Api {
     async fn post(&self, path: &str, body: &str) -> HttpResponse {
         self.send(Request::post(&format!("/api/v1/{path}"), body))
             .await
+    }
+
+    async fn add_backup(&self, edit: impl FnOnce(&mut BackupRecord)) {
+        let control = &self.server.control;
+        let mut backup = control.read(|s| s.backups().next().unwrap().clone()).await;
+        backup.key.id = "a".repeat(64);
+        edit(&mut backup);
+        let command = Command::Backup(BackupCommand::AddBackups(vec![backup]));
+        control.propose(command, None).await.unwrap();
     }
 
     /// Starts an operation and returns its path.
@@ -171,7 +181,7 @@ async fn an_import_ignores_repeated_chunks_and_refuses_gaps() {
 #[tokio::test]
 async fn an_unlimited_volume_is_restored_with_a_limit_under_a_quota() {
     let api = Api::start().await;
-    let size = |s: &prism_state::State| {
+    let size = |s: &State| {
         let mut backup = s.backups().next().unwrap().clone();
         backup.size_limit.0 = 0;
         s.restored_size(&backup).0
@@ -181,4 +191,35 @@ async fn an_unlimited_volume_is_restored_with_a_limit_under_a_quota() {
         .await
         .ok();
     assert_eq!(api.server.control.read(size).await, 1 << 20);
+}
+
+#[tokio::test]
+async fn lowering_retention_needs_an_operator() {
+    let mut api = Api::start().await;
+    let cluster = api.server.control.read(State::cluster).await;
+    api.add_backup(|it| it.cluster = cluster.unwrap_or_default())
+        .await;
+    let path = "volumes/db/backup-schedule";
+    api.token = api.server.token(Role::Submitter).await;
+    api.put(path, r#"{"every": "1h"}"#).await.ok();
+    api.put(path, r#"{"every": "1h", "keep": 1}"#)
+        .await
+        .error(403);
+    api.put(path, r#"{"every": "1s"}"#).await.error(403);
+    api.token = api.server.token(Role::Operator).await;
+    api.put(path, r#"{"every": "1s"}"#).await.ok();
+}
+
+#[tokio::test]
+async fn a_backup_older_than_its_namespace_needs_an_admin() {
+    let mut api = Api::start().await;
+    api.server.namespace("lab").await;
+    api.add_backup(|it| it.key.subject = DataSubject::Volume("lab.db".to_owned()))
+        .await;
+    let (path, admin) = ("volumes/db/restore?namespace=lab", api.token.clone());
+    api.token = api.server.token(Role::Operator).await;
+    assert_eq!(api.get("backups?namespace=lab").await["items"], json!([]));
+    api.post(path, "{}").await.error(403);
+    api.token = admin;
+    api.post(path, "{}").await.ok();
 }

@@ -41,6 +41,9 @@ pub struct BackupRecord {
     /// Whether this is the last backup of a volume that was since removed. A new volume with the
     /// same name never displaces it.
     pub is_final: bool,
+    /// Whether it was taken outside the schedule's times. It never displaces a scheduled backup.
+    #[serde(default)]
+    pub is_on_demand: bool,
 }
 
 /// `backup-attempts/SUBJECT`: the latest backup of a subject, if it did not succeed.

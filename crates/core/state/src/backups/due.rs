@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{Condition, ConditionKey, ConditionKind, Millis, NodeId, NodeState, TimeMs};
 
-use crate::{BackupPolicy, BackupTiming, DataSubject, OperationKind, OperationRequest, State};
+use crate::{
+    BackupPolicy, BackupTiming, DataSubject, OperationKind, OperationRecord, OperationRequest,
+    State,
+};
 
 const MINUTE: u64 = 60_000;
 /// Schedules request no more backups while this many operations are active.
@@ -43,10 +46,10 @@ impl State {
             .updated
             .max(self.data_since(subject).unwrap_or_default())
             .min(now);
-        let due = match (last, timing) {
+        let due = match (last.and(self.last_scheduled(subject, policy, now)), timing) {
             // A changed schedule runs at once, which tests its hook.
-            (Some(last), BackupTiming::Every(_))
-                if last < policy.updated && policy.updated <= now =>
+            (Some(_), BackupTiming::Every(_))
+                if last < Some(policy.updated) && policy.updated <= now =>
             {
                 since
             }
@@ -76,6 +79,40 @@ impl State {
             next,
             is_overdue,
         })
+    }
+
+    fn last_scheduled(
+        &self,
+        subject: &DataSubject,
+        policy: &BackupPolicy,
+        now: TimeMs,
+    ) -> Option<TimeMs> {
+        self.backups_of(subject)
+            .iter()
+            .rev()
+            .filter(|it| {
+                self.owns_backup(it) && it.key.repository == policy.repository && it.time <= now
+            })
+            .take_while(|it| !it.is_final)
+            .find(|it| !it.is_on_demand)
+            .map(|it| it.time)
+    }
+
+    /// Whether a user caused this backup, by requesting it or by changing the schedule.
+    pub fn is_backup_on_demand(&self, operation: &OperationRecord, subject: &DataSubject) -> bool {
+        let now = operation.started.unwrap_or(operation.created);
+        let due = |it: &DataSubject| {
+            let policy = self.backup_policy_for(it)?;
+            Some(
+                policy
+                    .timing
+                    .next_after(self.last_scheduled(it, policy, now)?),
+            )
+        };
+        // A group is backed up when any of its volumes is due.
+        let is_early =
+            due(subject).is_some() && operation.subjects.iter().filter_map(due).all(|it| now < it);
+        !operation.automatic || is_early
     }
 
     /// When the data was created, or last moved, recovered or lost.

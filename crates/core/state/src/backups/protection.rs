@@ -36,6 +36,14 @@ impl State {
                 .any(|it| it.is_final && it.cluster == backup.cluster)
     }
 
+    /// Whether another cluster wrote the backup before its namespace was created here. It may
+    /// belong to another team, so only an admin may restore it.
+    pub fn predates_namespace(&self, backup: &BackupRecord) -> bool {
+        let name = backup.key.subject.namespace();
+        let namespace = name.and_then(|it| self.namespace(&it));
+        !self.owns_backup(backup) && namespace.is_some_and(|it| backup.time < it.created)
+    }
+
     /// Warns if `repository` is in the data directory of the subject's node, and no other has a backup.
     pub fn local_backup_warning(&self, subject: &DataSubject, repository: &Name) -> Option<String> {
         let RepositoryLocation::Directory { node, path: None } =

@@ -71,6 +71,18 @@ impl BackupRetention {
     }
 }
 
+fn runs_more_often(new: &BackupPolicy, old: &BackupPolicy) -> bool {
+    let count = old.retention.last.max(1);
+    new.timing != old.timing && new.timing.shortest_span(count) < old.timing.shortest_span(count)
+}
+
+/// Infers a removed schedule's interval from its backups, allowing a tenth for late starts.
+fn is_faster_than_history(new: &BackupPolicy, newest_first: &[TimeMs]) -> bool {
+    let gaps = newest_first.windows(2).map(|it| it[0].since(it[1]).0);
+    gaps.min()
+        .is_some_and(|gap| new.timing.shortest_span(1) < gap - gap / 10)
+}
+
 impl State {
     /// The data whose existing backups would expire sooner if `scope` had the policy `new`, or none.
     pub fn shortened_retention(
@@ -96,13 +108,22 @@ impl State {
             let backups = self.backups_of(subject).iter().rev().filter(|it| {
                 self.owns_backup(it) && it.key.repository == next.repository && !it.is_final
             });
+            let scheduled = Vec::from_iter(
+                backups
+                    .clone()
+                    .filter(|it| !it.is_on_demand)
+                    .map(|it| it.time),
+            );
             let times = Vec::from_iter(backups.map(|it| it.time));
             !times.is_empty()
                 && match old.filter(|it| it.repository == next.repository) {
-                    Some(old) => !next.retention.covers(old.retention),
+                    Some(old) => {
+                        !next.retention.covers(old.retention) || runs_more_often(next, old)
+                    }
                     None => {
                         !next.retention.covers(BackupRetention::default())
                             || next.retention.keeps(&times).contains(&false)
+                            || is_faster_than_history(next, &scheduled)
                     }
                 }
         });
@@ -128,8 +149,18 @@ impl State {
         let kept = policy
             .retention
             .keeps(&Vec::from_iter(own.iter().map(|it| it.time)));
+        // Scheduled backups are counted without the others.
+        let scheduled = own.iter().filter(|it| !it.is_on_demand).map(|it| it.time);
+        let mut kept_scheduled = policy
+            .retention
+            .keeps(&Vec::from_iter(scheduled))
+            .into_iter();
         own.into_iter()
             .zip(kept)
+            .map(|(it, is_kept)| match it.is_on_demand {
+                true => (it, is_kept),
+                false => (it, kept_scheduled.next().unwrap_or(true)),
+            })
             .filter(|(it, is_kept)| !is_kept && !self.is_backup_in_use(&it.key))
             .map(|(it, _)| it.key.clone())
             .collect()

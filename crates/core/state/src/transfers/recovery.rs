@@ -50,9 +50,10 @@ impl State {
         let online = self.online_node(node);
         for (mut subjects, group) in self.data_groups_on(&index, node) {
             subjects.retain(|it| online.is_none() || self.data_node(it).is_none());
-            let (subjects, missing): (Vec<_>, Vec<_>) = subjects
-                .into_iter()
-                .partition(|it| self.latest_backup(it).is_some());
+            let (subjects, missing): (Vec<_>, Vec<_>) = subjects.into_iter().partition(|it| {
+                self.latest_backup(it)
+                    .is_some_and(|backup| !self.predates_namespace(backup))
+            });
             if let Some(first) = missing.first() {
                 let removal = self
                     .node(node)

@@ -102,6 +102,7 @@ fn entry(operation: Id, time: TimeMs) -> BackupRecord {
         bytes: 1,
         files: 1,
         is_final: false,
+        is_on_demand: false,
     }
 }
 

@@ -108,3 +108,57 @@ fn lower_counts_shorten_the_retention_of_existing_backups() {
         );
     }
 }
+
+#[test]
+fn backups_on_demand_neither_expire_nor_delay_scheduled_ones() {
+    let mut w = scheduled();
+    back_up(&mut w);
+    w.advance(HOUR);
+    let extra = [8_u32, 9].map(|id| BackupRecord {
+        is_on_demand: true,
+        ..entry(Id(id.into()), w.now.after(Millis(id.into())))
+    });
+    w.advance(MINUTE);
+    w.ok(BackupCommand::AddBackups(extra.to_vec()));
+    let [older, _] = extra;
+    assert_eq!(expired(&w), [older.key]);
+    assert_eq!(w.state.due_backups(w.now).0.len(), 1);
+}
+
+#[test]
+fn an_early_run_of_a_schedule_is_on_demand() {
+    for (wait, expected) in [(MINUTE, true), (HOUR, false)] {
+        let mut w = scheduled();
+        back_up(&mut w);
+        w.advance(wait);
+        let id = start_backup(&mut w);
+        let operation = w.state.operation(id).unwrap();
+        assert_eq!(w.state.is_backup_on_demand(operation, &db()), expected);
+    }
+}
+
+#[test]
+fn a_shorter_interval_lowers_retention_even_after_unscheduling() {
+    let mut w = world();
+    w.ok(schedule(|it| it.retention = BackupRetention::default()));
+    back_up(&mut w);
+    w.advance(HOUR);
+    back_up(&mut w);
+    let scope = BackupScope::Subject(db());
+    let mut policy = w.state.backup_policy(&scope).unwrap().clone();
+    let mut check = |state: &State| {
+        for (cron, count) in [("* * * * *", 1), ("0 * * * *", 0)] {
+            policy.timing = BackupTiming::Cron {
+                cron: cron.to_owned(),
+                time_zone: "UTC".to_owned(),
+            };
+            assert_eq!(
+                state.shortened_retention(&scope, Some(&policy)).len(),
+                count
+            );
+        }
+    };
+    check(&w.state);
+    w.ok(BackupCommand::RemovePolicy(scope.clone()));
+    check(&w.state);
+}

@@ -70,6 +70,7 @@ impl BackupService for FakeBackups {
             bytes: 1,
             files: 1,
             is_final: false,
+            is_on_demand: false,
         }));
         let command = Command::Backup(BackupCommand::AddBackups(backups));
         Box::pin(async move { self.0.propose(command, None).await.map(drop) })

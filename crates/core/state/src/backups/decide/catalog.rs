@@ -49,7 +49,14 @@ pub(super) fn add(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
     }
     for (subject, mut all) in added {
         all.extend(state.backups_of(subject));
-        all.sort_by_key(|it| (it.is_final, state.owns_backup(it), it.time));
+        all.sort_by_key(|it| {
+            (
+                it.is_final,
+                state.owns_backup(it),
+                !it.is_on_demand,
+                it.time,
+            )
+        });
         for backup in &all[..all.len().saturating_sub(BACKUPS_PER_SUBJECT_MAX)] {
             remove(d, std::slice::from_ref(&backup.key));
         }

@@ -122,6 +122,9 @@ pub(super) async fn list_backups(app: &App, request: &ApiRequest) -> ApiResult<R
                 .collect();
         }
         all.retain(|it| is_visible(request, it.key.subject.namespace().as_ref()));
+        if !request.may_call(prism_api::Op::RepositoryPut) {
+            all.retain(|it| !s.predates_namespace(it));
+        }
         all.sort_by_cached_key(|it| cursor_key(it));
         let Page { items, next } = list::paginate(request, all, "b", |it| cursor_key(it))?;
         Ok(Page {

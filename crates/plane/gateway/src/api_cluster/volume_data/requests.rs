@@ -92,6 +92,10 @@ pub(super) async fn restore(app: &App, request: &ApiRequest) -> ApiResult<Respon
     let plan = |s: &State| -> ApiResult<OperationRequest> {
         access::check_contents(s, request, &source)?;
         let backup = s.find_backup(&source, body.backup.as_deref())?;
+        if s.predates_namespace(backup) {
+            let action = "restoring a backup that is older than its namespace";
+            access::require(request, Op::RepositoryPut, action)?;
+        }
         let kind = OperationKind::Restore {
             backup: backup.key.clone(),
             to: node_id(s, body.node.as_deref())?,

@@ -371,6 +371,23 @@ pub(super) async fn save_logs(
     Ok(())
 }
 
+/// Refuses to remove a node that holds backups, unless the caller accepts their loss.
+pub(super) async fn check_repositories(
+    app: &App,
+    request: &ApiRequest,
+    id: prism_types::NodeId,
+) -> ApiResult<()> {
+    use crate::api_instances::impact;
+    let read = |s: &State| {
+        let mut entries =
+            prism_state::data_impact(s, &prism_state::DataAction::RemoveNode(id, &[]));
+        entries.retain(|it| it.kind == prism_state::DataKind::Repository);
+        impact::views(s, entries)
+    };
+    let entries = app.control.read(read).await;
+    impact::require_consent(request, &entries)
+}
+
 /// Whether a request with this idempotency key was already applied.
 pub(crate) async fn was_applied(app: &App, key: Option<&IdempotencyKey>) -> ApiResult<bool> {
     let Some(key) = key else { return Ok(false) };

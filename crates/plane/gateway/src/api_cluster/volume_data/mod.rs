@@ -1,6 +1,6 @@
 //! Backs up, restores, exports, imports and moves the contents of volumes and VM disks.
 
-pub(crate) mod access;
+mod access;
 pub(crate) mod archives;
 mod catalog;
 mod nodes;

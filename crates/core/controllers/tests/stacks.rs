@@ -80,6 +80,7 @@ impl TestCluster {
             seed: Id::new(self.now.0, 0),
             expected_version: None,
             checked_services: Vec::new(),
+            emptied: Vec::new(),
             compose_keys: Default::default(),
         }
     }

@@ -288,3 +288,27 @@ fn a_removed_volume_returns_to_the_node_of_its_stack() {
     let subject = prism_state::DataSubject::Volume(volume_of("web"));
     assert_eq!(cluster.state.kept_volume_node(&subject), Some(node(1)));
 }
+
+#[test]
+fn a_migration_runs_again_only_if_a_dependency_lost_its_data() {
+    let services = || {
+        let mut migrate = service("migrate", "a", &[("pooler", Healthy)]);
+        migrate.workload.policy.one_shot = true;
+        let pooler = service("pooler", "a", &[("db", Healthy)]);
+        vec![
+            service("db", "a", &[]),
+            service("cache", "a", &[]),
+            pooler,
+            migrate,
+        ]
+    };
+    for (emptied, expected) in [("cache", false), ("db", true)] {
+        let mut cluster = started(services());
+        cluster.exit_with("migrate", ExitStatus::Code(0));
+        let mut request = cluster.request(services());
+        request.emptied.push(name(emptied));
+        cluster.run(Command::Stack(StackCommand::Apply(Box::new(request))));
+        cluster.steps(40);
+        assert_eq!(cluster.ready_replica("migrate").is_some(), expected);
+    }
+}

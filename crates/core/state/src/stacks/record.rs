@@ -60,6 +60,8 @@ pub struct StackRequest {
     pub expected_version: Option<u64>,
     /// Refuses the request if one of these workloads has changed since its data was checked.
     pub checked_services: Vec<(WorkloadId, crate::ExpectedVersion)>,
+    /// The workloads whose data this apply replaces with empty storage.
+    pub emptied: Vec<Name>,
     /// The Compose keys that refusals name, by service and workload field.
     pub compose_keys: BTreeMap<String, BTreeMap<&'static str, Vec<String>>>,
 }

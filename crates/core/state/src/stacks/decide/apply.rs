@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::StackSpec;
-use prism_types::{Reason, Rejection, WorkloadId};
+use prism_types::{Name, Reason, Rejection, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::workloads::decide::WorkloadRefusal;
@@ -107,8 +107,10 @@ fn apply_services(
             crate::workloads::decide::begin_delete(d, *id, false)?;
         }
     }
+    let affected = with_dependents(spec, &request.emptied);
     for service in &spec.services {
-        crate::workloads::decide::apply_service(d, services[&service.name], &service.workload)
+        let (id, workload) = (services[&service.name], &service.workload);
+        crate::workloads::decide::apply_service(d, id, workload, affected.contains(&workload.name))
             .map_err(|refusal| about_service(request, &service.name, refusal))?;
     }
     crate::workloads::decide::settle_relations(d).map_err(|refusal| {
@@ -119,6 +121,25 @@ fn apply_services(
         }
     })?;
     Ok(services)
+}
+
+/// The given workloads, and those that depend on them directly or indirectly.
+fn with_dependents<'a>(spec: &'a StackSpec, workloads: &'a [Name]) -> BTreeSet<&'a Name> {
+    let mut dependents = BTreeMap::<&Name, Vec<&Name>>::new();
+    for service in &spec.services {
+        for dependency in &service.workload.instance.service.depends_on {
+            dependents
+                .entry(&dependency.workload)
+                .or_default()
+                .push(&service.workload.name);
+        }
+    }
+    let (mut found, mut pending) = (BTreeSet::new(), Vec::from_iter(workloads));
+    while let Some(name) = pending.pop() {
+        found.insert(name);
+        pending.extend(dependents.remove(name).unwrap_or_default());
+    }
+    found
 }
 
 /// Names the service of a refusal, and its Compose keys if they are known.

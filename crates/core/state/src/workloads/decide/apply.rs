@@ -24,18 +24,20 @@ pub(crate) fn apply(
     if let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) {
         crate::stacks::decide::check_standalone(d.state, old)?;
     }
-    let reply = create_or_update(d, id, spec, expected, stopped)?;
+    let reply = create_or_update(d, id, spec, expected, stopped, false)?;
     super::settle_relations(d)?;
     Ok(reply)
 }
 
 /// Applies one service of a stack, and starts it if it is stopped, has failed or has exited.
+/// With `has_lost_data`, a completed one-shot also runs again.
 pub(crate) fn apply_service(
     d: &mut ChangeBuilder<'_>,
     id: WorkloadId,
     spec: &WorkloadSpec,
+    has_lost_data: bool,
 ) -> Result<Reply, WorkloadRefusal> {
-    create_or_update(d, id, spec, None, Some(false))
+    create_or_update(d, id, spec, None, Some(false), has_lost_data)
 }
 
 fn create_or_update(
@@ -44,6 +46,7 @@ fn create_or_update(
     spec: &WorkloadSpec,
     expected: Option<ExpectedVersion>,
     stopped: Option<bool>,
+    has_lost_data: bool,
 ) -> Result<Reply, WorkloadRefusal> {
     check_instance_host_access(d, &spec.instance)?;
     let exposure = match spec.policy.publish.is_empty() {
@@ -73,7 +76,11 @@ fn create_or_update(
         announce(d, &new, "workload.updated");
     }
     if spec.instance.service.stack.is_some() && new.revision == old.revision {
-        retry(d, &mut new)?;
+        if has_lost_data && new.policy.one_shot && old.rollout.phase == RolloutPhase::Complete {
+            change::start_again(d, &mut new, "because data that it depends on was lost")?;
+        } else {
+            retry(d, &mut new)?;
+        }
     }
     change::set_stopped(d, &mut new, stopped.unwrap_or(old.stopped));
     super::commit(d, old, new, target)

@@ -32,6 +32,8 @@ pub(super) struct PreparedStack {
     pub moved_paths: Vec<String>,
     /// The mounted bind sources to create.
     missing_binds: BTreeSet<String>,
+    /// The workloads that get empty storage in place of lost or removed data.
+    emptied: Vec<Name>,
     service_keys: BTreeMap<String, ServiceKeys>,
     seed: Id,
 }
@@ -86,6 +88,7 @@ impl PreparedStack {
         }
         let (ms, entropy) = app.control.new_id_parts();
         let mut prepared = Self {
+            emptied: app.control.read(|s| emptied(s, &services)).await,
             header,
             services,
             secrets,
@@ -222,9 +225,29 @@ impl PreparedStack {
             compose_keys: keys
                 .map(|(name, it)| (name.clone(), it.by_field()))
                 .collect(),
+            emptied: self.emptied.clone(),
             ..state_request(spec, self.seed)
         }
     }
+}
+
+fn emptied(state: &State, services: &[(String, PreparedApply)]) -> Vec<Name> {
+    let mut names = Vec::new();
+    for (_, service) in services {
+        let spec = &service.spec;
+        let old = state
+            .workload_named(&spec.instance.namespace, &spec.name)
+            .and_then(|it| state.workload_spec(it.id));
+        let recreates_volume = service.volumes.iter().any(|volume| {
+            volume.is_new
+                && old
+                    .is_some_and(|old| old.attached.volumes.iter().any(|it| it.name == volume.name))
+        });
+        if recreates_volume || !state.lost_data_for(spec).is_empty() {
+            names.push(spec.name.clone());
+        }
+    }
+    names
 }
 
 /// Admission reports a workload's field, which can have another name in the Compose file.
@@ -244,6 +267,7 @@ fn state_request(spec: StackSpec, seed: Id) -> StackRequest {
         seed,
         expected_version: None,
         checked_services: Vec::new(),
+        emptied: Vec::new(),
         compose_keys: BTreeMap::new(),
     }
 }

@@ -1,5 +1,8 @@
 start_server; start_worker
-start_web s1 "if test -e /data/crash; then sleep 0.3; exit 1; fi; exec $nap"
+volume create data --size 256Mi --node s1
+# Once /data/crash exists, a new replica exits without ever becoming ready.
+apply "command: 'test ! -e /data/crash && touch /tmp/up && exec $nap', volumes: [{name: data, at: /data}],
+    update: {min_healthy: 100ms}, health: {command: 'test -e /tmp/up', start_interval: 50ms, start_period: 1m}"
 in_web 'touch /data/crash; echo kept > /data/note'
 fails 'the data is now on node w1' volume move data --to w1
 test -e "$(directory s1)/note"

@@ -161,4 +161,22 @@ impl State {
             })
         })
     }
+
+    /// Whether all interrupted users keep crashing on their new node. If only some do, they may be
+    /// waiting for the others.
+    pub fn are_users_crashing(&self, transfer: &Transfer) -> bool {
+        const RESTARTS_MAX: u32 = 3;
+        let is_crashing = |&(id, slot): &crate::WorkloadSlot| {
+            self.instances_of(id).any(|it| {
+                it.workload_slot() == Some((id, slot))
+                    && it.node == Some(transfer.target)
+                    && it.restarts >= RESTARTS_MAX
+                    && !it.is_deleted()
+                    && !it.state.is_final()
+            })
+        };
+        transfer.former_node().is_some()
+            && !self.have_users_resumed(transfer)
+            && transfer.interrupted.iter().all(is_crashing)
+    }
 }

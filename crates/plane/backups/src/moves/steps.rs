@@ -177,8 +177,12 @@ impl Operation {
             return false;
         };
         self.set_phase("starting its users");
-        let is_ready = |state: &State, _: &OperationRecord| state.have_users_resumed(&transfer);
-        let has_resumed = self.wait_until(START_TIMEOUT, &is_ready).await;
+        let is_decided = |state: &State, _: &OperationRecord| {
+            state.have_users_resumed(&transfer) || state.are_users_crashing(&transfer)
+        };
+        self.wait_until(START_TIMEOUT, &is_decided).await;
+        let is_ready = |state: &State| state.have_users_resumed(&transfer);
+        let has_resumed = self.service.control.read(is_ready).await;
         if !has_resumed {
             outcome
                 .warnings

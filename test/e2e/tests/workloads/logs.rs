@@ -77,3 +77,12 @@ for version in 1 2; do
 done; wl rm web"#,
     );
 }
+
+#[test]
+fn a_restart_starts_a_new_line() {
+    on_one_node(
+        r#"apply "command: 'echo start; printf half; exec $nap'"
+soon says . naps; kill -9 $(naps)
+has_two_starts() { same "$(logs --grep '^start' | xargs)" 'start start'; }; soon has_two_starts; wl rm web"#,
+    );
+}

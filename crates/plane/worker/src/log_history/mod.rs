@@ -75,9 +75,9 @@ impl LogHistory {
         })
     }
 
-    fn prepare(&self, origin: LogOrigin) {
-        // An agent's previous process may have crashed in the middle of a line.
-        if origin.replica.is_none()
+    fn prepare(&self, origin: LogOrigin, may_append: bool) {
+        // The previous process may have exited in the middle of a line.
+        if may_append
             && let Err(error) = prism_logs::segments::end_lines(&self.store.find(&origin).dir)
         {
             tracing::warn!(%error, name = %origin.name, "could not end a log's last line");
@@ -119,7 +119,10 @@ pub(crate) fn start(shared: &Arc<WorkerShared>) {
 pub(crate) async fn before_start(shared: &Arc<WorkerShared>, record: &SavedInstance) {
     if let Some(origin) = shared.log_history.origin(record) {
         let shared = shared.clone();
-        let _logged = prism_spawn::blocking(move || shared.log_history.prepare(origin)).await;
+        // Other drivers resume copying their engine's log by its length.
+        let may_append = record.spec.agent.is_some() || record.spec.is_native_container();
+        let _logged =
+            prism_spawn::blocking(move || shared.log_history.prepare(origin, may_append)).await;
     }
 }
 

@@ -96,7 +96,7 @@ impl State {
         }
         match online.filter(|_| plan == DataPlan::default()) {
             Some(node) => Err(wrong_state(format!(
-                "node {0} is online and has lost no data; to empty it, run: prismctl node drain {0} --move-volumes",
+                "node {0} is online and has lost no data; if it has just failed, wait until it is OFFLINE. To empty it, run: prismctl node drain {0} --move-volumes",
                 node.record().name
             ))),
             None => Ok(plan),

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use prism_lifecycle::SavedInstance;
 use prism_logs::{LogStore, RangeReader, StoredLog};
 use prism_protocol::logs::{LogOrigin, LogRange};
+use prism_spec::KindSpec;
 use prism_types::{AgentId, Id, InstanceId};
 
 use crate::Config;
@@ -119,8 +120,12 @@ pub(crate) fn start(shared: &Arc<WorkerShared>) {
 pub(crate) async fn before_start(shared: &Arc<WorkerShared>, record: &SavedInstance) {
     if let Some(origin) = shared.log_history.origin(record) {
         let shared = shared.clone();
-        // Other drivers resume copying their engine's log by its length.
-        let may_append = record.spec.agent.is_some() || record.spec.is_native_container();
+        // Other drivers may resume copying their engine's log from this one's length.
+        let may_append = record.spec.agent.is_some()
+            || matches!(
+                record.spec.kind,
+                KindSpec::Process(_) | KindSpec::Container(_)
+            );
         let _logged =
             prism_spawn::blocking(move || shared.log_history.prepare(origin, may_append)).await;
     }

@@ -148,9 +148,13 @@ pub fn receive_fd(socket: BorrowedFd<'_>) -> io::Result<Option<OwnedFd>> {
 /// For example, `ENOENT` if `/dev/pts` is not mounted.
 pub fn open_terminal(rows: u16, columns: u16) -> io::Result<(OwnedFd, OwnedFd)> {
     let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
-    // A container can replace the link `/dev/ptmx`, but not the files of `/dev/pts`.
-    // SAFETY: a NUL-terminated literal.
-    let master = check(unsafe { libc::open(c"/dev/pts/ptmx".as_ptr(), flags) })?;
+    let open = |path: &std::ffi::CStr| {
+        // SAFETY: the path is NUL-terminated.
+        check(unsafe { libc::open(path.as_ptr(), flags | libc::O_NOFOLLOW) })
+    };
+    // Most hosts let only root open `/dev/pts/ptmx`. In a container, `/dev/ptmx` is a link that
+    // the program can replace, so it is never followed.
+    let master = open(c"/dev/pts/ptmx").or_else(|error| open(c"/dev/ptmx").map_err(|_| error))?;
     // SAFETY: the kernel just gave us this descriptor.
     let master = unsafe { OwnedFd::from_raw_fd(master) };
     let unlock: libc::c_int = 0;

@@ -174,7 +174,8 @@ fn a_full_disk_during_the_capture_is_reported_as_no_space() {
 
 #[test]
 fn stock_restic_opens_a_new_repository() {
-    let fixture = Fixture::new("rm -r ../repo");
+    let fixture = Fixture::new("");
+    fixture.run("rm -r repo");
     unlock(&Storage::directory(&fixture.path("repo")), PASSPHRASE, true).unwrap();
     fixture.restic("check");
 }

@@ -126,10 +126,10 @@ impl LogScope {
                     && selects(self.selector, instance.id.0, slot)
                 {
                     self.is_active = true;
-                    self.instances.insert(instance.id.0);
                     self.nodes.extend(instance.node);
                     let is_former = instance.is_deleted() && instance.state.is_final();
                     if !is_former || matches!(self.selector, InstanceSelector::Id(_)) {
+                        self.instances.insert(instance.id.0);
                         self.required_nodes.extend(instance.node);
                     }
                 }

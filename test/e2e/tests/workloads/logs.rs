@@ -29,15 +29,18 @@ same "$(logs --since $from --until $to --grep 'before|during')" during; wl rm we
 
 #[test]
 fn a_stalled_collector_blocks_no_program_and_gets_the_lines_later() {
-    TestEnv::new().bash(&script(
-        r#"python3 -u "$repo/test/e2e/tests/workloads/log_collector.py" > port & collector=$!
+    TestEnv::new().bash(&script(concat!(
+        "cat > collector.py << 'END'\n",
+        include_str!("log_collector.py"),
+        "END\n",
+        r#"python3 -u collector.py > port & collector=$!
 soon test -s port; first --otlp-logs --otlp-endpoint="http://127.0.0.1:$(cat port)"
 export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1
 echo not-a-real-key | prismctl secret set key
 apply "secrets: [key], command: 'echo first-line \$KEY; seq 20000; echo last-line; exec $nap'"
 soon says last-line logs --tail 1; touch accept
 soon grep -q last-line received; grep -qF 'first-line ***' received; wl rm web; kill $collector"#,
-    ));
+    )));
 }
 
 #[test]

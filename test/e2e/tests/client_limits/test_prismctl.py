@@ -125,7 +125,7 @@ def test_a_namespace_has_1000_schedules():
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(add, range(1, 1000)))
     check(add, 1000, "1,?000 schedules")
-    assert len(ctl("schedule ls -o ndjson").splitlines()) == 1000
+    assert len(ctl("schedule ls --limit 1000 -o ndjson").splitlines()) == 1000
 
 
 def test_a_namespace_has_20_webhooks():

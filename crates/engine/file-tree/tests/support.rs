@@ -26,7 +26,7 @@ impl Fixture {
             echo y >$long/$long; ln $long/$long second; echo z >"$(printf 'odd\377\nname')"
             for n in 1 2 3 4 5 6; do truncate -s ${n}M sparse; echo $n >>sparse; done
             truncate -s 8M sparse; truncate -s 1M hole; echo r >locked/file
-            chown -h 70:3000000 a a.txt link fifo 2>/dev/null || true
+            if [ "$(id -u)" = 0 ]; then chown -h 70:3000000 a a.txt link fifo; fi
             chmod 4755 a.txt; chmod 400 locked/file; chmod 500 locked; chmod 1777 empty
             touch -d @-100.25 zero"#,
         );

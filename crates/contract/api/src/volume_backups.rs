@@ -131,7 +131,7 @@ wire! {
 }
 
 impl BackupScheduleView {
-    /// What is backed up, such as `stack shop`.
+    /// The scope as text, such as `stack shop`.
     pub fn subject(&self) -> String {
         match &self.name {
             Some(name) => format!("{} {name}", self.scope),
@@ -147,7 +147,7 @@ impl BackupScheduleView {
         }
     }
 
-    /// What is kept, such as `7 newest, 4 weekly`.
+    /// The retention rules as text, such as `7 newest, 4 weekly`.
     pub fn retention(&self) -> String {
         let rules = [
             (self.keep, "newest"),

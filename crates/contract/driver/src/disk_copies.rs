@@ -7,7 +7,7 @@ use prism_types::StoredDisk;
 
 use crate::DriverResult;
 
-/// What a copy is for.
+/// The purpose of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyKind {
     /// Another node takes over the disks and their snapshots.

@@ -84,7 +84,7 @@ pub struct ConditionKey {
 /// A current problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
-    /// What has the problem.
+    /// Identifies the condition.
     pub key: ConditionKey,
     /// How urgent it is.
     pub severity: ConditionSeverity,

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What is left for other programs, up to 5% of the file system.
+/// The space reserved for other programs, up to 5% of the file system.
 const RESERVED_BYTES: u64 = 1 << 30;
 const RESERVED_INODES: u64 = 10_000;
 const CHECK_INTERVAL: u64 = 256 << 10;

@@ -11,7 +11,7 @@ use crate::cipher::Hash;
 use crate::error::{Error, Result, local};
 use crate::{Repository, lock, parallel};
 
-/// What a snapshot contains. Stored as `KEY=VALUE` tags, which survive `restic copy`.
+/// Identifies a snapshot's source. Stored as `KEY=VALUE` tags, which survive `restic copy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Labels {
     /// The ID of the cluster that wrote the snapshot.
@@ -42,7 +42,7 @@ pub struct Snapshot {
     pub id: String,
     /// The instant that the snapshot captures.
     pub time: SystemTime,
-    /// What the snapshot contains.
+    /// The snapshot's source.
     pub labels: Labels,
     /// The number of regular files.
     pub files: u64,

@@ -1,4 +1,4 @@
-//! What a backup keeps.
+//! Tests the contents and metadata of backups.
 
 use std::os::unix::net::UnixStream;
 use std::thread;

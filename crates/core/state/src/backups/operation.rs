@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BackupKey, DataSubject};
 
-/// What an operation does to its subjects.
+/// An operation's action and its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationKind {
@@ -132,7 +132,7 @@ impl OperationState {
 /// A new operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperationRequest {
-    /// What to do.
+    /// The requested action.
     pub kind: OperationKind,
     /// The data, all in one namespace.
     pub subjects: Vec<DataSubject>,
@@ -165,7 +165,7 @@ pub struct OperationOutcome {
 pub struct OperationRecord {
     /// Unique ID.
     pub id: Id,
-    /// What it does.
+    /// The action.
     pub kind: OperationKind,
     /// The data. Never empty.
     pub subjects: Vec<DataSubject>,

@@ -52,6 +52,8 @@ fn gnu_tar_finds_no_difference_after_an_import() {
         "-H posix --sparse-version=0.1",
     ] {
         let fixture = Fixture::varied();
+        // An ordinary account cannot set the archive's owner, so the import drops the setuid bit.
+        fixture.sh("[ $(id -u) = 0 ] || chmod u-s a.txt");
         import_output(&fixture, &format!("touch zero; tar -cS {options} .")).unwrap();
         fixture.sh("tar -df ../archive -C ../to");
     }

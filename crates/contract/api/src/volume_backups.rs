@@ -57,7 +57,7 @@ wire! {
         pub files: u64,
         /// Whether it is of a removed volume whose name is in use again.
         pub earlier_volume: bool,
-        /// Whether its repository is on a node that is not in the cluster.
+        /// Whether its repository's node is gone, or it has not been found at a new node or location.
         pub repository_lost: bool,
     }
 

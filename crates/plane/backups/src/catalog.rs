@@ -15,7 +15,8 @@ use crate::{Backups, RepositoryPart};
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_secs(20);
 
-/// Lists the repositories of a restored cluster, and those whose first listing was interrupted.
+/// Lists the repositories of a restored cluster or a rejoined node, and those whose first listing
+/// was interrupted.
 pub(crate) async fn watch(service: Arc<Backups>) {
     let mut failed = BTreeMap::<Name, Instant>::new();
     let conditions = service.control.conditions();
@@ -40,7 +41,13 @@ pub(crate) async fn watch(service: Arc<Backups>) {
                 .is_none_or(|at| at.elapsed() >= RETRY_PAUSE)
                 && let Err(error) = read_all(&service, &name).await
             {
-                conditions.raise(key(&name).warning(&error.message));
+                let unverified =
+                    |state: &State| state.repository(&name).and_then(|it| it.unverified_up_to);
+                let condition = match service.control.read(unverified).await {
+                    Some(_) => key(&name).critical(&error.message),
+                    None => key(&name).warning(&error.message),
+                };
+                conditions.raise(condition);
                 failed.insert(name, Instant::now());
             }
         }
@@ -105,13 +112,30 @@ pub(crate) async fn read_part(
         .read(|state| mark_orphans(state, &mut found))
         .await;
     found.retain(|it| !missing.remove(&it.key) && it.time >= since);
-    remove(service, &Vec::from_iter(missing)).await?;
+    let missing = Vec::from_iter(missing);
+    remove(service, &missing).await?;
     for batch in found.chunks(CATALOG_BATCH_MAX) {
         service
             .propose(BackupCommand::AddBackups(batch.to_vec()))
             .await?;
     }
-    Ok(())
+    service
+        .control
+        .read(|state| check_removed(state, &missing))
+        .await
+}
+
+/// An entry stays while an operation reads it. Completing the listing would make it count again.
+fn check_removed(state: &State, missing: &[BackupKey]) -> Result<(), Rejection> {
+    let mut remaining = missing.iter().filter_map(|key| state.backup(key));
+    let Some(backup) = remaining.find(|it| state.is_backup_lost(it)) else {
+        return Ok(());
+    };
+    let BackupKey { subject, id, .. } = &backup.key;
+    let message = format!(
+        "backup {id:.12} of {subject} is missing, but an operation still uses it; see `prismctl volume operations`"
+    );
+    Err(Rejection::retryable(Reason::Conflict, message))
 }
 
 /// Marks a subject's newest backup as final if the data is gone, or may have been created since.

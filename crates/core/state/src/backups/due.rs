@@ -40,7 +40,7 @@ impl State {
             self.owns_backup(it) && it.key.repository == policy.repository && it.time <= now
         });
         let last = last
-            .filter(|it| !it.is_final && !self.is_repository_lost(&policy.repository))
+            .filter(|it| !it.is_final && !self.is_backup_lost(it))
             .map(|it| it.time);
         let since = policy
             .updated
@@ -240,7 +240,7 @@ impl State {
                 None if self.is_repository_lost(&status.policy.repository) => {
                     "the repository's node is not in the cluster".to_owned()
                 }
-                None => "no scheduled backup has completed".to_owned(),
+                None => "no scheduled backup has been found in the repository".to_owned(),
             };
             found.push(key(ConditionKind::BackupOverdue, &status.subject).critical(message));
         }

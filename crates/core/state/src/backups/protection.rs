@@ -20,6 +20,14 @@ impl State {
             && self.repository_node(name).is_none()
     }
 
+    /// Whether a backup's repository is lost, or has a new node or location where the backup has
+    /// not been seen yet.
+    pub fn is_backup_lost(&self, backup: &BackupRecord) -> bool {
+        let name = &backup.key.repository;
+        let unverified = self.repository(name).and_then(|it| it.unverified_up_to);
+        self.is_repository_lost(name) || unverified.is_some_and(|time| backup.time <= time)
+    }
+
     /// Whether a backup exists that does not depend on `node`.
     pub(crate) fn has_backup_outside(&self, subject: &DataSubject, node: NodeId) -> bool {
         self.current_backups(subject)
@@ -70,7 +78,7 @@ impl State {
             .rev()
             .filter(move |it| self.owns_backup(it))
             .take_while(|it| !it.is_final)
-            .filter(move |it| !self.is_repository_lost(&it.key.repository))
+            .filter(move |it| !self.is_backup_lost(it))
     }
 
     /// An unlisted repository gets its condition from the leader's attempts to list it.

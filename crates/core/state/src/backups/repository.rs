@@ -86,10 +86,14 @@ pub struct RepositoryRecord {
     pub location: RepositoryLocation,
     /// When it was first added. The oldest repository is the default.
     pub created: TimeMs,
-    /// When it was last set. Differs after every change of the settings.
+    /// Differs after every change of the settings, and after its node rejoins.
     pub updated: TimeMs,
     /// Whether the catalog includes the backups that the repository already had.
     pub is_listed: bool,
+    /// Set from a change of its node or location until the next complete listing. Backups up to
+    /// this time have not been seen there.
+    #[serde(default)]
+    pub unverified_up_to: Option<TimeMs>,
     /// Set if the cluster was restored from this repository.
     #[serde(default)]
     pub restored_from: Option<crate::RestorePoint>,

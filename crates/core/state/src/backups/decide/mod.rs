@@ -2,7 +2,7 @@
 
 pub(crate) mod catalog;
 pub(crate) mod operations;
-mod settings;
+pub(crate) mod settings;
 
 use prism_types::{Name, Reason, Rejection};
 

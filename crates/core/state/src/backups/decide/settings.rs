@@ -1,6 +1,6 @@
 //! Adds and removes repositories and policies.
 
-use prism_types::{Millis, Name, Reason, Rejection, TimeMs};
+use prism_types::{Millis, Name, NodeId, Reason, Rejection, TimeMs};
 
 use super::{check_hook, event};
 use crate::decide::draft::ChangeBuilder;
@@ -30,8 +30,10 @@ pub(super) fn put_repository(
         let message = format!("{location} is already the repository {}", other.name);
         return Err(Rejection::new(Reason::Conflict, message));
     }
+    let mut unverified_up_to = old.and_then(|old| old.unverified_up_to);
     if old.is_some_and(|old| old.location != *location) {
         check_idle(state, name)?;
+        unverified_up_to = newest_backup_time(state, name);
     }
     let updated = state
         .repositories()
@@ -51,10 +53,38 @@ pub(super) fn put_repository(
         created: old.map_or(updated, |old| old.created),
         updated,
         is_listed: false,
+        unverified_up_to,
         restored_from: old.and_then(|old| old.restored_from.clone()),
     })));
     event(d, "repository.set", None, format!("repository {name} set"));
     Ok(())
+}
+
+/// A node that takes a name may not have the repositories that were stored under it, so the leader
+/// must list them again. A node that only reconnects changes nothing.
+pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, id: NodeId, name: &Name) {
+    let state = d.state;
+    for old in state.repositories() {
+        if matches!(&old.location, RepositoryLocation::Directory { node, .. } if node == name)
+            && state.repository_node(&old.name) != Some(id)
+        {
+            let record = RepositoryRecord {
+                // Invalidates cached keys, and any listing that started on the previous node.
+                updated: old.updated.after(Millis(1)).max(d.now),
+                is_listed: false,
+                unverified_up_to: newest_backup_time(state, &old.name),
+                ..old.clone()
+            };
+            d.push(BackupChange::Repository(Box::new(record)));
+        }
+    }
+}
+
+fn newest_backup_time(state: &State, repository: &Name) -> Option<TimeMs> {
+    let backups = state
+        .backups()
+        .filter(|it| it.key.repository == *repository);
+    backups.map(|it| it.time).max()
 }
 
 fn check_idle(state: &State, name: &Name) -> Result<(), Rejection> {
@@ -101,6 +131,7 @@ pub(super) fn mark_listed(d: &mut ChangeBuilder<'_>, name: &Name, updated: TimeM
     if let Some(old) = d.state.repository(name).filter(|it| it.updated == updated) {
         let record = RepositoryRecord {
             is_listed: true,
+            unverified_up_to: None,
             ..old.clone()
         };
         d.push(BackupChange::Repository(Box::new(record)));

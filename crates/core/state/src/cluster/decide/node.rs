@@ -102,6 +102,7 @@ pub(crate) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
     };
     crate::pools::decide::registration(d, &mut record)?;
     crate::volumes::decide::node_registered(d, &mut record);
+    crate::backups::decide::settings::node_registered(d, r.id, &r.name);
     if let Some(node) = old {
         crate::instances::decide::disconnect::node_registered(d, node);
         evict_to_fit(d, node, capacity);

@@ -95,7 +95,7 @@ pub(super) fn backup_view(state: &State, record: &BackupRecord) -> BackupView {
         bytes: record.bytes,
         files: record.files,
         earlier_volume: state.is_of_earlier_volume(record),
-        repository_lost: state.is_repository_lost(&record.key.repository),
+        repository_lost: state.is_backup_lost(record),
     }
 }
 

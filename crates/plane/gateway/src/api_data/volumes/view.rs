@@ -87,7 +87,7 @@ pub(super) fn backup_health(
         last: state
             .latest_backup(&subject)
             .filter(|it| !(it.is_final && exists))
-            .filter(|it| !state.is_repository_lost(&it.key.repository))
+            .filter(|it| !state.is_backup_lost(it))
             .map(|it| it.time),
         next: status.as_ref().map(|it| it.next),
         overdue: status.is_some_and(|it| it.is_overdue),

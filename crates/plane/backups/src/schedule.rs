@@ -35,10 +35,14 @@ pub(crate) async fn watch(service: Arc<Backups>) {
     }
 }
 
-/// Changes with the policies and operations, and is cheaper than reading every volume.
+/// Changes with the settings and operations, and is cheaper than reading every volume.
 fn fingerprint(state: &State) -> (Option<TimeMs>, usize, Option<Id>) {
     (
-        state.backup_policies().map(|it| it.updated).max(),
+        state
+            .backup_policies()
+            .map(|it| it.updated)
+            .chain(state.repositories().map(|it| it.updated))
+            .max(),
         state.active_operations().count(),
         state.operations().next_back().map(|it| it.id),
     )

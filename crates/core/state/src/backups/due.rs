@@ -176,7 +176,8 @@ impl State {
             *load.entry(self.data_node(subject)).or_default() += 1;
         }
         let mut busy = BTreeSet::from_iter(self.backups.active_by_subject.keys().cloned());
-        let mut requests = Vec::new();
+        let mut requests = Vec::from_iter(self.due_cluster_refresh(now));
+        busy.extend(requests.iter().flat_map(|it| it.subjects.iter().cloned()));
         for status in due {
             let node = self.data_node(&status.subject);
             let is_offline = node
@@ -234,6 +235,7 @@ impl State {
             ..kind.of(&subject.name())
         };
         let mut found = self.lost_repository_conditions();
+        found.extend(self.outdated_backup_conditions(now));
         for status in self.backup_statuses(now).iter().filter(|it| it.is_overdue) {
             let message = match status.last {
                 Some(time) => format!("the last backup is from {}", time.utc()),

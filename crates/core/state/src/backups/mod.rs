@@ -7,6 +7,7 @@ pub(crate) mod command;
 pub(crate) mod decide;
 mod due;
 mod operation;
+mod outdated;
 mod policy;
 mod protection;
 mod queue;

@@ -1,6 +1,7 @@
 //! Tests repositories, backup schedules, retention and volume operations.
 
 mod operations;
+mod outdated;
 mod protection;
 mod repositories;
 mod retention;

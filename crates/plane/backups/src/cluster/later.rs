@@ -1,6 +1,6 @@
 //! Finds data that is newer than a restored state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prism_api::{ClusterDataItem, ClusterDataReport};
 use prism_protocol::data_tasks::RepositoryAccess;
@@ -50,9 +50,11 @@ pub(super) async fn search_main(
 
 /// Fails unless all of a state's other repositories are readable, because a volume that the search
 /// misses would start empty. As in the restore, this cluster's repositories override the state's.
+/// They are searched even if the state lacks them, since they may be newer than it.
 pub(super) async fn search_others(
     service: &Backups,
-    others: Vec<SealedRepository>,
+    stored: Vec<SealedRepository>,
+    main: &Name,
     point: &RestorePoint,
 ) -> Result<Vec<BackupRecord>, Rejection> {
     // A restore to a chosen time includes no later volumes.
@@ -61,13 +63,12 @@ pub(super) async fn search_others(
     }
     let current = service.control.read(repositories).await;
     let (mut found, mut problems) = (Vec::new(), Vec::new());
-    for old in others {
-        let repository = current
-            .iter()
-            .find(|it| it.0.name == old.0.name)
-            .cloned()
-            .unwrap_or(old);
-        let name = repository.0.name.clone();
+    let mut others = BTreeMap::new();
+    for repository in stored.into_iter().chain(current) {
+        others.insert(repository.0.name.clone(), repository);
+    }
+    others.remove(main);
+    for (name, repository) in others {
         found.extend(
             search(
                 service,

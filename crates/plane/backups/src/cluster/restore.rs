@@ -197,12 +197,10 @@ async fn install_state(
     } = download;
     let (ask, asked) = oneshot::channel::<Vec<later::SealedRepository>>();
     let (answer, answered) = oneshot::channel::<Result<Vec<BackupRecord>, Rejection>>();
-    let stored = point.clone();
+    let (stored, main) = (point.clone(), repository.clone());
     let prepare = Box::new(move |state: &mut State| -> Result<(), Rejection> {
-        let mut others = later::repositories(state);
-        others.retain(|it| it.0.name != repository);
         // If the request was dropped, the next line fails too.
-        let _ = ask.send(others);
+        let _ = ask.send(later::repositories(state));
         found.extend(
             answered
                 .blocking_recv()
@@ -215,8 +213,10 @@ async fn install_state(
     });
     let search = async {
         // The channels close only if the restore has failed.
-        let others = asked.await.unwrap_or_default();
-        let more = later::search_others(service, others, &point).await;
+        let Ok(known) = asked.await else {
+            return;
+        };
+        let more = later::search_others(service, known, &main, &point).await;
         let _ = answer.send(more);
     };
     let restore = service.control.restore_directory(dir, prepare, origin);

@@ -233,7 +233,7 @@ fn close(
         record.namespace(),
         format!("the {} {ending}", record.describe()),
     );
-    if is_backup {
+    if is_backup && !d.state.is_refresh_outside_schedule(&record) {
         record_attempt(d, &record);
     }
     crate::transfers::decide::operation_closed(d, &record);

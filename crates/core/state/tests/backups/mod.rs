@@ -3,6 +3,7 @@
 mod operations;
 mod outdated;
 mod protection;
+mod rejoin;
 mod repositories;
 mod retention;
 mod schedules;

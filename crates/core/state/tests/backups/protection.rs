@@ -3,7 +3,7 @@
 use super::*;
 
 /// The volume is on n0, and its backup is in the data directory of `node`.
-fn backed_up_to(node: &str) -> World {
+pub(super) fn backed_up_to(node: &str) -> World {
     let mut w = scheduled();
     w.ok(report(1, &[]));
     w.ok(BackupCommand::PutRepository {
@@ -20,7 +20,7 @@ fn backed_up_to(node: &str) -> World {
     w
 }
 
-fn with_lost_repository() -> World {
+pub(super) fn with_lost_repository() -> World {
     let mut w = backed_up_to("n1");
     w.ok(ClusterCommand::RemoveNode { id: node_id(1) });
     w

@@ -200,7 +200,13 @@ async fn lowering_retention_needs_an_operator() {
     api.add_backup(|it| it.cluster = cluster.unwrap_or_default())
         .await;
     let path = "volumes/db/backup-schedule";
-    api.token = api.server.token(Role::Submitter).await;
+    let admin = api.token.clone();
+    let submitter = api.server.token(Role::Submitter).await;
+    api.token = submitter.clone();
+    api.put(path, r#"{"every": "30m"}"#).await.error(403);
+    api.token = admin;
+    api.put(path, r#"{"every": "30m"}"#).await.ok();
+    api.token = submitter;
     api.put(path, r#"{"every": "1h"}"#).await.ok();
     api.put(path, r#"{"every": "1h", "keep": 1}"#)
         .await

@@ -41,7 +41,7 @@ pub struct BackupRecord {
     /// Whether this is the last backup of a volume that was since removed. A new volume with the
     /// same name never displaces it.
     pub is_final: bool,
-    /// Whether it was taken outside the schedule's times. It never displaces a scheduled backup.
+    /// Whether it was taken outside the schedule's times. It never displaces another backup.
     #[serde(default)]
     pub is_on_demand: bool,
 }

@@ -49,7 +49,9 @@ impl State {
         let due = match (last.and(self.last_scheduled(subject, policy, now)), timing) {
             // A changed schedule runs at once, which tests its hook.
             (Some(_), BackupTiming::Every(_))
-                if last < Some(policy.updated) && policy.updated <= now =>
+                if last < Some(policy.updated)
+                    && policy.updated <= now
+                    && self.has_room_on_demand(subject) =>
             {
                 since
             }

@@ -81,21 +81,6 @@ impl BackupTiming {
         }
     }
 
-    /// The shortest time that `count` consecutive intervals take, in milliseconds.
-    pub(super) fn shortest_span(&self, count: u32) -> u64 {
-        // Enough to include every minute, hour and day of the month in an expression.
-        const SAMPLES: usize = 64;
-        if let Self::Every(interval) = self {
-            return interval.0.saturating_mul(count.into());
-        }
-        let count = count as usize;
-        let next = |time: &TimeMs| Some(self.next_after(*time)).filter(|it| it.0 < u64::MAX);
-        let times = std::iter::successors(next(&TimeMs(Millis::DAY.0)), next);
-        let times = Vec::from_iter(times.take(count + SAMPLES));
-        let spans = times.windows(count + 1).map(|it| it[count].since(it[0]).0);
-        spans.min().unwrap_or(u64::MAX)
-    }
-
     pub(super) fn check(&self) -> Result<(), String> {
         match self {
             Self::Every(Millis(0..1_000)) => {

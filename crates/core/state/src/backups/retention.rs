@@ -3,7 +3,10 @@
 use prism_types::{Millis, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{BackupKey, BackupPolicy, BackupScope, DataSubject, State};
+use crate::{BackupKey, BackupPolicy, BackupRecord, BackupScope, BackupTiming, DataSubject, State};
+
+/// On-demand backups never displace others, so more than this many of a subject are refused.
+pub(super) const ON_DEMAND_MAX: usize = 250;
 
 /// How many backups to keep. A backup stays if any rule keeps it, and the newest always stays.
 /// Periods are in UTC, and count only if they have a backup.
@@ -71,16 +74,17 @@ impl BackupRetention {
     }
 }
 
-fn runs_more_often(new: &BackupPolicy, old: &BackupPolicy) -> bool {
-    let count = old.retention.last.max(1);
-    new.timing != old.timing && new.timing.shortest_span(count) < old.timing.shortest_span(count)
+/// Even an equally frequent cron expression can bring the next backup forward, again and again.
+fn may_run_sooner(new: &BackupTiming, old: &BackupTiming) -> bool {
+    match (new, old) {
+        (BackupTiming::Every(new), BackupTiming::Every(old)) => new.0 < old.0,
+        _ => new != old,
+    }
 }
 
-/// Infers a removed schedule's interval from its backups, allowing a tenth for late starts.
-fn is_faster_than_history(new: &BackupPolicy, newest_first: &[TimeMs]) -> bool {
-    let gaps = newest_first.windows(2).map(|it| it[0].since(it[1]).0);
-    gaps.min()
-        .is_some_and(|gap| new.timing.shortest_span(1) < gap - gap / 10)
+/// Whether a policy that last changed at `updated` can expire the backup.
+fn can_expire(backup: &BackupRecord, updated: TimeMs) -> bool {
+    !backup.is_on_demand || backup.time >= updated
 }
 
 impl State {
@@ -105,27 +109,27 @@ impl State {
             let Some(next) = next else {
                 return false;
             };
-            let backups = self.backups_of(subject).iter().rev().filter(|it| {
-                self.owns_backup(it) && it.key.repository == next.repository && !it.is_final
+            // A new policy will be newer than every existing backup.
+            let updated = new.map_or(next.updated, |_| TimeMs(u64::MAX));
+            let has_backups = self.backups_of(subject).iter().any(|it| {
+                self.owns_backup(it)
+                    && it.key.repository == next.repository
+                    && !it.is_final
+                    && can_expire(it, updated)
             });
-            let scheduled = Vec::from_iter(
-                backups
-                    .clone()
-                    .filter(|it| !it.is_on_demand)
-                    .map(|it| it.time),
-            );
-            let times = Vec::from_iter(backups.map(|it| it.time));
-            !times.is_empty()
-                && match old.filter(|it| it.repository == next.repository) {
-                    Some(old) => {
-                        !next.retention.covers(old.retention) || runs_more_often(next, old)
-                    }
-                    None => {
-                        !next.retention.covers(BackupRetention::default())
-                            || next.retention.keeps(&times).contains(&false)
-                            || is_faster_than_history(next, &scheduled)
-                    }
-                }
+            // Backups that no policy covers never expire, so any policy shortens their retention.
+            let old = old.filter(|it| it.repository == next.repository);
+            let exposes_backups = |old: &BackupPolicy| {
+                self.backups_of(subject)
+                    .iter()
+                    .any(|it| can_expire(it, updated) && !can_expire(it, old.updated))
+            };
+            has_backups
+                && old.is_none_or(|old| {
+                    !next.retention.covers(old.retention)
+                        || may_run_sooner(&next.timing, &old.timing)
+                        || exposes_backups(old)
+                })
         });
         subjects
     }
@@ -146,24 +150,37 @@ impl State {
                 && !it.is_final
                 && it.time <= now
         }));
-        let kept = policy
-            .retention
-            .keeps(&Vec::from_iter(own.iter().map(|it| it.time)));
-        // Scheduled backups are counted without the others.
-        let scheduled = own.iter().filter(|it| !it.is_on_demand).map(|it| it.time);
-        let mut kept_scheduled = policy
-            .retention
-            .keeps(&Vec::from_iter(scheduled))
-            .into_iter();
-        own.into_iter()
-            .zip(kept)
-            .map(|(it, is_kept)| match it.is_on_demand {
-                true => (it, is_kept),
-                false => (it, kept_scheduled.next().unwrap_or(true)),
-            })
-            .filter(|(it, is_kept)| !is_kept && !self.is_backup_in_use(&it.key))
-            .map(|(it, _)| it.key.clone())
-            .collect()
+        // Only newer scheduled backups count against a backup.
+        let scheduled = Vec::from_iter(own.iter().filter(|it| !it.is_on_demand).map(|it| it.time));
+        let kept = policy.retention.keeps(&scheduled);
+        let (mut newer, mut expired) = (0_usize, Vec::new());
+        for backup in own {
+            let is_kept = if backup.is_on_demand {
+                let mut times = scheduled[..newer].to_vec();
+                times.push(backup.time);
+                policy.retention.keeps(&times)[newer]
+            } else {
+                newer += 1;
+                kept[newer - 1]
+            };
+            if !is_kept && can_expire(backup, policy.updated) && !self.is_backup_in_use(&backup.key)
+            {
+                expired.push(backup.key.clone());
+            }
+        }
+        expired
+    }
+
+    /// Whether another on-demand backup fits, counting those that are not yet finished.
+    pub(super) fn has_room_on_demand(&self, subject: &DataSubject) -> bool {
+        let stored = self
+            .backups_of(subject)
+            .iter()
+            .filter(|it| it.is_on_demand && self.owns_backup(it));
+        let pending = self
+            .operations_on(subject)
+            .filter(|it| !it.automatic && it.kind.target_repository().is_some());
+        stored.count() + pending.count() < ON_DEMAND_MAX
     }
 
     pub(super) fn is_backup_in_use(&self, key: &BackupKey) -> bool {

@@ -110,7 +110,7 @@ fn lower_counts_shorten_the_retention_of_existing_backups() {
 }
 
 #[test]
-fn backups_on_demand_neither_expire_nor_delay_scheduled_ones() {
+fn backups_on_demand_neither_displace_nor_delay_others() {
     let mut w = scheduled();
     back_up(&mut w);
     w.advance(HOUR);
@@ -120,8 +120,7 @@ fn backups_on_demand_neither_expire_nor_delay_scheduled_ones() {
     });
     w.advance(MINUTE);
     w.ok(BackupCommand::AddBackups(extra.to_vec()));
-    let [older, _] = extra;
-    assert_eq!(expired(&w), [older.key]);
+    assert!(expired(&w).is_empty());
     assert_eq!(w.state.due_backups(w.now).0.len(), 1);
 }
 
@@ -137,28 +136,96 @@ fn an_early_run_of_a_schedule_is_on_demand() {
     }
 }
 
-#[test]
-fn a_shorter_interval_lowers_retention_even_after_unscheduling() {
-    let mut w = world();
-    w.ok(schedule(|it| it.retention = BackupRetention::default()));
-    back_up(&mut w);
-    w.advance(HOUR);
-    back_up(&mut w);
-    let scope = BackupScope::Subject(db());
-    let mut policy = w.state.backup_policy(&scope).unwrap().clone();
-    let mut check = |state: &State| {
-        for (cron, count) in [("* * * * *", 1), ("0 * * * *", 0)] {
-            policy.timing = BackupTiming::Cron {
-                cron: cron.to_owned(),
-                time_zone: "UTC".to_owned(),
-            };
-            assert_eq!(
-                state.shortened_retention(&scope, Some(&policy)).len(),
-                count
-            );
-        }
+fn add_on_demand(w: &mut World, count: u32) -> BackupKey {
+    let backups = Vec::from_iter((1_000..1_000 + count).map(|id| BackupRecord {
+        is_on_demand: true,
+        ..entry(Id(id.into()), w.now)
+    }));
+    for batch in backups.chunks(CATALOG_BATCH_MAX) {
+        w.ok(BackupCommand::AddBackups(batch.to_vec()));
+    }
+    w.advance(MINUTE);
+    backups[0].key.clone()
+}
+
+fn shortens(w: &World, timing: BackupTiming) -> bool {
+    let BackupCommand::PutPolicy(policy) = schedule(|it| {
+        it.timing = timing;
+        it.retention = BackupRetention::default();
+    }) else {
+        unreachable!()
     };
-    check(&w.state);
-    w.ok(BackupCommand::RemovePolicy(scope.clone()));
-    check(&w.state);
+    !w.state
+        .shortened_retention(&policy.scope, Some(&*policy))
+        .is_empty()
+}
+
+#[test]
+fn only_a_longer_interval_is_a_safe_change_of_timing() {
+    let mut w = scheduled();
+    back_up(&mut w);
+    let hourly = BackupTiming::Cron {
+        cron: "1 * * * *".to_owned(),
+        time_zone: "UTC".to_owned(),
+    };
+    assert!(shortens(&w, hourly));
+    for (interval, expected) in [(MINUTE, true), (HOUR, false), (2 * HOUR, false)] {
+        assert_eq!(
+            shortens(&w, BackupTiming::Every(Millis(interval))),
+            expected
+        );
+    }
+}
+
+#[test]
+fn rescheduling_shortens_the_retention_of_a_single_backup() {
+    let mut w = scheduled();
+    back_up(&mut w);
+    w.ok(BackupCommand::RemovePolicy(BackupScope::Subject(db())));
+    assert!(shortens(&w, BackupTiming::Every(Millis(MINUTE))));
+}
+
+#[test]
+fn scheduled_backups_displace_an_on_demand_one() {
+    let mut w = scheduled();
+    let manual = add_on_demand(&mut w, 1);
+    back_up(&mut w);
+    assert_eq!(expired(&w), [manual]);
+}
+
+#[test]
+fn a_new_schedule_keeps_earlier_on_demand_backups() {
+    let mut w = world();
+    add_on_demand(&mut w, 1);
+    assert!(!shortens(&w, BackupTiming::Every(Millis(MINUTE))));
+    w.ok(schedule(|_| {}));
+    back_up(&mut w);
+    assert!(expired(&w).is_empty());
+}
+
+#[test]
+fn the_on_demand_limit_refuses_only_manual_backups() {
+    let mut w = scheduled();
+    add_on_demand(&mut w, 249);
+    let request = Box::new(OperationRequest {
+        kind: OperationKind::Backup {
+            repository: name("main"),
+            hook: None,
+        },
+        subjects: vec![db()],
+        automatic: false,
+    });
+    w.ok(BackupCommand::Request(Id(1), request.clone()));
+    let refusal = w.err(BackupCommand::Request(Id(2), request));
+    assert_eq!(refusal.reason, Reason::LimitReached);
+    start_backup(&mut w);
+}
+
+#[test]
+fn a_changed_schedule_skips_its_extra_run_at_the_on_demand_limit() {
+    let mut w = scheduled();
+    back_up(&mut w);
+    add_on_demand(&mut w, 250);
+    w.ok(schedule(|it| it.retention.last = 2));
+    assert!(w.state.due_backups(w.now).0.is_empty());
 }

@@ -3,6 +3,7 @@
 use prism_types::{Id, Millis, Reason, Rejection};
 
 use super::{catalog, check_hook, event};
+use crate::backups::retention::ON_DEMAND_MAX;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
     BackupAttempt, BackupChange, DataSubject, OperationKind, OperationOutcome, OperationRecord,
@@ -98,6 +99,15 @@ fn check_capacity(state: &State, request: &OperationRequest) -> Result<(), Rejec
     for subject in &request.subjects {
         if state.operations_on(subject).count() >= ACTIVE_PER_SUBJECT_MAX {
             return full(subject, ACTIVE_PER_SUBJECT_MAX);
+        }
+        if !request.automatic
+            && request.kind.target_repository().is_some()
+            && !state.has_room_on_demand(subject)
+        {
+            let message = format!(
+                "{subject} has reached the limit of {ON_DEMAND_MAX} on-demand backups; an operator can delete some with `prismctl volume rm-backup`"
+            );
+            return Err(Rejection::new(Reason::LimitReached, message));
         }
     }
     match state.backups.active.len() >= ACTIVE_MAX {

@@ -171,11 +171,11 @@ fn check_retention(
 ) -> ApiResult<Vec<String>> {
     let subjects = state.shortened_retention(scope, new);
     if let Some(subject) = subjects.first() {
-        let action = format!("keeping fewer backups of {subject}");
+        let action = format!("a schedule change that can expire backups of {subject} sooner");
         access::require(request, Op::VolumeBackupDelete, &action)?;
     }
     Ok(Vec::from_iter(subjects.iter().take(WARNINGS_MAX).map(
-        |it| format!("{it} now keeps fewer backups; older ones will be deleted"),
+        |it| format!("existing backups of {it} may now be deleted sooner"),
     )))
 }
 

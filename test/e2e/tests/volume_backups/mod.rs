@@ -41,6 +41,11 @@ fn a_cluster_restore_finds_volumes_newer_than_its_state() {
 }
 
 #[test]
+fn a_cluster_restore_searches_a_repository_that_was_added_later() {
+    run(AS_ROOT, "later-repository");
+}
+
+#[test]
 fn a_cluster_restore_refuses_a_damaged_namespace() {
     run(AS_ROOT, "damaged-namespace");
 }

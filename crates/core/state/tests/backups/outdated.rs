@@ -83,3 +83,17 @@ fn another_clusters_backup_is_not_refreshed() {
     add(&mut w, "other");
     assert!(due(&w).is_empty());
 }
+
+#[test]
+fn an_outdated_backup_is_a_condition_until_it_is_replaced() {
+    let is_raised = |w: &World| {
+        w.state
+            .derive_conditions(w.now)
+            .iter()
+            .any(|it| it.key.kind == "backup_overdue")
+    };
+    let mut w = outdated();
+    assert!(is_raised(&w));
+    record_backup(&mut w, "main", Id::default());
+    assert!(!is_raised(&w));
+}

@@ -68,6 +68,7 @@ fn backed_up(subjects: &[DataSubject]) -> TestCluster {
         files: 1,
         is_final: false,
         is_on_demand: false,
+        terms: None,
     }));
     c.run(BackupCommand::AddBackups(backups).into());
     c
@@ -81,6 +82,7 @@ fn recover_automatically(c: &mut TestCluster) {
         retention: BackupRetention::default(),
         hook: None,
         hook_may_access_host: true,
+        is_set_by_operator: false,
         recover_after: Some(DELAY),
         updated: c.now,
     };

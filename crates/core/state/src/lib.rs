@@ -55,7 +55,7 @@ pub use backups::{
     BackupAttempt, BackupChange, BackupCommand, BackupKey, BackupPolicy, BackupRecord,
     BackupRetention, BackupScope, BackupStatus, BackupTiming, CATALOG_BATCH_MAX, DataSubject,
     OperationKind, OperationOutcome, OperationRecord, OperationRequest, OperationState,
-    RepositoryLocation, RepositoryRecord, RestorePoint,
+    RepositoryLocation, RepositoryRecord, RestorePoint, RetentionTerms,
 };
 pub use change::{Action, Change, Changes, Reply};
 pub use cluster::arguments::{Expiry, Join, Registration, ServerLiveness};

@@ -112,6 +112,11 @@ fn with_metadata(state: &State, op: &Operation, source: DataSource) -> BackupSou
         .filter(|it| it.is_final);
     let metadata = SnapshotMetadata {
         is_on_demand: state.is_backup_on_demand(&op.record, &source.subject),
+        terms: op
+            .record
+            .kind
+            .target_repository()
+            .and_then(|it| state.retention_terms(&source.subject, it)),
         subject: source.subject,
         operation: op.record.id,
         time: op.record.started.unwrap_or(op.record.created),

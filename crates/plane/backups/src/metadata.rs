@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_protocol::data_tasks::BackupInfo;
-use prism_state::{BackupKey, BackupRecord, DataSubject};
+use prism_state::{BackupKey, BackupRecord, DataSubject, RetentionTerms};
 use prism_types::{Bytes, Id, TimeMs};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,8 @@ pub(crate) struct SnapshotMetadata {
     pub size_limit: u64,
     #[serde(default)]
     pub is_on_demand: bool,
+    #[serde(default)]
+    pub terms: Option<Box<RetentionTerms>>,
     /// The operations that wrote the subject's final backups, which retention must keep.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub final_backups: Vec<Id>,
@@ -48,6 +50,7 @@ pub(crate) fn catalog_entry(
         files: info.files,
         is_final: false,
         is_on_demand: metadata.is_on_demand,
+        terms: metadata.terms,
     })
 }
 

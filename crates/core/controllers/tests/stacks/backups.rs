@@ -40,6 +40,7 @@ fn a_stacks_schedule_captures_a_replicas_volumes_together() {
         retention: Default::default(),
         hook: None,
         hook_may_access_host: true,
+        is_set_by_operator: false,
         recover_after: None,
         updated: cluster.now,
     };

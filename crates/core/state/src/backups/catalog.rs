@@ -44,6 +44,9 @@ pub struct BackupRecord {
     /// Whether it was taken outside the schedule's times. It never displaces another backup.
     #[serde(default)]
     pub is_on_demand: bool,
+    /// The schedule that covered the data when the backup was taken.
+    #[serde(default)]
+    pub terms: Option<Box<crate::RetentionTerms>>,
 }
 
 /// `backup-attempts/SUBJECT`: the latest backup of a subject, if it did not succeed.

@@ -15,6 +15,7 @@ mod repository;
 mod restore_point;
 mod retention;
 mod subject;
+mod terms;
 mod whole_cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,7 @@ pub use repository::{RepositoryLocation, RepositoryRecord};
 pub use restore_point::RestorePoint;
 pub use retention::BackupRetention;
 pub use subject::DataSubject;
+pub use terms::RetentionTerms;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct BackupTable {

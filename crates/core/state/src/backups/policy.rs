@@ -107,6 +107,9 @@ pub struct BackupPolicy {
     pub hook: Option<String>,
     /// Whether the policy's author may run commands in workloads that access their host.
     pub hook_may_access_host: bool,
+    /// Whether the policy's author may delete backups, and so shorten the terms of existing ones.
+    #[serde(default)]
+    pub is_set_by_operator: bool,
     /// Restores the data on another node once its node has been offline this long.
     pub recover_after: Option<Millis>,
     /// When the policy last changed. Ignored in commands.

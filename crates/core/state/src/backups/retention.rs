@@ -3,6 +3,7 @@
 use prism_types::{Millis, TimeMs};
 use serde::{Deserialize, Serialize};
 
+use super::terms::TermsCheck;
 use crate::{BackupKey, BackupPolicy, BackupRecord, BackupScope, BackupTiming, DataSubject, State};
 
 /// On-demand backups never displace others, so more than this many of a subject are refused.
@@ -83,7 +84,7 @@ fn may_run_sooner(new: &BackupTiming, old: &BackupTiming) -> bool {
 }
 
 /// Whether a policy that last changed at `updated` can expire the backup.
-fn can_expire(backup: &BackupRecord, updated: TimeMs) -> bool {
+pub(super) fn can_expire(backup: &BackupRecord, updated: TimeMs) -> bool {
     !backup.is_on_demand || backup.time >= updated
 }
 
@@ -154,6 +155,7 @@ impl State {
         let scheduled = Vec::from_iter(own.iter().filter(|it| !it.is_on_demand).map(|it| it.time));
         let kept = policy.retention.keeps(&scheduled);
         let (mut newer, mut expired) = (0_usize, Vec::new());
+        let mut terms = TermsCheck::new(self, policy, &scheduled);
         for backup in own {
             let is_kept = if backup.is_on_demand {
                 let mut times = scheduled[..newer].to_vec();
@@ -163,7 +165,10 @@ impl State {
                 newer += 1;
                 kept[newer - 1]
             };
-            if !is_kept && can_expire(backup, policy.updated) && !self.is_backup_in_use(&backup.key)
+            if !is_kept
+                && can_expire(backup, policy.updated)
+                && !terms.protects(backup)
+                && !self.is_backup_in_use(&backup.key)
             {
                 expired.push(backup.key.clone());
             }

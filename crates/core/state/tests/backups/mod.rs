@@ -7,6 +7,7 @@ mod rejoin;
 mod repositories;
 mod retention;
 mod schedules;
+mod terms;
 mod whole_cluster;
 
 use prism_state::*;
@@ -53,6 +54,7 @@ fn schedule(edit: impl FnOnce(&mut BackupPolicy)) -> BackupCommand {
         },
         hook: None,
         hook_may_access_host: true,
+        is_set_by_operator: false,
         recover_after: None,
         updated: TimeMs(0),
     };
@@ -105,12 +107,16 @@ fn entry(operation: Id, time: TimeMs) -> BackupRecord {
         files: 1,
         is_final: false,
         is_on_demand: false,
+        terms: None,
     }
 }
 
 fn back_up(w: &mut World) -> BackupKey {
     let id = start_backup(w);
-    let backup = entry(id, w.now);
+    let backup = BackupRecord {
+        terms: w.state.retention_terms(&db(), &name("main")),
+        ..entry(id, w.now)
+    };
     let outcome = OperationOutcome {
         backups: vec![backup.clone()],
         ..OperationOutcome::default()

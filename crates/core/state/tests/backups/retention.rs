@@ -60,6 +60,7 @@ fn another_clusters_backups_neither_expire_nor_count() {
 fn a_backup_that_is_being_restored_is_kept() {
     let mut w = scheduled();
     let first = back_up(&mut w);
+    w.advance(HOUR);
     back_up(&mut w);
     queue(
         &mut w,
@@ -86,6 +87,7 @@ fn an_empty_replacement_does_not_displace_a_lost_volumes_backup() {
     w.ok(VolumeCommand::Abandon(vec![lost]));
     w.ok(report(1, &[DB]));
     let second = back_up(&mut w);
+    w.advance(HOUR);
     back_up(&mut w);
     assert_eq!(expired(&w), [second]);
 }
@@ -139,6 +141,7 @@ fn an_early_run_of_a_schedule_is_on_demand() {
 fn add_on_demand(w: &mut World, count: u32) -> BackupKey {
     let backups = Vec::from_iter((1_000..1_000 + count).map(|id| BackupRecord {
         is_on_demand: true,
+        terms: w.state.retention_terms(&db(), &name("main")),
         ..entry(Id(id.into()), w.now)
     }));
     for batch in backups.chunks(CATALOG_BATCH_MAX) {
@@ -189,6 +192,7 @@ fn rescheduling_shortens_the_retention_of_a_single_backup() {
 fn scheduled_backups_displace_an_on_demand_one() {
     let mut w = scheduled();
     let manual = add_on_demand(&mut w, 1);
+    w.advance(HOUR);
     back_up(&mut w);
     assert_eq!(expired(&w), [manual]);
 }

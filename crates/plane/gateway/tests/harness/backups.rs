@@ -71,6 +71,7 @@ impl BackupService for FakeBackups {
             files: 1,
             is_final: false,
             is_on_demand: false,
+            terms: None,
         }));
         let command = Command::Backup(BackupCommand::AddBackups(backups));
         Box::pin(async move { self.0.propose(command, None).await.map(drop) })

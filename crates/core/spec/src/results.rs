@@ -171,11 +171,15 @@ fn line(cells: &[String]) -> String {
 /// Escapes a CSV cell. Quotes it if it has a comma, quote or line break, and prefixes an apostrophe
 /// if a spreadsheet would evaluate it as a formula.
 pub fn csv_cell(text: &str) -> String {
-    // Numbers and command-line flags also start with a sign, but are harmless.
-    let is_formula = match text.trim_start().chars().next() {
-        Some('=') => true,
-        Some('+') => text.trim().parse::<f64>().is_err(),
-        Some('-' | '@') => text.contains(['(', '|', '!']),
+    let visible =
+        text.trim_matches(|c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}');
+    // Rust also parses `inf` and `nan`, which a spreadsheet treats as names.
+    let is_number =
+        || visible.parse::<f64>().is_ok() && visible.contains(|c: char| c.is_ascii_digit());
+    let is_formula = match visible.chars().next() {
+        Some('+' | '-') => visible != "-" && !is_number(),
+        // East Asian spreadsheets accept the full-width signs too.
+        Some('=' | '@' | '\u{ff1d}' | '\u{ff20}' | '\u{ff0b}' | '\u{ff0d}') => true,
         _ => false,
     };
     let prefix = if is_formula { "'" } else { "" };

@@ -106,6 +106,14 @@ mod tests {
     use serde_json::json;
 
     #[test]
+    fn formulas_in_headers_and_cells_stay_text() {
+        assert_eq!(
+            csv(&json!([{"-A1": "-2+3"}, {"-A1": -2}])),
+            "'-A1\n'-2+3\n-2\n"
+        );
+    }
+
+    #[test]
     fn items_become_rows_and_nested_fields_become_columns() {
         let items = json!({"next": null, "items": [
             {"index": 0, "result": {"a": 0.5, "b": [1, 2]}},

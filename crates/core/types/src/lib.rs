@@ -95,7 +95,7 @@ pub use reason::{Outcome, Reason, Rejection};
 pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
 pub use resources::Resources;
 pub use schedule::{MissedPolicy, OverlapPolicy, ScheduleOutcome};
-pub use scope::{Noun, Scope, Verb};
+pub use scope::{Noun, Scope, Verb, implied_namespace};
 pub use signal::signal_number;
 pub use states::{InstanceState, JobState, NodeState, TaskState};
 pub use stop_order::{QualifiedName, ServiceRelations, StopOrder};

@@ -9,6 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::Name;
 
+/// The namespace of a request that selects none: the token's only namespace, or else `default`.
+/// `allowed` is empty for a token that may use all of them.
+pub fn implied_namespace<'a>(allowed: impl IntoIterator<Item = &'a Name>) -> &'a str {
+    let mut allowed = allowed.into_iter();
+    match (allowed.next(), allowed.next()) {
+        (Some(only), None) => only.as_str(),
+        _ => "default",
+    }
+}
+
 macro_rules! words {
     ($($(#[doc = $doc:literal])* pub enum $name:ident { $($(#[doc = $vdoc:literal])* $variant:ident = $text:literal),+ $(,)? })+) => { $(
         $(#[doc = $doc])*

@@ -203,21 +203,11 @@ impl App {
 
     /// The namespace that a request operates in.
     pub(crate) async fn namespace(&self, request: &ApiRequest) -> ApiResult<prism_types::Name> {
-        let own = request
-            .caller
-            .as_ref()
-            .and_then(|caller| caller.scope.namespaces.as_ref())
-            .filter(|all| all.len() == 1)
-            .and_then(|all| all.first());
-        let text = request
-            .query
-            .text("namespace")
-            .or(own.map(prism_types::Name::as_str))
-            .unwrap_or("default");
+        let visibility = request.visibility();
         Ok(self
             .control
             .read(|s| {
-                s.find_namespace(text, &request.visibility())
+                s.find_namespace(visibility.namespace().as_str(), &visibility)
                     .map(|found| found.name.clone())
             })
             .await?)

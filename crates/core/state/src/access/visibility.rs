@@ -42,6 +42,14 @@ impl Visibility {
             .is_none_or(|allowed| allowed.contains(namespace))
     }
 
+    /// The namespace in which the caller works, unless a spec names another.
+    pub fn namespace(&self) -> Name {
+        self.within.clone().unwrap_or_else(|| {
+            let implied = prism_types::implied_namespace(self.allowed.iter().flatten());
+            implied.parse().unwrap_or_else(|_| default_name())
+        })
+    }
+
     /// Whether name lookups include `namespace`.
     pub fn searches(&self, namespace: &Name) -> bool {
         self.can_access(namespace)

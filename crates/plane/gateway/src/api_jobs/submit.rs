@@ -154,13 +154,13 @@ pub(crate) async fn admit_job(
     }
 }
 
-/// Applies the `namespace` query parameter. Fails if the body names a different, non-default namespace.
+/// Gives the request's namespace to a spec that has none. Fails if the query and the spec disagree.
 pub(crate) fn apply_query_namespace(
     visibility: &prism_state::Visibility,
     namespace: &mut prism_types::Name,
 ) -> ApiResult<()> {
     match &visibility.within {
-        Some(requested) if namespace.as_str() == "default" => namespace.clone_from(requested),
+        _ if namespace.as_str() == "default" => *namespace = visibility.namespace(),
         Some(requested) if requested != namespace => {
             return Err(ApiError::invalid(format!(
                 "the query specifies namespace {requested}, but the body specifies {namespace}"

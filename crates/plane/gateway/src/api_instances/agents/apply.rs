@@ -136,11 +136,8 @@ async fn parse(
         &mut Arc::make_mut(&mut spec.program.instance).namespace,
         request.visibility(),
     );
-    if namespace.as_str() == "default" {
-        *namespace = match existing {
-            Some(namespace) => namespace.clone(),
-            None => app.namespace(request).await?,
-        };
+    if let Some(existing) = existing.filter(|_| namespace.as_str() == "default") {
+        namespace.clone_from(existing);
     }
     submit::apply_query_namespace(&visibility, namespace)?;
     app.control

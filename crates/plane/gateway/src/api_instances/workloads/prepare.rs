@@ -378,9 +378,6 @@ async fn parse(app: &App, request: &ApiRequest) -> ApiResult<WorkloadSpec> {
     let visibility = request.visibility();
     let instance = Arc::make_mut(&mut spec.instance);
     let namespace = &mut instance.namespace;
-    if namespace.as_str() == "default" {
-        *namespace = app.namespace(request).await?;
-    }
     submit::apply_query_namespace(&visibility, namespace)?;
     let quota = |s: &State| {
         s.find_namespace(namespace.as_str(), &visibility)

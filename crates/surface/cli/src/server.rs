@@ -150,6 +150,53 @@ impl Server {
         server
     }
 
+    /// Gives the connection's namespace to a spec that has none, for commands that must know it.
+    ///
+    /// # Errors
+    /// See [`Self::call`].
+    pub async fn resolve_namespace(
+        &self,
+        namespace: &mut prism_types::Name,
+    ) -> Result<(), Failure> {
+        if namespace.as_str() == "default" {
+            *namespace = match &self.target.namespace {
+                Some(selected) => selected.clone(),
+                None => self.implied_namespace().await?,
+            };
+        }
+        Ok(())
+    }
+
+    /// The server treats `default` in a spec as unset, so it cannot refuse that selection itself.
+    ///
+    /// # Errors
+    /// Fails if the user selected `default`, but the work would run in another namespace.
+    pub async fn check_spec_namespace(&self, in_spec: &str) -> Result<(), Failure> {
+        if let Some(selected) = &self.target.namespace
+            && [selected.as_str(), in_spec] == ["default"; 2]
+        {
+            let implied = self.implied_namespace().await?;
+            if implied != *selected {
+                let why =
+                    format!("namespace default is selected, but the token is limited to {implied}");
+                return Err(
+                    Failure::failed(Fault::Usage, why).next(format!("pass --namespace {implied}"))
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn implied_namespace(&self) -> Result<prism_types::Name, Failure> {
+        let allowed = match self.call(routes::CallerGet).await {
+            // Older servers lack the route.
+            Err(e) if e.reason() == Some(Reason::NotFound) => None,
+            caller => caller?.namespaces,
+        };
+        let implied = prism_types::implied_namespace(allowed.iter().flatten());
+        Ok(implied.parse().expect("it is a name"))
+    }
+
     /// The typed client, for streams and files.
     pub const fn client(&self) -> &Client {
         &self.client

@@ -32,7 +32,7 @@ pub struct Globals {
         help_heading = "Global options"
     )]
     pub context: Option<Name>,
-    /// Namespace to use [default: from the context, or `default`]
+    /// Namespace to use [default: the context's, the token's only one, or `default`]
     #[arg(
         long,
         global = true,

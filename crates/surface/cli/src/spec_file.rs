@@ -156,6 +156,11 @@ pub fn apply_namespace(submission: &mut Submission, namespace: Option<&Name>) {
     }
 }
 
+/// A spec's namespace as a query parameter. `default` means unset, which the server resolves.
+pub fn namespace_param(namespace: &str) -> Option<&str> {
+    (namespace != "default").then_some(namespace)
+}
+
 enum ResolveError {
     Spec(SpecError),
     File(String),

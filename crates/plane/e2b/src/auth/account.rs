@@ -52,14 +52,17 @@ impl<S: Sync> FromRequestParts<S> for Account {
             routes::SandboxKeyGet.call(&api),
         )
         .await?;
-        let others = caller
-            .namespaces
-            .filter(|all| all.iter().all(|name| name.as_str() != "default"));
-        let namespace = key.namespace.or_else(|| others?.into_iter().next());
+        let allowed = caller.namespaces.unwrap_or_default();
+        let implied = prism_types::implied_namespace(&allowed);
+        // The SDKs cannot select a namespace, so a token for several falls back to its first.
+        let fallback = allowed
+            .first()
+            .filter(|_| allowed.iter().all(|it| it.as_str() != implied));
+        let namespace = key.namespace.as_ref().or(fallback);
         let host = header(&parts.headers, "host").unwrap_or_default();
         Ok(Self {
             api,
-            namespace: namespace.map_or_else(|| "default".to_owned(), |name| name.to_string()),
+            namespace: namespace.map_or_else(|| implied.to_owned(), ToString::to_string),
             domain: address::public_domain(config.domain.as_deref(), host),
             config,
             issuer: SandboxTokenIssuer::new(&sandbox_key),

@@ -98,7 +98,7 @@ async fn missing(
     let mut all = Vec::new();
     for batch in digests.chunks(DIGESTS_PER_REQUEST) {
         let request = routes::ContentMissing
-            .query("namespace", namespace)
+            .maybe("namespace", crate::spec_file::namespace_param(namespace))
             .json(&ContentsOffer {
                 sha256: batch.to_vec(),
             });
@@ -163,7 +163,7 @@ pub async fn send(
         let sent = server
             .request(
                 routes::ContentWrite
-                    .query("namespace", namespace)
+                    .maybe("namespace", crate::spec_file::namespace_param(namespace))
                     .bytes(body)
                     .extra_timeout(VERIFY_TIMEOUT),
             )

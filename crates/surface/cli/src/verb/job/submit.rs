@@ -131,11 +131,15 @@ pub async fn send(
         let _ = writeln!(crate::stdio::stderr(), "{warning}");
     }
     let spec = &submission.spec;
+    server.check_spec_namespace(spec.namespace.as_str()).await?;
     let request = match submission.schedule {
         Some(_) if server.is_embedded => return Err(crate::verb::schedule::needs_submit()),
         Some(_) => routes::ScheduleApply
             .at(spec.name.as_str())
-            .query("namespace", &spec.namespace)
+            .maybe(
+                "namespace",
+                spec_file::namespace_param(spec.namespace.as_str()),
+            )
             .untyped(),
         None if spec.sweep().is_some() => routes::SweepSubmit.untyped(),
         None => routes::JobSubmit.untyped(),

@@ -136,7 +136,6 @@ async fn try_server(
     spec_file::apply_namespace(&mut submission, namespace.as_ref());
     set_namespace(&submission.spec.namespace);
     let digest = digest(&submission);
-    let run_dir = RunDir::of(&digest)?;
     let reachable = match target {
         Some(target) if !resumes_locally(&digest, &target, globals, out).await? => {
             reachability::reachable(target, globals, out).await?
@@ -146,6 +145,15 @@ async fn try_server(
     if let Some(server) = reachable
         && reachability::should_use_server(&server, &submission.spec, out).await
     {
+        let written = submission.spec.namespace.clone();
+        server
+            .resolve_namespace(&mut submission.spec.namespace)
+            .await?;
+        let digest = match submission.spec.namespace == written {
+            true => digest,
+            false => self::digest(&submission),
+        };
+        let run_dir = RunDir::of(&digest)?;
         return on_server(&server, (&submission, &run_dir), &digest, args, out)
             .await
             .map(Break);

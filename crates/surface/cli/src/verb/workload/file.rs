@@ -87,10 +87,11 @@ pub(crate) async fn upload_inputs(
     // `--namespace` overrides the file, which overrides the context.
     let target = server.target();
     if let Some(namespace) = &target.namespace
-        && (target.namespace_is_explicit || inputs.spec.namespace.as_str() == "default")
+        && target.namespace_is_explicit
     {
         inputs.spec.namespace = namespace.clone();
     }
+    server.resolve_namespace(&mut inputs.spec.namespace).await?;
     let server = server.in_namespace(&inputs.spec.namespace);
     project::upload::inputs(&server, inputs).await?;
     Ok(server)

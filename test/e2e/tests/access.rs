@@ -373,3 +373,22 @@ fn revoking_a_token_closes_its_open_streams() {
         "{extra_lines} more lines came"
     );
 }
+
+#[test]
+fn a_token_for_one_namespace_needs_no_namespace_flag() {
+    Server::start().bash(
+        r#"prismctl namespace create team
+PRISM_TOKEN=$(prismctl token create member --namespace team); export PRISM_TOKEN
+mkdir app; cd app; echo hello > note
+printf 'job: nightly\ncommand: [cat, note]\nschedule: {cron: "@yearly"}\n' > nightly.yaml
+printf 'workload: web\ncommand: [sleep, "60"]\n' > web.yaml
+prismctl run --project . -- cat note
+prismctl job submit --project . --wait -- cat note
+prismctl job submit nightly.yaml
+prismctl workload plan web.yaml
+prismctl agent run once --detach -- true
+prismctl sandbox create --no-wait
+if prismctl --namespace default job submit -- true; then exit 1; fi
+if prismctl --namespace default sandbox create; then exit 1; fi"#,
+    );
+}

@@ -413,3 +413,28 @@ async fn denied_requests_are_counted_but_not_stored() {
         assert!(metrics.contains(line), "{metrics}");
     }
 }
+
+#[tokio::test]
+async fn new_work_goes_to_the_tokens_only_namespace() {
+    let server = server().await;
+    server.namespace("team").await;
+    let (_, token) = server
+        .scoped_token(Role::Submitter, namespace_scope("team"))
+        .await;
+    let team = ApiClient(&server, &token);
+    let schedule = json!({"job": "b", "command": ["x"], "schedule": {"cron": "@daily"}});
+    for (method, path, body) in [
+        ("POST", "/jobs", json!({"job": "a", "command": ["x"]})),
+        ("POST", "/sandboxes", json!({})),
+        ("PUT", "/schedules/b", schedule),
+    ] {
+        team.rejected(
+            404,
+            method,
+            &format!("{path}?namespace=default"),
+            body.clone(),
+        )
+        .await;
+        assert_eq!(team.ok(method, path, body).await["namespace"], "team");
+    }
+}

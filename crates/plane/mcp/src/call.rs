@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_api::{ApiRequest, ApiTransport, Op, ResponseFuture};
+use prism_api::{ApiRequest, ApiTransport, Op, ResponseFuture, routes};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
@@ -65,6 +65,17 @@ impl ToolCall {
         self.optional("namespace")
             .or(in_spec)
             .or(self.api.namespace())
+    }
+
+    /// Returns the token's namespace, unless the call selects one. Older servers do not imply it.
+    pub(crate) async fn implied_namespace(&self) -> ToolResult<Option<String>> {
+        if self.namespace().is_some() {
+            return Ok(None);
+        }
+        let caller = routes::CallerGet.call(self).await?;
+        Ok(caller
+            .namespaces
+            .map(|all| prism_types::implied_namespace(&all).to_owned()))
     }
 
     /// Returns the unused part of `wait_seconds`, as a `wait` query parameter.
@@ -157,7 +168,7 @@ mod tests {
     #[tokio::test]
     async fn a_call_fails_within_a_minute_if_the_cluster_is_silent() {
         let call = started_ago(59);
-        let request = call.json(prism_api::routes::JobList);
+        let request = call.json(routes::JobList);
         let result = tokio::time::timeout(Duration::from_secs(1), request).await;
         assert!(result.unwrap().is_err());
     }

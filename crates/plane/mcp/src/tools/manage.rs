@@ -90,6 +90,7 @@ async fn create(call: &ToolCall, kind: WorkKind) -> Reply {
     // `fit` turns work that no node could ever run into an error that the model can correct.
     let mut request = ApiRequest::new(kind.routes().create)
         .query("fit", true)
+        .maybe("namespace", call.implied_namespace().await?)
         .maybe("wait", (kind == WorkKind::Sandbox).then_some(false))
         .any_json(&spec);
     if kind == WorkKind::Workload {

@@ -99,6 +99,9 @@ pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResul
         server.target().namespace.as_ref(),
         server.target().namespace_is_explicit,
     )?;
+    server
+        .check_spec_namespace(body["namespace"].as_str().unwrap_or("default"))
+        .await?;
     let request = routes::SandboxCreate
         .query("wait", wait)
         .spec(&body)

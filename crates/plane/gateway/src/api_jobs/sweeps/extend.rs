@@ -31,7 +31,13 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
     let (file, blobs) = match points {
         Some(_) => (None, Vec::new()),
         None => {
-            let sent = submit::read(WireKind::Sweep, request.body.clone()).await?;
+            let mut sent = submit::read(WireKind::Sweep, request.body.clone()).await?;
+            // The query only locates the sweep, so it need not agree with the file.
+            let visibility = prism_state::Visibility {
+                within: None,
+                ..request.visibility()
+            };
+            submit::apply_query_namespace(&visibility, &mut sent.spec.namespace)?;
             // Once a sweep has started, its spec has the best results of earlier sweeps substituted in.
             let filled = app.control.read(|s| {
                 s.job(id)

@@ -143,6 +143,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-vmm", &["prism-driver-microvm", "prism-vm-protocol"]),
     ("prism-etcd", &["prism-http"]),
     ("prism-vault", &["prism-http"]),
+    ("prism-oidc", &["prism-http"]),
     ("prism-telemetry", &["prism-http"]),
     ("prism-fs", &["prism-faults"]),
     ("prism-objects", &["prism-fs", "prism-sys"]),

@@ -7,6 +7,7 @@ use serde_json::Value;
 const CLI: &str = "prism-cli";
 const SERVER_ONLY: &[&str] = &[
     "prism-acme",
+    "prism-oidc",
     "prism-dashboard",
     "prism-data-task",
     "prism-driver-docker",

@@ -45,6 +45,7 @@ export function browserTest(name, body, { direct = false, loggedIn = true, ...co
         const headers = { origin: new URL(tab.base).origin };
         const reply = await context.request.post(`${tab.base}/ui/login`, { form: { token: server.token }, headers, maxRedirects: 0, maxRetries: 1 });
         assert.equal(reply.status(), 303, await reply.text());
+        tab.loginTarget = new URL(reply.headers().location, tab.base).href;
       }
       await body(tab);
     } catch (error) {

@@ -11,6 +11,10 @@ const AXE = await fs.readFile(requireTool.resolve("axe-core/axe.min.js"), "utf8"
 
 export class Tab {
   problems = [];
+  /** The redirect of a login made outside the page. The first `open` follows it. */
+  loginTarget;
+  /** Other servers that the test visits on purpose. */
+  otherOrigins = [];
   #expectedErrors = [];
   #deletedPage;
 
@@ -20,12 +24,13 @@ export class Tab {
     this.main = page.getByRole("main");
     page.on("pageerror", (error) => this.problems.push(`${page.url()}: ${error.stack}`));
     page.on("console", (message) => {
-      if (message.location().url === this.#deletedPage && /status of 404/.test(message.text())) return;
+      if (message.location().url.replace(/\/ui\/s\/\w+/, "") === this.#deletedPage && /status of 404/.test(message.text())) return;
       if (message.type() === "error" && !this.#expectedErrors.some((pattern) => pattern.test(message.text()))) {
         this.problems.push(`${message.location().url}: ${message.text()}`);
       }
     });
     page.on("request", (request) => {
+      if (this.otherOrigins.includes(new URL(request.url()).origin)) return;
       if (!request.url().startsWith(`${this.base}/`)) this.problems.push(`foreign request: ${request.url()}`);
     });
   }
@@ -36,7 +41,9 @@ export class Tab {
   }
 
   open(route) {
-    return this.page.goto(this.base + route);
+    const base = this.loginTarget?.slice(0, -1) ?? this.base;
+    this.loginTarget = undefined;
+    return this.page.goto(base + route);
   }
 
   button(name, scope = this.main) {

@@ -1,4 +1,4 @@
-//! Uses the dashboard over HTTP, like a browser without JavaScript.
+//! Uses the dashboard over HTTP, like a script that sends the cookie with every request.
 
 use crate::{Api, Response};
 

@@ -15,6 +15,7 @@ pub(crate) fn router() -> Router {
         .route("/ui/live", get(changes))
         .route("/ui", get(home))
         .route("/ui/", get(home))
+        .route("/ui/resume", get(home))
         .fallback(unknown_page)
         .layer(from_fn(with_context))
         .route("/ui/assets/{*path}", get(assets::serve))

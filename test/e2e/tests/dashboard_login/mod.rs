@@ -29,6 +29,15 @@ fn login_link(server: &Server, origin: &str) -> String {
     url.trim().strip_prefix(origin).expect(&url).to_owned()
 }
 
+/// Returns the path of the cookie that a login sets, without the final slash.
+fn cookie_path(login: &prism_e2e::Response) -> String {
+    let cookie = login.header("set-cookie").expect("a cookie");
+    let path = cookie
+        .split("; ")
+        .find_map(|part| part.strip_prefix("Path="));
+    path.expect("a path").trim_end_matches('/').to_owned()
+}
+
 /// Returns the text between each `start` and the next double quote.
 fn attributes<'a>(html: &'a str, start: &str) -> Vec<&'a str> {
     html.split(start)

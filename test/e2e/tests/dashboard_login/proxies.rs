@@ -3,7 +3,7 @@
 use prism_e2e::Server;
 use prism_e2e::dashboard::Visitor;
 
-use super::{SERVER, attributes, login_link, token_form};
+use super::{SERVER, attributes, cookie_path, login_link, token_form};
 
 fn assert_links_have_base_path(html: &str) {
     let urls = [" href=\"", " src=\"", " action=\""]
@@ -29,9 +29,9 @@ fn a_public_url_works_with_and_without_the_proxy() {
         let path = format!("{prefix}/ui/login");
         let login =
             Visitor::anonymous(api).send("POST", &path, &[("origin", origin)], &token_form(api));
-        assert_eq!(login.header("location"), Some("/prism/"));
+        assert_eq!(login.header("location").unwrap(), cookie_path(&login) + "/");
         let cookie = login.header("set-cookie").unwrap();
-        assert!(cookie.contains("Path=/prism;") && cookie.contains("HttpOnly"));
+        assert!(cookie.contains("Path=/prism/ui/s/") && cookie.contains("HttpOnly"));
         assert_eq!(cookie.contains("Secure"), origin != direct);
         let visitor = Visitor::after(api, &login);
         let page = visitor.get(&format!("{prefix}/")).expect(200).text();

@@ -4,7 +4,7 @@ use prism_e2e::dashboard::Visitor;
 use prism_e2e::{cluster, until};
 use serde_json::json;
 
-use super::{SERVER, attributes, login_link, token_form, with_role};
+use super::{SERVER, attributes, cookie_path, login_link, token_form, with_role};
 
 #[test]
 fn the_root_is_an_index_for_json_clients() {
@@ -68,7 +68,10 @@ fn login_returns_to_the_requested_page() {
         .split_once('?')
         .unwrap();
     let login = visitor.post(path, &format!("{next}&{}", token_form(server.api())));
-    assert_eq!(login.expect(303).header("location"), Some(target));
+    assert_eq!(
+        login.header("location").unwrap(),
+        cookie_path(&login) + target
+    );
 }
 
 #[test]
@@ -83,6 +86,10 @@ fn an_interrupted_form_survives_a_mistyped_token_and_is_sent_after_login() {
             form += &format!("&{name}={value}");
         }
         page = visitor.post("/ui/login", &form);
+        if page.status == 307 {
+            let location = page.header("location").unwrap().to_owned();
+            page = Visitor::after(server.api(), &page).post(&location, &form);
+        }
     }
     let tokens = server.api().get("/api/v1/tokens").text();
     assert_eq!(
@@ -145,4 +152,24 @@ fn a_session_works_on_followers_and_survives_the_leader() {
         assert_ne!(status, 303, "the visitor was logged out");
         (status == 200).then_some(())
     });
+}
+
+#[test]
+fn each_session_has_its_own_path_which_pages_do_not_contain() {
+    let server = SERVER.get();
+    let anonymous = Visitor::anonymous(server.api());
+    let [login, other] = [(); 2].map(|()| anonymous.post("/ui/login", &token_form(server.api())));
+    let (visitor, path) = (Visitor::after(server.api(), &login), cookie_path(&login));
+    let jobs = format!("{path}/ui/jobs");
+    assert!(!visitor.get(&jobs).expect(200).text().contains(&path));
+    anonymous.get(&jobs).expect(303);
+    Visitor::after(server.api(), &other).get(&jobs).expect(303);
+}
+
+#[test]
+fn failed_logins_are_limited_without_locking_out_valid_ones() {
+    let server = prism_e2e::Server::start_with(&[]);
+    let stranger = Visitor::anonymous(server.api());
+    assert!((0..50).any(|_| stranger.post("/ui/login", "token=wrong").status == 429));
+    Visitor::log_in(server.api()).get("/").expect(200);
 }

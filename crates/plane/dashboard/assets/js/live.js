@@ -2,6 +2,7 @@
 
 import { markUpdated, pageAge, showAge, showConnection } from "./connection.js";
 import { merge } from "./merge.js";
+import { inSession } from "./session.js";
 
 const TICK_MS = 1000;
 /** Ages and resource readings change without a notice. */
@@ -26,7 +27,7 @@ let isFetching = false;
 function connect() {
   disconnect();
   lastNoticeAt = performance.now();
-  feed = new EventSource(main.dataset.feed ?? "");
+  feed = new EventSource(inSession(main.dataset.feed ?? ""));
   feed.addEventListener("error", dropFeed);
   // The first notice lists every topic, so a page catches up after each reconnection.
   feed.addEventListener("change", (event) => {
@@ -67,7 +68,7 @@ function fail(state, problem) {
 
 async function refresh() {
   const startedAt = performance.now();
-  const response = await fetch(location.href, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
+  const response = await fetch(inSession(location.href), { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
   const text = await response.text();
   if (response.status === 401) return fail("expired", "Your session has ended.");
   if (!response.ok) {

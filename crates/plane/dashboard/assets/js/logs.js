@@ -1,6 +1,7 @@
 // Connects the page's log viewer to its event stream, and resumes after interruptions.
 
 import { LogPane } from "./log-pane.js";
+import { inSession } from "./session.js";
 
 /** A slow reader blocks a task's output, so above this rate the viewer disconnects and skips ahead. */
 const BYTES_PER_SECOND_MAX = 1 << 20;
@@ -49,7 +50,7 @@ class LogViewer {
   #connect() {
     const url = new URL(this.root.dataset.events ?? "", location.href);
     url.searchParams.set("last_event_id", this.#lastEventId);
-    const source = new EventSource(url);
+    const source = new EventSource(inSession(url));
     this.#source = source;
     /** @type {Record<string, (data: Record<string, string>) => void>} */
     const handlers = {

@@ -1,12 +1,13 @@
 // Behaviour of every page: the time zone, the search shortcut, confirmations and double clicks.
 
+import { basePath, inSession } from "./session.js";
+
 const DOUBLE_SUBMIT_MS = 2000;
 const IMPACT_TIMEOUT_MS = 15000;
 const YEAR_SECONDS = 365 * 24 * 60 * 60;
 
 // The server formats every time in this zone, from the next request on.
 const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
-const basePath = new URL("../../../", import.meta.url).pathname;
 document.cookie = `prism_time_zone=${timeZone}; Path=${basePath}; Max-Age=${YEAR_SECONDS}; SameSite=Lax`;
 
 // On a phone the sections are one scrolling row.
@@ -50,7 +51,7 @@ async function showImpact({ target }) {
   button.disabled = true;
   try {
     const signal = AbortSignal.timeout(IMPACT_TIMEOUT_MS);
-    const response = await fetch(impact.dataset.source ?? "", { signal });
+    const response = await fetch(inSession(impact.dataset.source ?? ""), { signal });
     if (!response.ok) throw new Error(response.statusText);
     impact.textContent = await response.text();
   } catch {

@@ -1,5 +1,7 @@
 // Adds dropping of files and jumping to errors to the submit page.
 
+import { inSession } from "./session.js";
+
 const form = /** @type {HTMLFormElement} */ (document.getElementById("spec-form"));
 const editor = /** @type {HTMLTextAreaElement} */ (document.getElementById("spec"));
 const specFile = /** @type {HTMLInputElement} */ (document.getElementById("spec-file"));
@@ -13,7 +15,7 @@ async function loadSpecFile() {
   const body = new FormData();
   body.set("file", file);
   /** @type {{text?: string, error?: string}} */
-  const decoded = await fetch(form.dataset.textUrl ?? "", { method: "POST", body })
+  const decoded = await fetch(inSession(form.dataset.textUrl ?? ""), { method: "POST", body })
     .then(async (response) => (response.ok ? response.json() : { error: await response.text() }))
     .catch(() => ({ error: `Cannot load ${file.name}.` }));
   if (specFile.files?.[0] !== file) return;

@@ -1,5 +1,7 @@
 // Requests to one shell, through the dashboard's relay to the exec API.
 
+import { inSession } from "./session.js";
+
 /**
  * @typedef {object} ExecEvent
  * @property {string} [exec]
@@ -58,7 +60,7 @@ export class ShellClient {
     const url = new URL(this.pageUrl, location.href);
     url.pathname += `/${this.id}/${action}`;
     for (const [name, value] of Object.entries(query)) url.searchParams.set(name, String(value));
-    const response = await fetch(url, init);
+    const response = await fetch(inSession(url), init);
     if (response.ok) return response;
     const { status, headers } = response;
     if (status === 401) throw new PermanentError("You are logged out. Reload the page to return to this shell.", status);

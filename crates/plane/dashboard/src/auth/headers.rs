@@ -50,6 +50,12 @@ pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
+pub(super) fn is_browser(headers: &HeaderMap) -> bool {
+    ["sec-fetch-site", "upgrade-insecure-requests", "referer"]
+        .into_iter()
+        .any(|name| headers.contains_key(name))
+}
+
 /// Whether the response will be shown as a page instead of being read by a script.
 pub(super) fn is_navigation(headers: &HeaderMap) -> bool {
     match text(headers, "sec-fetch-mode") {

@@ -2,16 +2,21 @@
 //!
 //! A request that needed a login is saved (`resume`), with any submitted form, and continues after the login.
 
+use std::net::SocketAddr;
+use std::time::Instant;
+
 use askama::Template;
 use axum::body::Body;
-use axum::http::header::{LOCATION, SET_COOKIE};
+use axum::extract::ConnectInfo;
+use axum::http::header::{LOCATION, RETRY_AFTER, SET_COOKIE};
+use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use prism_api::{LOGIN_PATH, SessionCreated};
 use url::form_urlencoded;
 
-use super::resume::{FORM_MAX, Resume, read_form};
-use super::{AuthError, IncomingRequest, Session, cookie, headers, session};
+use super::resume::{FORM_MAX, RESUME_PATH, Resume, read_form};
+use super::{AuthError, IncomingRequest, Session, SessionPath, cookie, failures, headers, session};
 use crate::ui::standalone;
 
 #[derive(Template)]
@@ -22,6 +27,8 @@ struct LoginPage<'a> {
     /// The secret of a login link. If set, the page asks for confirmation instead of a token.
     code: &'a str,
     error: &'a str,
+    /// Whether the page's script should first try the session that the browser remembers.
+    may_have_session: bool,
 }
 
 #[derive(Template)]
@@ -32,11 +39,8 @@ struct RefusedPage<'a> {
 }
 
 pub(super) async fn show(incoming: &IncomingRequest) -> Result<Response, AuthError> {
-    let query = incoming.head.uri.query().unwrap_or_default().as_bytes();
-    let (resume, code) = (
-        Resume::page(&form_field(query, "next")),
-        form_field(query, "code"),
-    );
+    let resume = Resume::page(&query_field(incoming, "next"));
+    let code = query_field(incoming, "code");
     if code.is_empty() {
         return Ok(match Session::find(incoming).await? {
             Some(_) => redirect(incoming, &resume.next),
@@ -60,11 +64,7 @@ pub(super) async fn show(incoming: &IncomingRequest) -> Result<Response, AuthErr
 
 pub(super) async fn submit(incoming: &IncomingRequest, body: Body) -> Result<Response, AuthError> {
     let body = read_form(body, FORM_MAX * 3 / 2).await?;
-    let resume = Resume {
-        form_type: form_field(&body, "form_type"),
-        form: form_field(&body, "form"),
-        ..Resume::page(&form_field(&body, "next"))
-    };
+    let resume = read_resume(&body);
     let created = match form_field(&body, "code").as_str() {
         "" => session::start_with_token(incoming, &form_field(&body, "token")).await,
         code => session::start_with_link(incoming, code).await,
@@ -72,46 +72,74 @@ pub(super) async fn submit(incoming: &IncomingRequest, body: Body) -> Result<Res
     Ok(finish_login(incoming, &resume, created).await)
 }
 
+fn read_resume(body: &[u8]) -> Resume {
+    Resume {
+        form_type: form_field(body, "form_type"),
+        form: form_field(body, "form"),
+        ..Resume::page(&form_field(body, "next"))
+    }
+}
+
 /// Sets the cookie and resumes the interrupted request, or shows the form again.
-async fn finish_login(
+pub(super) async fn finish_login(
     incoming: &IncomingRequest,
     resume: &Resume,
     created: Result<SessionCreated, AuthError>,
 ) -> Response {
-    let retry = |error: AuthError| {
-        (error.status, form(incoming, resume, "", &error.message)).into_response()
+    let SessionCreated { secret, max_age } = match created {
+        Ok(created) => created,
+        Err(error) => return refuse_login(incoming, resume, &error).await,
     };
-    match created {
-        Ok(SessionCreated { secret, max_age }) => {
-            let response = resume_request(incoming, resume, &secret)
-                .await
-                .unwrap_or_else(retry);
-            with_cookie(incoming, response, &secret, max_age)
-        }
-        Err(error) => retry(error),
-    }
+    let (status, target) = if resume.has_form() {
+        (StatusCode::TEMPORARY_REDIRECT, RESUME_PATH)
+    } else {
+        (StatusCode::SEE_OTHER, resume.next.as_str())
+    };
+    let location = SessionPath::of(&secret).join(&incoming.address.base, target);
+    let response = (status, [(LOCATION, location)]).into_response();
+    with_cookie(incoming, response, &secret, max_age)
 }
 
-async fn resume_request(
-    incoming: &IncomingRequest,
-    resume: &Resume,
-    secret: &str,
-) -> Result<Response, AuthError> {
-    if !resume.has_form() {
-        return Ok(redirect(incoming, &resume.next));
+async fn refuse_login(incoming: &IncomingRequest, resume: &Resume, error: &AuthError) -> Response {
+    let peer = incoming.head.extensions.get::<ConnectInfo<SocketAddr>>();
+    let is_excess = error.status.is_client_error()
+        && peer.is_some_and(|peer| incoming.failures.record(peer.0.ip(), Instant::now()));
+    if !is_excess {
+        return (error.status, form(incoming, resume, "", &error.message)).into_response();
     }
-    let session = Session::load(incoming.api.with_login(secret)).await?;
-    let Some((mut head, body)) = resume.restore(&incoming.head) else {
+    tokio::time::sleep(failures::DELAY).await;
+    let message = format!(
+        "Too many failed logins from your address: {}",
+        error.message
+    );
+    let retry = [(RETRY_AFTER, failures::WINDOW.as_secs().to_string())];
+    (
+        StatusCode::TOO_MANY_REQUESTS,
+        retry,
+        form(incoming, resume, "", &message),
+    )
+        .into_response()
+}
+
+/// Extracts the interrupted request from a login form.
+pub(super) async fn saved_request(
+    incoming: &IncomingRequest,
+    body: Body,
+) -> Result<(Parts, Body), AuthError> {
+    let resume = read_resume(&read_form(body, FORM_MAX * 3 / 2).await?);
+    resume.restore(&incoming.head).ok_or_else(|| {
         let message = "The saved form is damaged. Go back and send it again.";
-        return Err(AuthError::new(StatusCode::BAD_REQUEST, message));
-    };
-    head.extensions.insert(session);
-    Ok(incoming.dispatch(head, body).await)
+        AuthError::new(StatusCode::BAD_REQUEST, message)
+    })
 }
 
 pub(super) async fn log_out(incoming: &IncomingRequest) -> Result<Response, AuthError> {
-    session::end(incoming).await?;
-    Ok(with_cookie(incoming, redirect(incoming, LOGIN_PATH), "", 0))
+    let Some(secret) = incoming.secret() else {
+        return Ok(redirect(incoming, LOGIN_PATH));
+    };
+    session::end(incoming, &secret).await?;
+    let response = redirect(incoming, &format!("{LOGIN_PATH}?ended=logout"));
+    Ok(with_cookie(incoming, response, &secret, 0))
 }
 
 /// Responds to a request without a session by asking the user to log in.
@@ -128,7 +156,15 @@ pub(super) async fn require_login(
         return Ok((StatusCode::UNAUTHORIZED, form(incoming, &resume, "", "")).into_response());
     }
     let next: String = form_urlencoded::byte_serialize(resume.next.as_bytes()).collect();
-    Ok(redirect(incoming, &format!("{LOGIN_PATH}?next={next}")))
+    let ended = if incoming.session_path.is_some() {
+        "&ended=session"
+    } else {
+        ""
+    };
+    Ok(redirect(
+        incoming,
+        &format!("{LOGIN_PATH}?next={next}{ended}"),
+    ))
 }
 
 pub(super) fn error_response(incoming: &IncomingRequest, error: &AuthError) -> Response {
@@ -153,6 +189,10 @@ fn form(incoming: &IncomingRequest, resume: &Resume, code: &str, error: &str) ->
         resume,
         code,
         error,
+        may_have_session: code.is_empty()
+            && error.is_empty()
+            && !resume.has_form()
+            && query_field(incoming, "ended").is_empty(),
     };
     standalone(base, "Log in", &[], &page)
 }
@@ -166,6 +206,13 @@ fn with_cookie(
     let cookie = cookie::write(&incoming.address, &incoming.head.headers, secret, max_age);
     response.headers_mut().append(SET_COOKIE, cookie);
     response
+}
+
+pub(super) fn query_field(incoming: &IncomingRequest, name: &str) -> String {
+    form_field(
+        incoming.head.uri.query().unwrap_or_default().as_bytes(),
+        name,
+    )
 }
 
 fn form_field(encoded: &[u8], name: &str) -> String {

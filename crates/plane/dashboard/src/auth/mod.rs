@@ -3,11 +3,13 @@
 
 mod address;
 mod cookie;
+mod failures;
 mod headers;
 mod login;
 mod public_url;
 mod resume;
 mod session;
+mod session_path;
 
 use std::sync::Arc;
 
@@ -15,8 +17,8 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
-use axum::response::Response;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Redirect, Response};
 use futures::future::BoxFuture;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -24,9 +26,12 @@ use prism_api::LOGIN_PATH;
 use prism_frontend::{ApiConnection, Frontend};
 
 use address::Address;
+use failures::FailedLogins;
 pub(crate) use headers::AllowInlineStyles;
 pub use public_url::PublicUrl;
+use resume::RESUME_PATH;
 pub(crate) use session::Session;
+use session_path::SessionPath;
 
 /// Request extension with the prefix of every link: empty, or a path such as `/prism`.
 #[derive(Clone, Debug)]
@@ -36,13 +41,18 @@ pub(crate) struct BasePath(pub String);
 pub(crate) fn protect(pages: Router, public_url: Option<PublicUrl>) -> Arc<dyn Frontend> {
     // Converts the handlers to services once instead of for every request.
     let pages = pages.with_state(());
-    Arc::new(AuthGuard { pages, public_url })
+    Arc::new(AuthGuard {
+        pages,
+        public_url,
+        failures: Arc::new(FailedLogins::new()),
+    })
 }
 
 #[derive(Debug)]
 struct AuthGuard {
     pages: Router,
     public_url: Option<PublicUrl>,
+    failures: Arc<FailedLogins>,
 }
 
 impl AuthGuard {
@@ -70,11 +80,19 @@ impl Frontend for AuthGuard {
         if let Some(uri) = stripped.and_then(|target| target.parse().ok()) {
             head.uri = uri;
         }
+        let (session_path, uri) = SessionPath::split(target(&head))
+            .and_then(|(path, rest)| Some((path, rest.parse::<Uri>().ok()?)))
+            .unzip();
+        if let Some(uri) = uri {
+            head.uri = uri;
+        }
         let address = Address::of(&head.headers, self.public_url.as_ref(), tls);
         head.extensions.insert(BasePath(address.base.clone()));
         let incoming = IncomingRequest {
             head,
             address,
+            session_path,
+            failures: Arc::clone(&self.failures),
             api,
             pages: self.pages.clone(),
         };
@@ -84,6 +102,12 @@ impl Frontend for AuthGuard {
             headers::secure(response, &incoming.head.headers)
         })
     }
+}
+
+fn target(head: &Parts) -> &str {
+    head.uri
+        .path_and_query()
+        .map_or("/", |target| target.as_str())
 }
 
 fn is_page(path: &str) -> bool {
@@ -104,10 +128,12 @@ impl AuthError {
     }
 }
 
-/// An HTTP request that has not been authenticated yet. Its URI excludes the base path.
+/// An HTTP request that has not been authenticated yet. Its URI excludes the base and session paths.
 struct IncomingRequest {
     head: Parts,
     address: Address,
+    session_path: Option<SessionPath>,
+    failures: Arc<FailedLogins>,
     api: ApiConnection,
     pages: Router,
 }
@@ -131,19 +157,52 @@ impl IncomingRequest {
         match uri.path() {
             LOGIN_PATH if is_read => login::show(self).await,
             LOGIN_PATH => login::submit(self, body).await,
-            "/ui/logout" if !is_read => login::log_out(self).await,
             path if path.starts_with("/ui/assets/") => {
                 Ok(self.dispatch(self.head.clone(), body).await)
             }
-            _ => match Session::find(self).await? {
-                Some(session) => {
-                    let mut head = self.head.clone();
-                    head.extensions.insert(session);
-                    Ok(self.dispatch(head, body).await)
-                }
-                None => login::require_login(self, body).await,
-            },
+            _ => self.respond_in_session(body).await,
         }
+    }
+
+    async fn respond_in_session(&self, body: Body) -> Result<Response, AuthError> {
+        let base = self.address.base.as_str();
+        if self.session_path.is_none()
+            && let Some(path) = SessionPath::of_referrer(base, &self.head.headers)
+        {
+            return Ok(Redirect::temporary(&path.join(base, target(&self.head))).into_response());
+        }
+        let posted_to =
+            |path: &str| self.head.method == Method::POST && self.head.uri.path() == path;
+        if posted_to("/ui/logout") {
+            return login::log_out(self).await;
+        }
+        let is_resumed = posted_to(RESUME_PATH);
+        let Some(session) = Session::find(self).await? else {
+            if is_resumed {
+                let message = "The dashboard needs cookies. Allow them, then log in again.";
+                return Err(AuthError::new(StatusCode::UNAUTHORIZED, message));
+            }
+            return login::require_login(self, body).await;
+        };
+        let (mut head, body) = if is_resumed {
+            login::saved_request(self, body).await?
+        } else {
+            (self.head.clone(), body)
+        };
+        head.extensions.insert(session);
+        let mut response = self.dispatch(head, body).await;
+        if let Some(path) = &self.session_path {
+            path.extend_redirect(base, &mut response);
+        }
+        Ok(response)
+    }
+
+    fn secret(&self) -> Option<String> {
+        cookie::read(
+            &self.address,
+            &self.head.headers,
+            self.session_path.as_ref(),
+        )
     }
 
     fn dispatch(&self, head: Parts, body: Body) -> BoxFuture<'static, Response> {

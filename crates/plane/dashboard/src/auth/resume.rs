@@ -15,6 +15,8 @@ use super::{AuthError, headers, is_page};
 
 /// Maximum size of an interrupted form. Anyone can send one, so the limit is low.
 pub(super) const FORM_MAX: usize = 256 << 10;
+/// Receives the login form again, within the new session, and sends the form saved in it.
+pub(super) const RESUME_PATH: &str = "/ui/resume";
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What to do after login.
@@ -33,7 +35,9 @@ impl Resume {
     pub(super) fn page(target: &str) -> Self {
         let url = Url::parse(&format!("http://dashboard{target}")).ok();
         let url = url.filter(|url| {
-            target.starts_with('/') && is_page(url.path()) && url.path() != LOGIN_PATH
+            target.starts_with('/')
+                && is_page(url.path())
+                && ![LOGIN_PATH, RESUME_PATH].contains(&url.path())
         });
         Self {
             next: url.map_or("/".to_owned(), |url| {
@@ -45,11 +49,7 @@ impl Resume {
     }
 
     pub(super) async fn capture(head: &Parts, body: Body) -> Result<Self, AuthError> {
-        let mut resume = Self::page(
-            head.uri
-                .path_and_query()
-                .map_or("/", |target| target.as_str()),
-        );
+        let mut resume = Self::page(super::target(head));
         if !head.method.is_safe() {
             let body = read_form(body, FORM_MAX).await?;
             let form_type = headers::text(&head.headers, "content-type");

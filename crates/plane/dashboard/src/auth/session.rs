@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use prism_api::{CallerView, SessionCreated, routes};
 use prism_frontend::{ApiClient, ApiConnection, ApiError};
 
-use super::{AuthError, IncomingRequest, cookie};
+use super::{AuthError, IncomingRequest};
 
 type Client = ApiClient<AuthError>;
 
@@ -19,16 +19,16 @@ pub(crate) struct Session {
 impl Session {
     /// Finds the session of a request's cookie. An unavailable API is an error, not a logout.
     pub(super) async fn find(incoming: &IncomingRequest) -> Result<Option<Self>, AuthError> {
-        for secret in cookie::read(&incoming.address, &incoming.head.headers) {
-            match Self::load(incoming.api.with_login(&secret)).await {
-                Err(error) if error.status == StatusCode::UNAUTHORIZED => {}
-                result => return result.map(Some),
-            }
+        let Some(secret) = incoming.secret() else {
+            return Ok(None);
+        };
+        match Self::load(incoming.api.with_login(&secret)).await {
+            Err(error) if error.status == StatusCode::UNAUTHORIZED => Ok(None),
+            result => result.map(Some),
         }
-        Ok(None)
     }
 
-    pub(super) async fn load(api: ApiConnection) -> Result<Self, AuthError> {
+    async fn load(api: ApiConnection) -> Result<Self, AuthError> {
         let caller = routes::CallerGet.call(&Client::new(api.clone())).await?;
         Ok(Self { api, caller })
     }
@@ -56,17 +56,12 @@ pub(super) async fn start_with_link(
         .await
 }
 
-pub(super) async fn end(incoming: &IncomingRequest) -> Result<(), AuthError> {
-    for secret in cookie::read(&incoming.address, &incoming.head.headers) {
-        if let Err(error) = Client::new(incoming.api.with_login(&secret))
-            .open(routes::SessionDelete)
-            .await
-            && error.status != StatusCode::UNAUTHORIZED
-        {
-            return Err(error);
-        }
+pub(super) async fn end(incoming: &IncomingRequest, secret: &str) -> Result<(), AuthError> {
+    let client = Client::new(incoming.api.with_login(secret));
+    match client.open(routes::SessionDelete).await {
+        Err(error) if error.status != StatusCode::UNAUTHORIZED => Err(error),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 impl From<ApiError> for AuthError {

@@ -10,6 +10,7 @@ use prism_control::Control;
 use prism_frontend::{NewToken, read_token};
 use prism_state::{LoginKind, State};
 use prism_types::{Reason, TokenId};
+use sha2::{Digest, Sha256};
 
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::middleware::auth::{self, Caller};
@@ -25,9 +26,10 @@ pub(crate) struct LoginSecret(pub(crate) Arc<str>);
 prism_types::opaque_debug!(LoginSecret);
 
 impl LoginSecret {
-    pub(crate) fn generate(token: TokenId) -> ApiResult<NewToken> {
+    pub(crate) fn generate(token: TokenId, kind: LoginKind) -> ApiResult<NewToken> {
         let mut secret = auth::random_token(token)?;
         secret.text = secret.text.replacen("pt_", "ps_", 1);
+        secret.hash = stored_hash(kind, secret.hash);
         Ok(secret)
     }
 
@@ -70,6 +72,7 @@ impl LoginSecret {
         };
         let invalid = || ApiError::new(Reason::Unauthenticated, message);
         let (token, hash) = self.parse().ok_or_else(invalid)?;
+        let hash = stored_hash(kind, hash);
         let now = control.now();
         let find = |state: &State| state.token(token)?.login(&hash, now).cloned();
         let login = control.read(find).await;
@@ -81,6 +84,18 @@ impl LoginSecret {
             login: Some(hash),
             ..caller
         })
+    }
+}
+
+/// Earlier releases stored a session's hash unchanged, and let workloads see its cookie. Hashing
+/// again invalidates those sessions, including any that a backup restores.
+fn stored_hash(kind: LoginKind, hash: [u8; 32]) -> [u8; 32] {
+    match kind {
+        LoginKind::Link => hash,
+        LoginKind::Session => Sha256::new_with_prefix("path-scoped session")
+            .chain_update(hash)
+            .finalize()
+            .into(),
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) async fn end_sessions(app: &App, request: &ApiRequest) -> ApiResult<R
 
 async fn create(app: &App, request: &ApiRequest, kind: LoginKind) -> ApiResult<(String, TimeMs)> {
     let caller = caller(request)?;
-    let secret = LoginSecret::generate(caller.token)?;
+    let secret = LoginSecret::generate(caller.token, kind)?;
     let expires = app.control.now().after(kind.lifetime());
     let command = Command::Access(AccessCommand::CreateLogin {
         token: caller.token,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
+use axum::extract::ConnectInfo;
 use axum::http::header::{ACCEPT, HOST, VARY};
 use axum::http::{HeaderValue, Method, Request, Response};
 use prism_api::{PREFIX, ROUTES};
@@ -52,7 +53,8 @@ pub(super) fn route(
     // Browsers present certificates unprompted, so a certificate would defeat logging out.
     let (api, tls) = (connect(api, peer, None), config.tls);
     Box::pin(async move {
-        let request = body::drain_on_drop(request).await;
+        let mut request = body::drain_on_drop(request).await;
+        request.extensions_mut().insert(ConnectInfo(peer));
         frontend.serve(request, api, tls).await
     })
 }

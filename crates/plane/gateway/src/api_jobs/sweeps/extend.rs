@@ -31,13 +31,7 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
     let (file, blobs) = match points {
         Some(_) => (None, Vec::new()),
         None => {
-            let mut sent = submit::read(WireKind::Sweep, request.body.clone()).await?;
-            // The query only locates the sweep, so it need not agree with the file.
-            let visibility = prism_state::Visibility {
-                within: None,
-                ..request.visibility()
-            };
-            submit::apply_query_namespace(&visibility, &mut sent.spec.namespace)?;
+            let sent = read_file(request).await?;
             // Once a sweep has started, its spec has the best results of earlier sweeps substituted in.
             let filled = app.control.read(|s| {
                 s.job(id)
@@ -89,6 +83,17 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
     let command = Command::Job(JobCommand::ExtendSweep { to, incomplete });
     app.propose(request, command).await?;
     Ok(id)
+}
+
+async fn read_file(request: &ApiRequest) -> ApiResult<prism_spec::Submission> {
+    let mut sent = submit::read(WireKind::Sweep, request.body.clone()).await?;
+    // The query only locates the sweep, so it need not agree with the file.
+    let visibility = prism_state::Visibility {
+        within: None,
+        ..request.visibility()
+    };
+    submit::apply_query_namespace(&visibility, &mut sent.spec.namespace)?;
+    Ok(sent)
 }
 
 /// Builds the extended spec, either from a new sweep file or by adding `points`.

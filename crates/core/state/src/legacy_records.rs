@@ -86,6 +86,9 @@ impl LegacyRecord for TokenRecord {
             created: old.created,
             expires: old.expires,
             logins: Vec::new(),
+            rights: prism_types::Rights::NONE,
+            user: None,
+            agent: None,
             plain: false,
         })
     }

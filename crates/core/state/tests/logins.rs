@@ -20,7 +20,7 @@ fn legacy_world() -> World {
         by: None,
         hash: [255; 32],
         expires: None,
-        plain: false,
+        rights: prism_types::Rights::NONE,
     });
     w
 }

@@ -319,7 +319,7 @@ fn token(n: u64, role: Role, scope: Scope, by: Option<TokenId>, expires: Option<
         by,
         hash: [u8::try_from(n).unwrap(); 32],
         expires: expires.map(TimeMs),
-        plain: false,
+        rights: prism_types::Rights::NONE,
     })
 }
 

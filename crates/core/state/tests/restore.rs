@@ -32,7 +32,7 @@ fn token(n: u128) -> Command {
         by: None,
         hash: [u8::try_from(n).unwrap(); 32],
         expires: None,
-        plain: false,
+        rights: prism_types::Rights::NONE,
     })
 }
 

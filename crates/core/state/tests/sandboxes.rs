@@ -164,7 +164,7 @@ fn tokens_are_found_by_hash_until_they_expire() {
             by: None,
             hash: [hash; 32],
             expires: Some(TimeMs(1_000_010)),
-            plain: false,
+            rights: prism_types::Rights::NONE,
         })
     };
     w.ok(create_token(id, 1));

@@ -117,6 +117,7 @@ fn a_run_of_a_revoked_owner_is_refused_and_replaces_nothing() {
     record.owner = Some(OwnerRecord {
         token: TokenId(Id(9)),
         name: "gone".into(),
+        user: None,
     });
     w.state
         .apply(&[Change::Schedule(ScheduleRecordChange::Put(Box::new(

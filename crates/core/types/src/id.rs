@@ -150,6 +150,10 @@ typed_id!(
     /// The public part of an API token. The secret is never stored.
     TokenId
 );
+typed_id!(
+    /// A user who logs in through an identity provider.
+    UserId
+);
 
 /// A compact node number for task records. It is assigned at registration and never reused.
 #[derive(

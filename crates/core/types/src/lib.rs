@@ -43,6 +43,7 @@ mod quantity;
 mod reason;
 mod report;
 mod resources;
+mod rights;
 mod schedule;
 mod scope;
 pub mod service_net;
@@ -74,7 +75,7 @@ pub use grace::{GRACE, GRACE_VARIABLE, SHUTDOWN_GRACE_MAX, grace_of, grace_text}
 pub use histogram::Histogram;
 pub use id::{
     AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef,
-    TokenId, WorkloadId, fence_of,
+    TokenId, UserId, WorkloadId, fence_of,
 };
 pub use image::{ImageConfig, ImageHealthCheck, ResolvedImage};
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
@@ -94,6 +95,7 @@ pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};
 pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
 pub use resources::Resources;
+pub use rights::{Right, Rights};
 pub use schedule::{MissedPolicy, OverlapPolicy, ScheduleOutcome};
 pub use scope::{Noun, Scope, Verb, implied_namespace};
 pub use signal::signal_number;

@@ -98,7 +98,7 @@ pub fn register_admin_token(
             by: None,
             hash: token.hash,
             expires: None,
-            plain: false,
+            rights: prism_types::Rights::NONE,
         });
         control.propose(create, None).await?;
         Ok(())

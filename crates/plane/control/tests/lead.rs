@@ -18,7 +18,7 @@ pub fn token(n: u128) -> Command {
         by: None,
         hash: [u8::try_from(n).expect("small"); 32],
         expires: None,
-        plain: false,
+        rights: prism_types::Rights::NONE,
     })
 }
 

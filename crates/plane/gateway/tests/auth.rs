@@ -124,7 +124,7 @@ async fn an_expired_token_is_refused() {
         by: None,
         hash: token.hash,
         expires: Some(server.control.now().after(prism_types::Millis(1))),
-        plain: false,
+        rights: prism_types::Rights::NONE,
     });
     server.control.propose(command, None).await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;

@@ -133,7 +133,7 @@ impl TlsServer {
             by: None,
             hash,
             expires,
-            plain: false,
+            rights: prism_types::Rights::NONE,
         });
         self.control.propose(command, None).await.unwrap();
     }

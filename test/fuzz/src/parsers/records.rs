@@ -109,7 +109,7 @@ fn record_seeds_in(format: DataFormat) -> Vec<Vec<u8>> {
         by: None,
         hash: [7; 32],
         expires: None,
-        plain: false,
+        rights: prism_types::Rights::NONE,
     })];
     for (number, text) in SPECS.iter().enumerate() {
         let Ok(submission) = parse_wire(WireKind::Job, text) else {

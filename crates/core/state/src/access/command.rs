@@ -1,6 +1,6 @@
 //! Commands on namespaces, tokens, secrets and webhooks.
 
-use prism_types::{Name, Outcome, Rejection, Scope, TimeMs, TokenId};
+use prism_types::{Name, Outcome, Rejection, Rights, Scope, TimeMs, TokenId};
 
 use super::audit::{AuditSubject, namespace_subject, sole_namespace, with_namespace};
 use super::decide::{login, namespace, secret, token, webhook};
@@ -53,8 +53,8 @@ pub enum AccessCommand {
         hash: [u8; 32],
         /// Expiry time, if any.
         expires: Option<TimeMs>,
-        /// Whether the holder may run unsandboxed tasks and use host volumes.
-        plain: bool,
+        /// Granted rights.
+        rights: Rights,
     },
     /// Revokes a token and all tokens created from it, directly or indirectly, except the caller's own.
     RevokeTokenTree {
@@ -142,8 +142,9 @@ impl AreaCommand for AccessCommand {
                 by,
                 hash,
                 expires,
-                plain,
+                rights,
             } => {
+                let creator = by.and_then(|by| d.state.token(by));
                 let new = TokenRecord {
                     id: *id,
                     name: name.clone(),
@@ -153,7 +154,14 @@ impl AreaCommand for AccessCommand {
                     created: d.now,
                     expires: *expires,
                     logins: Vec::new(),
-                    plain: *plain,
+                    rights: if rights.is_all() {
+                        Rights::NONE
+                    } else {
+                        *rights
+                    },
+                    user: creator.and_then(|it| it.user),
+                    agent: creator.and_then(|it| it.agent),
+                    plain: rights.is_all(),
                 };
                 token::create(d, new, *by)
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_types::{AgentId, Id, InstanceId, JobId, TokenId, WorkloadId};
+use prism_types::{AgentId, Id, InstanceId, JobId, Rights, TokenId, UserId, WorkloadId};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -18,6 +18,9 @@ pub struct OwnerRecord {
     pub token: TokenId,
     /// The token's name, which remains available after the token is revoked.
     pub name: Arc<str>,
+    /// The user for whom the token acted.
+    #[serde(default, with = "prism_types::named::only")]
+    pub user: Option<UserId>,
 }
 
 impl OwnerRecord {
@@ -33,17 +36,27 @@ impl State {
         self.owners.get(&id)
     }
 
-    /// Whether a token may run work with direct host access. No role implies this permission. It
-    /// belongs to a server's own token, tokens that were granted it, and tokens that predate the
-    /// permission.
+    /// The rights that a token holds. A server's own token and tokens that predate rights have all.
+    pub fn rights(&self, token: &TokenRecord) -> Rights {
+        token.rights.or_all(token.plain || self.is_ownerless(token))
+    }
+
+    /// Whether a token has every right.
     pub fn may_run_unsandboxed(&self, token: &TokenRecord) -> bool {
-        token.plain || self.owner(token.id.0).is_none()
+        self.rights(token).is_all()
+    }
+
+    fn is_ownerless(&self, token: &TokenRecord) -> bool {
+        token.user.is_none()
+            && token.agent.is_none()
+            && token.rights.is_empty()
+            && self.owner(token.id.0).is_none()
     }
 
     /// Whether this is the unrestricted admin token that a server creates for the account that starts it.
     pub fn is_root_token(&self, token: &TokenRecord) -> bool {
         let is_unrestricted = token.role == Role::Admin && token.scope == Default::default();
-        is_unrestricted && self.owner(token.id.0).is_none()
+        is_unrestricted && self.is_ownerless(token)
     }
 
     /// Returns the tokens and join tokens created by `creator`, directly or indirectly, except

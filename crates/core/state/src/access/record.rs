@@ -40,7 +40,16 @@ pub struct TokenRecord {
     /// Dashboard sessions and login links, oldest first.
     #[serde(default, with = "prism_types::named::only")]
     pub logins: Vec<crate::LoginRecord>,
-    /// Whether the token may use unsandboxed tasks and host volumes; see [`crate::State::may_run_unsandboxed`].
+    /// The rights of a token without `plain`; see [`crate::State::rights`].
+    #[serde(default, with = "prism_types::named::only")]
+    pub rights: prism_types::Rights,
+    /// The user for whom the token acts.
+    #[serde(default, with = "prism_types::named::only")]
+    pub user: Option<prism_types::UserId>,
+    /// The only agent for which the token is valid.
+    #[serde(default, with = "prism_types::named::only")]
+    pub agent: Option<prism_types::AgentId>,
+    /// Whether the token has every right. The postcard layouts need this field to be last.
     #[serde(default)]
     pub plain: bool,
 }

@@ -44,7 +44,8 @@ fn decide_for(
     draft.caller_name = origin.map(Origin::actor_name);
     if let Some(crate::Actor::Token { id, name }) = origin.map(|origin| &origin.actor) {
         let (token, name) = (*id, Arc::clone(name));
-        draft.actor = Some(crate::OwnerRecord { token, name });
+        let user = state.token(token).and_then(|token| token.user);
+        draft.actor = Some(crate::OwnerRecord { token, name, user });
     }
     let reply = command.of_area().decide(&mut draft)?;
     if let Some(origin) = origin {

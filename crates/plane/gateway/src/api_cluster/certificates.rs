@@ -70,7 +70,7 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         by: api_request.caller.as_ref().map(|caller| caller.token),
         hash: key.0,
         expires: Some(expires),
-        plain: body.allow_plain == Some(true),
+        rights: prism_types::Rights::NONE.or_all(body.allow_plain == Some(true)),
     });
     let id = match app.propose(&api_request, command).await? {
         Reply::TokenCreated { id } => id,

@@ -128,7 +128,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         by: request.caller.as_ref().map(|caller| caller.token),
         hash: token.hash,
         expires,
-        plain: body.allow_plain == Some(true),
+        rights: prism_types::Rights::NONE.or_all(body.allow_plain == Some(true)),
     });
     let id = match app.propose(&request, command).await? {
         Reply::TokenCreated { id } => id,

@@ -140,7 +140,7 @@ impl Server {
             by: None,
             hash: token.hash,
             expires,
-            plain: false,
+            rights: prism_types::Rights::NONE,
         });
         self.control.propose(command, None).await.unwrap();
         (id, token.text)

@@ -111,6 +111,7 @@ fn check_rights(app: &App, state: &State, request: &ApiRequest, spec: &JobSpec) 
     let owner = OwnerRecord {
         token: caller.token,
         name: caller.name.as_str().into(),
+        user: state.token(caller.token).and_then(|token| token.user),
     };
     Ok(state.check_submitter(Some(&owner), spec, app.control.now())?)
 }

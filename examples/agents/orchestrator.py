@@ -34,7 +34,8 @@ class Runner(prism.Actor):
 
     @prism.method
     def experiment(self, trials: int) -> Finding:
-        ran = prism.command([sys.executable, "experiment.py", self.strategy, str(trials)], on_crash="retry")
+        argv = [sys.executable, "experiment.py", self.strategy, str(trials)]
+        ran = prism.command(argv, on_crash="retry", socket=False)
         if ran.exit_code != 0:
             raise RuntimeError(ran.stderr)
         results = json.loads(ran.stdout)

@@ -152,7 +152,7 @@ class PrismDurability(BaseDurabilityCapability[Any]):
 
     @property
     def in_durable_context(self) -> bool:
-        return is_entered() or "PRISM_AGENT_SOCKET" in os.environ
+        return is_entered() or bool(os.environ.get("PRISM_AGENT_SOCKET"))
 
     def get_durable_operation_backend(self) -> _StepBackend:
         config = RoleBasedOperationConfig(

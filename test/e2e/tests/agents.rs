@@ -177,6 +177,11 @@ fn an_ordinary_accounts_agent_runs_as_the_images_user() {
 }
 
 #[test]
+fn a_command_can_run_without_the_socket() {
+    run(AS_ROOT, "no-socket.sh");
+}
+
+#[test]
 fn secrets_are_masked_wherever_they_are_recorded() {
     run(AS_ROOT, "secrets.sh");
 }

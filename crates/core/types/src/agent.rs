@@ -12,3 +12,11 @@ pub const DEPTH_MAX: usize = 8;
 pub const NAME_BYTES_MAX: usize = 256;
 /// Bytes of JSON in one value.
 pub const PAYLOAD_MAX: u64 = 16 << 20;
+
+/// The directory of the socket in an agent's sandbox.
+pub const SOCKET_DIR: &str = "/run/prism-agent";
+/// The socket's name in its directory.
+pub const SOCKET_NAME: &str = "agent.sock";
+/// As a command's first argument, makes the supervisor run the rest without the socket. An older
+/// supervisor would ignore a new field, but fails to execute this path.
+pub const WITHOUT_SOCKET: &str = "/proc/hiding-the-socket-needs-a-newer-supervisor";

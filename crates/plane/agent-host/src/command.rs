@@ -86,9 +86,14 @@ impl HostedRun {
         };
         let mut env = action.env.unwrap_or_default();
         env.insert("PRISM_EFFECT_KEY".to_owned(), step.effect_key.clone());
+        let mut argv = action.argv;
+        if action.socket == Some(false) {
+            argv.insert(0, prism_types::agent::WITHOUT_SOCKET.to_owned());
+            env.insert("PRISM_AGENT_SOCKET".to_owned(), String::new());
+        }
         let command = SandboxCommand {
             id: record.id(),
-            argv: action.argv,
+            argv,
             env: env.into_iter().collect(),
             cwd: action.cwd,
             timeout: action.timeout.map(|span| span.0),

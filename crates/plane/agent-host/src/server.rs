@@ -28,8 +28,7 @@ use crate::limits::{Allowance, BODY_MAX, Reservation, RunLimits};
 use crate::oversized::SmallFields;
 use crate::run::{HostedRun, blocking, interrupted, until_cancelled};
 
-/// The socket's name in its directory.
-pub const SOCKET_NAME: &str = "agent.sock";
+pub use prism_types::agent::SOCKET_NAME;
 
 /// Bounds a request's head and a connection's read buffer.
 const BUFFER_MAX: usize = 16 << 10;

@@ -135,6 +135,9 @@ wire! {
         /// Working directory.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cwd: Option<String>,
+        /// Whether the command can reach the agent's socket. Default: `true`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub socket: Option<bool>,
         /// Kill the command after this long.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub timeout: Option<Span>,

@@ -117,7 +117,7 @@ fn load_filter(ctx: &Context<'_>) -> SetupResult<()> {
 
 /// Applies Landlock rules that allow everything under the root except creating devices. With
 /// `scoped`, also confines signals and abstract sockets.
-fn apply_landlock(abi: u32, scoped: bool) -> SetupResult<()> {
+pub fn apply_landlock(abi: u32, scoped: bool) -> SetupResult<()> {
     let mut handled = landlock::FILES_ALL;
     for (since, right) in [(3, landlock::TRUNCATE), (5, landlock::IOCTL_DEV)] {
         if abi < since {

@@ -2,6 +2,7 @@
 //! Security depends on the order of the steps. Runs only in single-threaded children of the
 //! supervisor.
 
+mod agent_socket;
 mod capabilities;
 mod cgroup_view;
 mod devices;
@@ -627,10 +628,15 @@ pub fn enter_sandbox(
         Some(settings) => ulimits::prepare(settings, target.limits, ctx.has_cgroups)?,
         None => target.limits,
     };
-    join_sandbox(ctx, target.init)?;
+    let (program, hides_socket) = agent_socket::strip_marker(program);
+    let program = &*program;
+    join_sandbox(ctx, target.init, hides_socket)?;
     creds::become_root_inside(ctx.user.is_some() && target.uses_host_files)
         .step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
+    if hides_socket {
+        harden::apply_landlock(ctx.landlock, true)?;
+    }
     let login = login::prepare(program)?;
     let (user, program) =
         &user::resolve(login.as_ref().unwrap_or(program), target.workload.is_some())?;
@@ -669,7 +675,7 @@ pub fn enter_sandbox(
     Ok(())
 }
 
-fn join_sandbox(ctx: &Context<'_>, init: u32) -> SetupResult<()> {
+fn join_sandbox(ctx: &Context<'_>, init: u32, hides_socket: bool) -> SetupResult<()> {
     let target = process::pidfd(init).step("find the sandbox")?;
     let kinds =
         UNSHARED_NAMESPACES & !libc::CLONE_NEWCGROUP | libc::CLONE_NEWPID | libc::CLONE_NEWNET;
@@ -677,6 +683,9 @@ fn join_sandbox(ctx: &Context<'_>, init: u32) -> SetupResult<()> {
     // The sandbox's cgroup namespace predates its cgroup, so joining it would reveal the host's cgroup path.
     process::unshare(ctx.single_thread, libc::CLONE_NEWCGROUP).step("hide the cgroup's path")?;
     root::ensure_devpts()?;
+    if hides_socket {
+        agent_socket::hide(ctx)?;
+    }
     process::join_namespaces(ctx.single_thread, target.as_fd(), libc::CLONE_NEWUSER)
         .step("join the user namespace")
 }

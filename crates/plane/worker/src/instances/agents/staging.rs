@@ -8,6 +8,7 @@ use prism_driver::{DiskSource, StagedEnv, StagedInstance, Volume};
 use prism_lifecycle::SavedInstance;
 use prism_spec::{ImageRef, InstanceSpec, TASK_DIR};
 use prism_types::AgentId;
+use prism_types::agent::SOCKET_DIR;
 
 use super::sandbox::AgentSandbox;
 use crate::instances::operations::blocking;
@@ -15,7 +16,6 @@ use crate::session::WorkerShared;
 use crate::staging::program_owner;
 
 const DIRECTORY: &str = "/agent";
-const SOCKET_DIR: &str = "/run/prism-agent";
 const PYTHON_DIR: &str = "/run/prism-python";
 
 /// Adds the variables of an agent's program and commands.

@@ -1,0 +1,46 @@
+//! Hides an agent's socket from one command and its descendants.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use prism_runtime::Program;
+use prism_sys::{landlock, mounts, process};
+use prism_types::agent::{SOCKET_DIR, SOCKET_NAME, WITHOUT_SOCKET};
+use rustix::fs::{StatVfsMountFlags, statvfs};
+
+use super::{Context, SetupResult, StepContext};
+
+/// Returns the program to run, and whether the socket must be hidden from it.
+pub fn strip_marker(program: &Program) -> (Cow<'_, Program>, bool) {
+    if program
+        .argv
+        .first()
+        .is_none_or(|first| first != WITHOUT_SOCKET)
+    {
+        return (Cow::Borrowed(program), false);
+    }
+    let mut program = program.clone();
+    program.argv.remove(0);
+    (Cow::Owned(program), true)
+}
+
+/// Covers the socket's directory in a new mount namespace. The caller must then enter a Landlock
+/// domain, which denies `ptrace` and `/proc/PID/root` for the sandbox's other processes.
+pub fn hide(ctx: &Context<'_>) -> SetupResult<()> {
+    if ctx.landlock < landlock::FIRST_ABI_WITH_REFER {
+        return Err("`socket: false` needs Linux 5.19 or later with Landlock enabled; use a job step on this node".into());
+    }
+    process::unshare(ctx.single_thread, libc::CLONE_NEWNS).step("copy the mounts")?;
+    // The sandbox can rename a parent directory, so resolve the path once and check the result.
+    std::env::set_current_dir(SOCKET_DIR).step("find the agent's socket")?;
+    let here = Path::new(".");
+    let flags = statvfs(here).step("inspect the socket's mount")?.f_flag;
+    if !flags.contains(StatVfsMountFlags::RDONLY) || !Path::new(SOCKET_NAME).exists() {
+        return Err(format!("{SOCKET_DIR} was moved, so the socket cannot be hidden").into());
+    }
+    mounts::mount("none", here, "none", libc::MS_PRIVATE, "")
+        .step("make the socket's mount private")?;
+    mounts::mount("tmpfs", here, "tmpfs", libc::MS_RDONLY, "mode=555")
+        .step("hide the agent's socket")?;
+    std::env::set_current_dir("/").step("enter the root")
+}

@@ -15,6 +15,7 @@ use crate::decide::restore::{RestoreBuilder, RestoreConflicts};
 use crate::federation::area::Federation;
 use crate::instances::area::Instances;
 use crate::jobs::area::Jobs;
+use crate::ledger::area::UsageLedger;
 use crate::load::StoredRecord;
 use crate::pools::area::Pools;
 use crate::prefix::Prefix;
@@ -38,6 +39,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Federation, Federation::PREFIXES),
     (&Volumes, Volumes::PREFIXES),
     (&Backups, Backups::PREFIXES),
+    (&UsageLedger, UsageLedger::PREFIXES),
     (&Access, Access::PREFIXES),
     (&Cluster, Cluster::PREFIXES),
 ];

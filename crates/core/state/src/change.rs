@@ -27,6 +27,8 @@ area_enum! {
         Workload(WorkloadRecordChange),
         /// Stacks.
         Stack(StackChange),
+        /// The usage ledger.
+        Ledger(crate::LedgerChange),
         /// Templates.
         Template(TemplateChange),
         /// Schedules.

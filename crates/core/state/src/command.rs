@@ -20,6 +20,8 @@ area_enum! {
         Workload(WorkloadCommand),
         /// Stacks.
         Stack(StackCommand),
+        /// The usage ledger.
+        Ledger(crate::LedgerCommand),
         /// Templates.
         Template(TemplateCommand),
         /// Schedules.

@@ -20,6 +20,7 @@ mod instances;
 pub mod internals;
 mod invariant;
 mod jobs;
+mod ledger;
 mod legacy_records;
 mod load;
 mod pools;
@@ -117,6 +118,11 @@ pub use jobs::stats::JobStats;
 pub use jobs::sweep::Sweep;
 pub use jobs::verification::*;
 pub use jobs::view::{TaskView, files_of};
+pub use ledger::change::LedgerChange;
+pub use ledger::command::LedgerCommand;
+pub use ledger::record::{
+    RemovedInstance, RunMark, UsageAccount, UsageAmount, UsageDate, UsageKey, WorkKind,
+};
 pub use pools::change::PoolChange;
 pub use pools::{
     CREATE_DEADLINE, CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolCommand,

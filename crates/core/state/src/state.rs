@@ -48,6 +48,7 @@ pub struct State {
     pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
     pub(crate) volumes: crate::volumes::VolumeTable,
     pub(crate) backups: crate::backups::BackupTable,
+    pub(crate) ledger: crate::ledger::LedgerTable,
     pub(crate) pools: crate::pools::PoolTable,
     pub(crate) federation: crate::federation::FederationTable,
     pub(crate) index: Index,

@@ -31,6 +31,7 @@ mod legacy_decode;
 mod listening;
 mod login;
 mod marker;
+pub mod metering;
 mod name;
 pub mod named;
 mod net;

@@ -58,6 +58,11 @@ impl TimeMs {
 }
 
 impl TimeMs {
+    /// The year, month and day in UTC.
+    pub fn utc_calendar_day(self) -> (u64, u64, u64) {
+        civil_from_days(self.0 / Millis::DAY.0)
+    }
+
     /// The year and month in UTC.
     pub fn utc_month(self) -> (u64, u64) {
         let (year, month, _) = civil_from_days(self.0 / Millis::DAY.0);

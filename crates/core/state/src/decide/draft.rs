@@ -257,6 +257,10 @@ impl<'a> ChangeBuilder<'a> {
             job.into_changes(id, &mut changes);
         }
         changes.extend(self.state.owner_changes(self.actor.as_ref(), &changes));
+        changes.extend(
+            self.state
+                .attribution_changes(self.actor.as_ref(), &changes, self.now),
+        );
         changes.extend(crate::jobs::decide::remove::unused_files(
             self.state, &changes,
         ));

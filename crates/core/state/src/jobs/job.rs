@@ -19,7 +19,7 @@ pub struct Job {
     pub(crate) record: JobRecord,
     pub(crate) spec: Arc<JobSpec>,
     /// The spec's [`JobSpec::reserves`] and [`JobSpec::aggregate_reserves`].
-    reserves: Resources,
+    pub(crate) reserves: Resources,
     aggregate_reserves: Option<Resources>,
     pub(crate) blocks: BTreeMap<u32, Block>,
     /// Unsuccessful attempts, by task.

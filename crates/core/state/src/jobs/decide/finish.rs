@@ -18,17 +18,20 @@ use crate::{Cell, RESULT_MAX, Reply, ResultRecord, STDERR_TAIL_MAX, TaskResult};
 pub(crate) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskResult]) -> Reply {
     let no = node_no(d, node);
     let mut meter = crate::agents::decide::jobs::JobMeter::default();
+    let mut charges = crate::ledger::charge::UsageCharges::default();
     let accepted = results.iter().map(|result| {
         let assignment = no.and_then(|no| Some((no, current_attempt(d, result.task, no)?)));
         if let Some((no, cell)) = assignment {
             record(d, no, cell, result);
             super::attempts::record_result(d, no, cell, result);
             meter.add(d.state, result);
+            charges.add_result(d, node, result);
         }
         assignment.is_some()
     });
     let reply = recorded_reply(accepted);
     d.changes.extend(meter.into_changes());
+    charges.write(d);
     reply
 }
 

@@ -30,6 +30,7 @@ pub mod internals;
 mod leader;
 mod leader_state;
 mod log_handover;
+mod metering;
 mod object_sources;
 mod program_backup;
 mod replication;

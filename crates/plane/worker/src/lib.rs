@@ -25,6 +25,7 @@ mod lease;
 mod log_budget;
 mod log_history;
 mod membership;
+mod metering;
 mod metrics;
 mod metrics_store;
 mod offers;

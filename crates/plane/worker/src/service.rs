@@ -357,6 +357,8 @@ impl NodeRpc for Service {
                 self.read_log(*range, filter, move |log, matcher| log.page(matcher, max)),
             LogCopyRead { range } => self.read_log_copy(*range),
             LogCopyWrite { range, block } => self.write_log_copy(*range, block),
+            ReadMeters {} => crate::metering::read_all(&self.shared),
+            ForgetMeters { runs } => self.forget_meters(runs),
             TakeTraffic {} => self.take_traffic(),
             AppendMetrics { at, samples } => self.write_metrics(move |it| it.append(at, &samples)),
             RepairMetrics { at, workload, copy } =>

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use prism_types::metering::{MeterReading, MeteredRun};
 use prism_types::workload_metrics::{MetricSample, TrafficReport};
 use prism_types::{Id, InstanceId, TimeMs, WorkloadId};
 
@@ -122,6 +123,10 @@ node_calls! {
     StoredImages -> (String, Vec<prism_types::StoredImage>), since STREAMS;
     /// Adds a loaded image, given the staged copy of each layer that the node lacks.
     InstallImage { image: Box<prism_types::StoredImage>, layers: Vec<(String, Id)> } -> (), since STREAMS;
+    /// Returns the counters of active runs, and of instances' runs that finished and are not forgotten.
+    ReadMeters -> Vec<MeterReading>, since STREAMS;
+    /// Discards final readings that are in the usage ledger.
+    ForgetMeters { runs: Vec<MeteredRun> } -> (), since STREAMS;
 }
 
 impl NodeRequest {

@@ -122,6 +122,9 @@ impl Leader {
             background.spawn(prism_spawn::boxed(crate::activity::run(
                 self.control.clone(),
             )));
+            background.spawn(prism_spawn::boxed(crate::metering::run(
+                self.control.clone(),
+            )));
             background.spawn(prism_spawn::boxed(crate::workload_metrics::run(
                 self.control.clone(),
             )));

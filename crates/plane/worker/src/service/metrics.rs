@@ -1,9 +1,10 @@
-//! The node calls for workload metrics.
+//! The node calls for workload metrics and usage.
 
 use std::io;
 
 use prism_protocol::{NodeError, NodeFuture};
 use prism_telemetry::node_conditions;
+use prism_types::metering::MeteredRun;
 use prism_types::workload_metrics::{MetricSample, TrafficReport};
 use prism_types::{ConditionKind, TimeMs, WorkloadId};
 
@@ -15,6 +16,13 @@ impl Service {
         Ok(match &self.shared.membership.proxy {
             Some(proxy) => proxy.take_traffic().await,
             None => None,
+        })
+    }
+
+    pub(super) fn forget_meters(&self, runs: Vec<MeteredRun>) -> NodeFuture<'_, ()> {
+        self.blocking(move |shared| {
+            let saved = shared.run_meter.forget(&runs);
+            saved.map_err(|error| disk_error("save its usage readings", &error))
         })
     }
 

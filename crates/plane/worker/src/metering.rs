@@ -1,0 +1,212 @@
+//! Reads the counters of this node's runs for the usage ledger.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
+use prism_driver::{DriverError, Usage};
+use prism_fs::{AtomicWrite, Durability};
+use prism_lifecycle::{Input, ObservedRun, SavedInstance};
+use prism_protocol::NodeError;
+use prism_spec::KindSpec;
+use prism_types::metering::{MeterReading, MeteredRun};
+use prism_types::{InstanceId, InstancePhase, TimeMs};
+
+use crate::session::{WorkerShared, now};
+
+const READ_WAIT: Duration = Duration::from_secs(2);
+const READ_CONCURRENCY: usize = 8;
+/// Limits the readings that wait for a leader.
+const RETAINED_MAX: usize = 8_192;
+/// Exits within this time share one write.
+const SAVE_DELAY: Duration = Duration::from_millis(200);
+
+/// Keeps the last readings of instances' runs until a leader has recorded them.
+pub(crate) struct RunMeter {
+    retained: Mutex<BTreeMap<MeteredRun, MeterReading>>,
+    /// Locked during a write.
+    file: Mutex<PathBuf>,
+    is_save_pending: AtomicBool,
+    /// A busy node resumes at these positions, so that every run is read eventually.
+    next_task: AtomicUsize,
+    next_instance: AtomicUsize,
+}
+
+impl RunMeter {
+    pub(crate) fn open(data_dir: &Path) -> Arc<Self> {
+        let file = data_dir.join("usage.json");
+        // The file is not synced, so a power loss may damage it.
+        let bytes = std::fs::read(&file).unwrap_or_default();
+        let saved: Vec<MeterReading> = serde_json::from_slice(&bytes).unwrap_or_default();
+        Arc::new(Self {
+            retained: Mutex::new(saved.into_iter().map(|it| (it.run, it)).collect()),
+            file: Mutex::new(file),
+            is_save_pending: AtomicBool::new(false),
+            next_task: AtomicUsize::new(0),
+            next_instance: AtomicUsize::new(0),
+        })
+    }
+
+    /// Retains the final readings of the exits in `input`.
+    pub(crate) fn observe(self: &Arc<Self>, input: &Input) {
+        let observe_run = |id: InstanceId, run: &ObservedRun| {
+            if let ObservedRun::Exited(report) = run {
+                let run = MeteredRun::Instance {
+                    id,
+                    started: report.started,
+                };
+                self.retain(MeterReading::at_exit(run, report));
+            }
+        };
+        match input {
+            Input::Observed { id, run } => observe_run(*id, run),
+            Input::DriverRecovered { runs, .. } => {
+                for (id, run) in runs {
+                    observe_run(*id, run);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn retain(self: &Arc<Self>, mut reading: MeterReading) {
+        let mut retained = self.retained.lock();
+        if let Some(earlier) = retained.get(&reading.run) {
+            reading.wall = reading.wall.max(earlier.wall);
+            reading.cpu_us = reading.cpu_us.max(earlier.cpu_us);
+            reading.memory = reading.memory.max(earlier.memory);
+            reading.is_final |= earlier.is_final;
+        }
+        retained.insert(reading.run, reading);
+        if retained.len() > RETAINED_MAX {
+            retained.pop_first();
+        }
+        drop(retained);
+        self.save_soon();
+    }
+
+    /// Discards recorded readings. Blocks until they cannot return after a restart.
+    pub(crate) fn forget(&self, runs: &[MeteredRun]) -> std::io::Result<()> {
+        for run in runs {
+            self.retained.lock().remove(run);
+        }
+        self.save(Durability::Full)
+    }
+
+    fn save_soon(self: &Arc<Self>) {
+        if self.is_save_pending.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        let meter = Arc::clone(self);
+        prism_spawn::task(async move {
+            tokio::time::sleep(SAVE_DELAY).await;
+            meter.is_save_pending.store(false, Ordering::SeqCst);
+            if let Ok(Err(error)) =
+                prism_spawn::blocking(move || meter.save(Durability::None)).await
+            {
+                tracing::warn!(%error, "cannot save the usage of finished instances");
+            }
+        });
+    }
+
+    fn save(&self, durability: Durability) -> std::io::Result<()> {
+        let file = self.file.lock();
+        let readings = Vec::from_iter(self.retained.lock().values().copied());
+        AtomicWrite::new(&file)
+            .durability(durability)
+            .write(&serde_json::to_vec(&readings)?)
+    }
+}
+
+fn live_reading(run: MeteredRun, started: TimeMs, usage: Usage) -> MeterReading {
+    MeterReading {
+        run,
+        wall: now().since(started),
+        cpu_us: usage.cpu_us,
+        memory: usage.memory,
+        is_final: false,
+    }
+}
+
+async fn read_instance(shared: &WorkerShared, id: InstanceId) -> Option<MeterReading> {
+    let record = shared.table.get(id)?;
+    let InstancePhase::Running { since: started } = record.status()?.phase else {
+        return None;
+    };
+    let driver = shared.drivers.ready(record.spec.kind.name()).ok()?;
+    let usage = match driver.usage(id).await {
+        // GPU time needs only the duration.
+        Err(DriverError::Unsupported(_)) => Usage::default(),
+        result => result.ok()?,
+    };
+    Some(live_reading(
+        MeteredRun::Instance { id, started },
+        started,
+        usage,
+    ))
+}
+
+/// Docker and libvirt discard a run's counters when it exits.
+pub(crate) async fn read_before_stop(shared: &WorkerShared, record: &SavedInstance) {
+    if matches!(record.spec.kind, KindSpec::Docker(_) | KindSpec::Vm(_))
+        && let Ok(Some(reading)) =
+            tokio::time::timeout(READ_WAIT, read_instance(shared, record.id)).await
+    {
+        shared.run_meter.retain(reading);
+    }
+}
+
+fn resume_at<T>(mut runs: Vec<T>, position: &AtomicUsize) -> std::vec::IntoIter<T> {
+    let first = position.load(Ordering::Relaxed) % runs.len().max(1);
+    runs.rotate_left(first);
+    runs.into_iter()
+}
+
+fn read_tasks(shared: &WorkerShared) -> Vec<MeterReading> {
+    let (began, mut readings) = (Instant::now(), Vec::new());
+    if shared.live.lock().is_empty() {
+        return readings;
+    }
+    let runs = shared.runtime.observe().unwrap_or_default();
+    let position = &shared.run_meter.next_task;
+    for run in resume_at(runs, position).take_while(|_| began.elapsed() < READ_WAIT) {
+        position.fetch_add(1, Ordering::Relaxed);
+        if run.pid != 0
+            && let Some(task) = run.id.as_task()
+            && let Ok(usage) = shared.runtime.usage(&run.id)
+        {
+            readings.push(live_reading(MeteredRun::Task(task), run.started, usage));
+        }
+    }
+    readings
+}
+
+/// Returns the readings of active runs, followed by the retained ones.
+pub(crate) async fn read_all(shared: &Arc<WorkerShared>) -> Result<Vec<MeterReading>, NodeError> {
+    let owned = Arc::clone(shared);
+    let mut readings = prism_spawn::blocking(move || read_tasks(&owned))
+        .await
+        .unwrap_or_default();
+    let (meter, deadline) = (&shared.run_meter, tokio::time::Instant::now() + READ_WAIT);
+    let running = shared.table.select(|it| it.is_running().then_some(it.id));
+    let (mut ids, mut reads) = (
+        resume_at(running, &meter.next_instance),
+        FuturesUnordered::new(),
+    );
+    loop {
+        for id in ids.by_ref().take(READ_CONCURRENCY - reads.len()) {
+            meter.next_instance.fetch_add(1, Ordering::Relaxed);
+            reads.push(read_instance(shared, id));
+        }
+        match tokio::time::timeout_at(deadline, reads.next()).await {
+            Ok(Some(reading)) => readings.extend(reading),
+            Ok(None) | Err(_) => break,
+        }
+    }
+    readings.extend(meter.retained.lock().values().copied());
+    Ok(readings)
+}

@@ -55,6 +55,12 @@ impl Address {
         }
     }
 
+    /// Returns a page's absolute address, preferring the public URL.
+    pub(super) fn url(&self, target: &str) -> String {
+        let origin = self.public_origin.as_ref().unwrap_or(&self.origin);
+        format!("{origin}{}{target}", self.base)
+    }
+
     /// Whether the browser may be using plain HTTP.
     pub(super) fn allows_http(&self) -> bool {
         !self.is_https

@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use prism_api::{LOGIN_PATH, SessionCreated};
 use url::form_urlencoded;
 
+use super::oidc::{self, ProviderLink};
 use super::resume::{FORM_MAX, RESUME_PATH, Resume, read_form};
 use super::{AuthError, IncomingRequest, Session, SessionPath, cookie, failures, headers, session};
 use crate::ui::standalone;
@@ -27,6 +28,7 @@ struct LoginPage<'a> {
     /// The secret of a login link. If set, the page asks for confirmation instead of a token.
     code: &'a str,
     error: &'a str,
+    provider: Option<ProviderLink>,
     /// Whether the page's script should first try the session that the browser remembers.
     may_have_session: bool,
 }
@@ -44,7 +46,7 @@ pub(super) async fn show(incoming: &IncomingRequest) -> Result<Response, AuthErr
     if code.is_empty() {
         return Ok(match Session::find(incoming).await? {
             Some(_) => redirect(incoming, &resume.next),
-            None => form(incoming, &resume, "", ""),
+            None => form(incoming, &resume, "", "").await,
         });
     }
     // Ask for confirmation unless the user opened the link directly. Another site must not log the
@@ -56,7 +58,7 @@ pub(super) async fn show(incoming: &IncomingRequest) -> Result<Response, AuthErr
         || request_headers.contains_key("sec-purpose")
         || incoming.head.method == Method::HEAD
     {
-        return Ok(form(incoming, &resume, &code, ""));
+        return Ok(form(incoming, &resume, &code, "").await);
     }
     let created = session::start_with_link(incoming, &code).await;
     Ok(finish_login(incoming, &resume, created).await)
@@ -105,7 +107,11 @@ async fn refuse_login(incoming: &IncomingRequest, resume: &Resume, error: &AuthE
     let is_excess = error.status.is_client_error()
         && peer.is_some_and(|peer| incoming.failures.record(peer.0.ip(), Instant::now()));
     if !is_excess {
-        return (error.status, form(incoming, resume, "", &error.message)).into_response();
+        return (
+            error.status,
+            form(incoming, resume, "", &error.message).await,
+        )
+            .into_response();
     }
     tokio::time::sleep(failures::DELAY).await;
     let message = format!(
@@ -116,7 +122,7 @@ async fn refuse_login(incoming: &IncomingRequest, resume: &Resume, error: &AuthE
     (
         StatusCode::TOO_MANY_REQUESTS,
         retry,
-        form(incoming, resume, "", &message),
+        form(incoming, resume, "", &message).await,
     )
         .into_response()
 }
@@ -135,7 +141,13 @@ pub(super) async fn saved_request(
 
 pub(super) async fn log_out(incoming: &IncomingRequest) -> Result<Response, AuthError> {
     let Some(secret) = incoming.secret() else {
-        return Ok(redirect(incoming, LOGIN_PATH));
+        // Outside its path, a session may still exist. The login page then returns to it.
+        let ended = if incoming.session_path.is_some() {
+            "?ended=logout"
+        } else {
+            ""
+        };
+        return Ok(redirect(incoming, &format!("{LOGIN_PATH}{ended}")));
     };
     session::end(incoming, &secret).await?;
     let response = redirect(incoming, &format!("{LOGIN_PATH}?ended=logout"));
@@ -153,7 +165,11 @@ pub(super) async fn require_login(
     }
     let resume = Resume::capture(&incoming.head, body).await?;
     if resume.has_form() {
-        return Ok((StatusCode::UNAUTHORIZED, form(incoming, &resume, "", "")).into_response());
+        return Ok((
+            StatusCode::UNAUTHORIZED,
+            form(incoming, &resume, "", "").await,
+        )
+            .into_response());
     }
     let next: String = form_urlencoded::byte_serialize(resume.next.as_bytes()).collect();
     let ended = if incoming.session_path.is_some() {
@@ -182,19 +198,20 @@ fn redirect(incoming: &IncomingRequest, target: &str) -> Response {
     (StatusCode::SEE_OTHER, [(LOCATION, location)], text).into_response()
 }
 
-fn form(incoming: &IncomingRequest, resume: &Resume, code: &str, error: &str) -> Response {
+async fn form(incoming: &IncomingRequest, resume: &Resume, code: &str, error: &str) -> Response {
     let base = incoming.address.base.as_str();
     let page = LoginPage {
         base,
         resume,
         code,
         error,
+        provider: oidc::provider_link(incoming, resume).await,
         may_have_session: code.is_empty()
             && error.is_empty()
             && !resume.has_form()
             && query_field(incoming, "ended").is_empty(),
     };
-    standalone(base, "Log in", &[], &page)
+    standalone(base, "Log in", &["js/login.js"], &page)
 }
 
 fn with_cookie(

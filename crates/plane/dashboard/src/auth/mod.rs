@@ -6,6 +6,7 @@ mod cookie;
 mod failures;
 mod headers;
 mod login;
+mod oidc;
 mod public_url;
 mod resume;
 mod session;
@@ -22,7 +23,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use futures::future::BoxFuture;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use prism_api::LOGIN_PATH;
+use prism_api::{LOGIN_PATH, OIDC_CALLBACK_PATH};
 use prism_frontend::{ApiConnection, Frontend};
 
 use address::Address;
@@ -157,6 +158,8 @@ impl IncomingRequest {
         match uri.path() {
             LOGIN_PATH if is_read => login::show(self).await,
             LOGIN_PATH => login::submit(self, body).await,
+            oidc::START_PATH => Ok(oidc::start(self).await),
+            OIDC_CALLBACK_PATH => Ok(oidc::finish(self).await),
             path if path.starts_with("/ui/assets/") => {
                 Ok(self.dispatch(self.head.clone(), body).await)
             }
@@ -179,7 +182,7 @@ impl IncomingRequest {
         let is_resumed = posted_to(RESUME_PATH);
         let Some(session) = Session::find(self).await? else {
             if is_resumed {
-                let message = "The dashboard needs cookies. Allow them, then log in again.";
+                let message = "The form was not sent. Allow cookies, log in and send it again.";
                 return Err(AuthError::new(StatusCode::UNAUTHORIZED, message));
             }
             return login::require_login(self, body).await;

@@ -37,7 +37,8 @@ impl Resume {
         let url = url.filter(|url| {
             target.starts_with('/')
                 && is_page(url.path())
-                && ![LOGIN_PATH, RESUME_PATH].contains(&url.path())
+                && !url.path().starts_with(LOGIN_PATH)
+                && url.path() != RESUME_PATH
         });
         Self {
             next: url.map_or("/".to_owned(), |url| {

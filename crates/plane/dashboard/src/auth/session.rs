@@ -6,7 +6,7 @@ use prism_frontend::{ApiClient, ApiConnection, ApiError};
 
 use super::{AuthError, IncomingRequest};
 
-type Client = ApiClient<AuthError>;
+pub(super) type Client = ApiClient<AuthError>;
 
 /// Request extension with the logged-in caller.
 #[derive(Clone, Debug)]

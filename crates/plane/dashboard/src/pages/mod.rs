@@ -3,6 +3,7 @@
 mod agents;
 mod audit;
 mod clusters;
+mod device_login;
 mod events;
 mod impact;
 mod jobs;
@@ -18,6 +19,7 @@ mod submit;
 mod sweeps;
 mod terminal;
 mod tokens;
+mod users;
 mod volumes;
 mod workloads;
 
@@ -28,6 +30,7 @@ pub(crate) fn routes() -> Router {
         .merge(agents::routes())
         .merge(audit::routes())
         .merge(clusters::routes())
+        .merge(device_login::routes())
         .merge(events::routes())
         .merge(impact::routes())
         .merge(jobs::routes())
@@ -43,6 +46,7 @@ pub(crate) fn routes() -> Router {
         .merge(sweeps::routes())
         .merge(terminal::routes())
         .merge(tokens::routes())
+        .merge(users::routes())
         .merge(volumes::routes())
         .merge(workloads::routes())
 }

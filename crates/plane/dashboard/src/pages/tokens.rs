@@ -53,6 +53,9 @@ async fn list(cx: PageContext) -> PageResult {
         table.row(token.id, cells(&cx, token));
     }
     let mut layout = Layout::new("Tokens").live("tokens");
+    if cx.can(Op::UserList) {
+        layout = layout.link("Users", cx.url("/ui/tokens/users"));
+    }
     if cx.can(Op::TokenCreate) {
         layout = layout.link("New token", cx.url("/ui/tokens/new"));
     }

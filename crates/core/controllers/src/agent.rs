@@ -39,8 +39,13 @@ pub(crate) fn affected(state: &State, change: &AgentChange) -> Vec<ParentId> {
 }
 
 pub(crate) fn reconcile_backlog(state: &State, queue: StartQueue, now: TimeMs) -> Reconciled {
-    let free = PENDING_RUNS_MAX.saturating_sub(state.pending_runs(queue));
+    // Runs that wait for an allowance must not keep other users' agents in the backlog.
+    let free =
+        (PENDING_RUNS_MAX + state.held_runs(queue)).saturating_sub(state.pending_runs(queue));
     let mut result = Reconciled::default();
+    if state.has_allowances() && state.agent_backlog(queue).nth(free).is_some() {
+        result.wake_at = Some(now.after(crate::workload::allowance::ALLOWANCE_POLL));
+    }
     for agent in state.agent_backlog(queue).take(free) {
         match agent.process_want(now) {
             ProcessWant::Start(at) if at > now => {

@@ -75,6 +75,9 @@ impl ReconcileQueue {
         if state.pools().len() > 0 && changes.iter().any(pool::is_affected_by) {
             self.wake_at(ParentId::Pools, state.time().after(pool::RECONCILE_DELAY));
         }
+        if changes.iter().any(|it| matches!(it, Change::Allowance(_))) {
+            self.visit_all(state);
+        }
         self.wake_waiting(state, changes);
         let mut nodes_changed = false;
         for change in changes {

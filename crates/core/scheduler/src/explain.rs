@@ -80,7 +80,7 @@ pub fn explain_job(
             );
             ReservedQuota {
                 job: outcome.quotas.reserved_for(job),
-                for_instance: outcome.quotas.is_reserved_for_instance(&spec.namespace),
+                for_instance: outcome.quotas.is_reserved_for_instance(job),
             }
         }),
         false => ReservedQuota::default(),
@@ -203,37 +203,53 @@ fn job_sentence(
         let limit = job.spec().concurrency.unwrap_or_default();
         return format!("{waiting} because the job has reached its concurrency limit of {limit}");
     }
-    let spec = job.spec();
     // Do not blame the quota if no node could run the task anyway.
     let need = PlacementNeeds::of(state, job);
-    if state.nodes().any(|node| need.fits_empty(node, None)) {
-        let used = state.usage(&spec.namespace);
-        if let Some(quota) = quota_sentence(state, &spec.namespace, &used, job.task_resources(), 1)
-        {
-            return format!("{waiting}: {quota}");
-        }
-        if reserved.for_instance {
-            let mut pending = state.instances_pending();
-            let holder = match pending.find(|i| i.spec.namespace == spec.namespace) {
-                Some(instance) if instance.is_sandbox() => "a sandbox",
-                Some(instance) if instance.is_agent() => "an agent",
-                _ => "a workload",
-            };
-            return format!("{waiting}: the remaining namespace quota is reserved for {holder}");
-        }
-        if let Some(first) = reserved.job.and_then(|id| state.job(id)) {
-            let (namespace, name, needs) = (
-                &spec.namespace,
-                &first.spec().name,
-                format_resources(first.task_resources()),
-            );
-            return format!(
-                "{waiting}: the remaining quota of namespace {namespace} is reserved for job {name}, which is waiting for {needs}"
-            );
-        }
+    let could_run = state.nodes().any(|node| need.fits_empty(node, None));
+    let allowance = prism_state::AllowanceCheck::new(state).job_reason(job);
+    if let Some(why) =
+        allowance.or_else(|| job_quota_sentence(state, job, reserved).filter(|_| could_run))
+    {
+        return format!("{waiting}: {why}");
     }
     let wait = wait_sentence(job.task_resources(), nodes);
     format!("{waiting}; each {wait}")
+}
+
+fn job_quota_sentence(state: &State, job: &Job, reserved: &ReservedQuota) -> Option<String> {
+    let namespace = &job.spec().namespace;
+    if let Some(quota) = quota_sentence(
+        state,
+        namespace,
+        &state.usage(namespace),
+        job.task_resources(),
+        1,
+    ) {
+        return Some(quota);
+    }
+    if reserved.for_instance {
+        let holder = match state
+            .instances_pending()
+            .find(|i| i.spec.namespace == *namespace)
+        {
+            Some(instance) if instance.is_sandbox() => "a sandbox",
+            Some(instance) if instance.is_agent() => "an agent",
+            _ => "a workload",
+        };
+        return Some(format!(
+            "the remaining namespace quota is reserved for {holder}"
+        ));
+    }
+    let first = state.job(reserved.job?)?;
+    if first.spec().namespace != *namespace {
+        return Some(
+            "the user's remaining GPU quota is reserved for a job in another namespace".to_owned(),
+        );
+    }
+    let (name, needs) = (&first.spec().name, format_resources(first.task_resources()));
+    Some(format!(
+        "the remaining quota of namespace {namespace} is reserved for job {name}, which is waiting for {needs}"
+    ))
 }
 
 /// Such as `3 tasks are waiting (2 for a second run)`.

@@ -79,6 +79,9 @@ fn pending_sentence(
     nodes: &mut [NodeVerdict],
 ) -> String {
     let (spec, namespace) = (&instance.spec, &instance.spec.namespace);
+    if let Some(why) = prism_state::AllowanceCheck::new(state).instance_reason(instance) {
+        return why;
+    }
     let used = state.usage(namespace);
     if let Some(quota) = quota_sentence(state, namespace, &used, &spec.charged(), 0) {
         return quota;

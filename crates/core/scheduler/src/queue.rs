@@ -47,9 +47,12 @@ impl<'a> ShapeQueues<'a> {
         let is_single_namespace = queued_namespaces
             .next()
             .is_none_or(|first| queued_namespaces.all(|name| name == first));
+        let allowances = prism_state::AllowanceCheck::new(state);
         // Throttled jobs that are skipped here are still planned through `running`.
         let is_planned = |job: &&Job| {
-            (is_single_namespace || !is_throttled(job)) && !lacks_second_node(pool, job)
+            (is_single_namespace || !is_throttled(job))
+                && !lacks_second_node(pool, job)
+                && !allowances.holds_job(job)
         };
         let first = |jobs| resolve(jobs).find(is_planned);
         let firsts = state

@@ -1,11 +1,13 @@
-//! Tracks remaining namespace quota during one scheduling round. Namespaces without limits cost nothing.
+//! Tracks remaining quotas during one scheduling round. Work without limits costs nothing.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use prism_state::{Job, QuotaHeadroom, State};
-use prism_types::{JobId, Name, Resources};
+use prism_state::{
+    AllowanceCheck, AllowanceHolder, InstanceRecord, Job, Quota, QuotaHeadroom, State, Usage,
+};
+use prism_types::{Id, JobId, Name, Resources};
 
 use crate::pool::{CandidatePool, PlacementNeeds};
 
@@ -30,7 +32,7 @@ impl QuotaRank {
     }
 }
 
-/// The remaining quota of one limited namespace.
+/// The remainder of a namespace's quota, or of a GPU quota.
 struct QuotaBalance {
     headroom: QuotaHeadroom,
     /// The headroom that remains once every planned job without a concurrency slot gets its first.
@@ -49,159 +51,245 @@ struct QuotaBalance {
     instance_waiting: bool,
 }
 
+impl QuotaBalance {
+    fn new(headroom: QuotaHeadroom, exceeded: bool, without_tasks: Option<QuotaHeadroom>) -> Self {
+        Self {
+            headroom,
+            promised: headroom,
+            last_promised: None,
+            exceeded,
+            without_tasks,
+            first_waiting: None,
+            first_limited: None,
+            instance_waiting: false,
+        }
+    }
+
+    fn after_tasks(&mut self, state: &State, namespace: &Name) -> QuotaHeadroom {
+        let now = self.headroom;
+        *self
+            .without_tasks
+            .get_or_insert_with(|| headroom_without_tasks(state, namespace).unwrap_or(now))
+    }
+}
+
 /// The quota balances shared by all planning in a round.
-pub(crate) struct Quotas<'a>(RefCell<BTreeMap<&'a Name, QuotaBalance>>);
+pub(crate) struct Quotas<'a> {
+    state: &'a State,
+    allowances: AllowanceCheck<'a>,
+    namespaces: RefCell<BTreeMap<&'a Name, QuotaBalance>>,
+    /// Separate balances, so that work without GPUs never yields to work that waits for them.
+    gpus: RefCell<BTreeMap<&'a AllowanceHolder, QuotaBalance>>,
+}
 
 impl<'a> Quotas<'a> {
     pub fn new(state: &'a State) -> Self {
         let limited = state.namespaces().filter(|(r, _)| !r.quota.is_unlimited());
-        let balance = limited.map(|(record, used)| {
-            let headroom = record.quota.headroom(&used);
-            let balance = QuotaBalance {
-                headroom,
-                promised: headroom,
-                last_promised: None,
-                exceeded: record.quota.is_exceeded(&used),
-                without_tasks: None,
-                first_waiting: None,
-                first_limited: None,
-                instance_waiting: false,
-            };
-            (&record.name, balance)
+        let balances = limited.map(|(record, used)| {
+            let quota = &record.quota;
+            (
+                &record.name,
+                QuotaBalance::new(quota.headroom(&used), quota.is_exceeded(&used), None),
+            )
         });
-        Self(RefCell::new(balance.collect()))
+        Self {
+            state,
+            allowances: AllowanceCheck::new(state),
+            namespaces: RefCell::new(balances.collect()),
+            gpus: RefCell::default(),
+        }
     }
 
-    /// Number of additional concurrency slots of size `each` that the quota allows, up to `max`.
-    pub fn task_slots(&self, namespace: &Name, each: &Resources, max: u32) -> u32 {
-        let balance = self.0.borrow();
-        balance
-            .get(namespace)
-            .map_or(max, |balance| balance.headroom.slots(each, max))
+    /// Visits the namespace's balance, and the GPU balances of `gpu_work`.
+    fn visit(
+        &self,
+        namespace: &Name,
+        gpu_work: Option<Id>,
+        visit: &mut dyn FnMut(&mut QuotaBalance),
+    ) {
+        if let Some(balance) = self.namespaces.borrow_mut().get_mut(namespace) {
+            visit(balance);
+        }
+        let Some(id) = gpu_work else { return };
+        for record in self.allowances.of(namespace, id).into_iter().flatten() {
+            let Some(quota) = record.limits.gpu else {
+                continue;
+            };
+            let used = self.allowances.gpu_use(record);
+            let after = |used: u32| {
+                let mut headroom = Quota::default().headroom(&Usage::default());
+                headroom.resources.gpu.0 = quota.0.saturating_sub(used);
+                headroom
+            };
+            let new = || {
+                QuotaBalance::new(
+                    after(used.total),
+                    used.total > quota.0,
+                    Some(after(used.instances)),
+                )
+            };
+            visit(
+                self.gpus
+                    .borrow_mut()
+                    .entry(&record.holder)
+                    .or_insert_with(new),
+            );
+        }
     }
 
-    /// Number of additional instances of size `each` that the quota allows, up to `max`.
-    pub fn instances(&self, namespace: &Name, each: &Resources, max: u32) -> u32 {
-        let balance = self.0.borrow();
-        balance.get(namespace).map_or(max, |balance| {
-            each.times_in(&balance.headroom.resources, max)
-        })
+    fn visit_job(&self, job: &Job, mut visit: impl FnMut(&mut QuotaBalance)) {
+        let gpu_work = (job.task_resources().gpu.0 > 0).then_some(job.id().0);
+        self.visit(&job.spec().namespace, gpu_work, &mut visit);
     }
 
-    /// Whether the quota allows another instance. If not, reserves the quota that tasks release.
+    /// Visits the balances that can keep an instance waiting.
+    fn visit_instance(&self, instance: &InstanceRecord, mut visit: impl FnMut(&mut QuotaBalance)) {
+        let adds_gpus =
+            instance.spec.resources.gpu.0 > 0 && !self.state.continues_service(instance);
+        self.visit(
+            &instance.spec.namespace,
+            adds_gpus.then_some(instance.id.0),
+            &mut visit,
+        );
+    }
+
+    /// Number of additional concurrency slots that a job's quotas allow, up to `max`.
+    pub fn task_slots(&self, job: &Job, mut max: u32) -> u32 {
+        if self.allowances.holds_job(job) {
+            return 0;
+        }
+        self.visit_job(job, |it| max = it.headroom.slots(job.task_resources(), max));
+        max
+    }
+
+    /// Number of additional instances like this one that the quotas allow, up to `max`.
+    pub fn instances(&self, instance: &InstanceRecord, mut max: u32) -> u32 {
+        self.visit_instance(instance, |it| {
+            max = instance
+                .spec
+                .charged()
+                .times_in(&it.headroom.resources, max)
+        });
+        max
+    }
+
+    /// Whether the quotas allow an instance. If not, reserves the quota that tasks release, provided
+    /// that the instance fits once they have finished.
     pub fn admits(
         &self,
         pool: &CandidatePool<'_>,
-        namespace: &Name,
+        instance: &InstanceRecord,
         need: &PlacementNeeds<'_>,
     ) -> bool {
-        let admits = self.instances(namespace, &need.limit, 1) > 0;
-        let has_jobs = pool.state.queue().next().is_some();
-        if !admits && has_jobs && !self.is_reserved_for_instance(namespace) && pool.could_run(need)
-        {
-            self.reserve_for_instance(pool.state, namespace, &need.limit);
+        if self.allowances.holds_instance(instance) {
+            return false;
         }
+        let (state, mut admits) = (self.state, true);
+        self.visit_instance(instance, |it| {
+            if need.limit.fits(&it.headroom.resources) {
+                return;
+            }
+            admits = false;
+            if !it.instance_waiting && state.queue().next().is_some() && pool.could_run(need) {
+                it.instance_waiting = need
+                    .limit
+                    .fits(&it.after_tasks(state, &instance.spec.namespace).resources);
+            }
+        });
         admits
     }
 
-    /// Reserves released quota for a blocked instance, if it will fit once the tasks have finished.
-    fn reserve_for_instance(&self, state: &State, namespace: &Name, need: &Resources) {
-        if let Some(balance) = self.0.borrow_mut().get_mut(namespace) {
-            let compute = || headroom_without_tasks(state, namespace).unwrap_or(balance.headroom);
-            balance.instance_waiting |=
-                need.fits(&balance.without_tasks.get_or_insert_with(compute).resources);
-        }
+    /// Whether released quota that the job needs is reserved for an instance.
+    pub fn is_reserved_for_instance(&self, job: &Job) -> bool {
+        let mut is_reserved = false;
+        self.visit_job(job, |it| is_reserved |= it.instance_waiting);
+        is_reserved
     }
 
-    /// Whether the namespace's released quota is reserved for an instance.
-    pub fn is_reserved_for_instance(&self, namespace: &Name) -> bool {
-        self.0
-            .borrow()
-            .get(namespace)
-            .is_some_and(|balance| balance.instance_waiting)
+    /// Charges the quotas for `slots` concurrency slots of size `each`.
+    pub fn take(&self, job: &Job, each: &Resources, slots: u32) {
+        self.visit_job(job, |it| it.headroom.take(each, slots));
     }
 
-    /// Charges the quota for `slots` concurrency slots of size `each`.
-    pub fn take(&self, namespace: &Name, each: &Resources, slots: u32) {
-        if let Some(balance) = self.0.borrow_mut().get_mut(namespace) {
-            balance.headroom.take(each, slots);
-        }
+    /// Charges the quotas for an instance.
+    pub fn take_instance(&self, instance: &InstanceRecord) {
+        let need = instance.spec.charged();
+        let gpu_work = (need.gpu.0 > 0).then_some(instance.id.0);
+        self.visit(&instance.spec.namespace, gpu_work, &mut |it| {
+            it.headroom.resources = it.headroom.resources.minus(&need, 1)
+        });
     }
 
-    /// Charges the quota for an instance.
-    pub fn take_instance(&self, namespace: &Name, need: &Resources) {
-        if let Some(balance) = self.0.borrow_mut().get_mut(namespace) {
-            balance.headroom.resources = balance.headroom.resources.minus(need, 1);
-        }
-    }
-
-    /// Whether the quota denies a job its first concurrency slot. If so, records that the job is waiting.
+    /// Whether a quota denies a job its first concurrency slot. If so, records that the job is waiting.
     pub fn blocks(&self, state: &State, job: &Job) -> bool {
-        let mut balance = self.0.borrow_mut();
-        let spec = job.spec();
-        let Some(balance) = balance.get_mut(&spec.namespace) else {
+        if job.slots_total() > 0 {
             return false;
-        };
-        let allows_one = |headroom: &QuotaHeadroom| headroom.slots(job.task_resources(), 1) > 0;
-        let rank = QuotaRank::of(job);
-        let outranks = balance.last_promised.is_some_and(|last| rank > last);
-        let fits = allows_one(&balance.headroom) && (outranks || allows_one(&balance.promised));
-        let blocked = job.slots_total() == 0 && !fits;
-        let compute = || headroom_without_tasks(state, &spec.namespace).unwrap_or(balance.headroom);
-        if blocked && allows_one(balance.without_tasks.get_or_insert_with(compute)) {
-            balance.first_waiting = balance.first_waiting.max(Some((rank, job.id())));
         }
+        if self.allowances.holds_job(job) {
+            return true;
+        }
+        let allows_one = |headroom: &QuotaHeadroom| headroom.slots(job.task_resources(), 1) > 0;
+        let mut blocked = false;
+        self.visit_job(job, |it| {
+            let rank = QuotaRank::of(job);
+            let outranks = it.last_promised.is_some_and(|last| rank > last);
+            let fits = allows_one(&it.headroom) && (outranks || allows_one(&it.promised));
+            blocked |= !fits;
+            if !fits && allows_one(&it.after_tasks(state, &job.spec().namespace)) {
+                it.first_waiting = it.first_waiting.max(Some((rank, job.id())));
+            }
+        });
         blocked
     }
 
     /// Promises a planned job its first concurrency slot, so that later jobs that exceed the quota are skipped.
     pub fn promise(&self, job: &Job) {
-        let mut balance = self.0.borrow_mut();
-        let spec = job.spec();
-        if let Some(balance) = balance.get_mut(&spec.namespace)
-            && job.slots_total() == 0
-        {
-            balance.promised.take(job.task_resources(), 1);
-            let rank = QuotaRank::of(job);
-            balance.last_promised = Some(balance.last_promised.map_or(rank, |last| last.min(rank)));
+        if job.slots_total() == 0 {
+            self.visit_job(job, |it| {
+                it.promised.take(job.task_resources(), 1);
+                let rank = QuotaRank::of(job);
+                it.last_promised = Some(it.last_promised.map_or(rank, |last| last.min(rank)));
+            });
         }
     }
 
-    /// Records that a job with `slots` concurrency slots wants more, if the quota allows no more.
+    /// Records that a job with `slots` concurrency slots wants more, if a quota allows no more.
     pub fn record_limited(&self, job: &Job, slots: u32) {
-        let spec = job.spec();
-        if let Some(balance) = self.0.borrow_mut().get_mut(&spec.namespace)
-            && balance.headroom.slots(job.task_resources(), 1) == 0
-        {
-            balance.first_limited = balance
-                .first_limited
-                .max(Some((spec.priority, Reverse(slots))));
-        }
+        self.visit_job(job, |it| {
+            if it.headroom.slots(job.task_resources(), 1) == 0 && !self.allowances.holds_job(job) {
+                it.first_limited = it
+                    .first_limited
+                    .max(Some((job.spec().priority, Reverse(slots))));
+            }
+        });
     }
 
     /// Whether a job must get no more tasks, so that it releases its concurrency slots as tasks
     /// finish. This applies if:
     ///
-    /// - its namespace exceeds the quota;
+    /// - a quota is exceeded, or an allowance is used up;
     /// - an instance, or a job of at least its priority, is waiting for quota; or
     /// - the quota limits a running job of higher priority, or of equal priority with at least two fewer slots.
     pub fn must_yield(&self, job: &Job) -> bool {
-        let balance = self.0.borrow();
-        let spec = job.spec();
-        balance.get(&spec.namespace).is_some_and(|l| {
-            l.exceeded
-                || l.instance_waiting
-                || l.first_limited
-                    > Some((spec.priority, Reverse(job.slots_total().saturating_sub(1))))
-                || l.first_waiting
-                    .is_some_and(|(rank, _)| rank.priority >= spec.priority)
-        })
+        let priority = job.spec().priority;
+        let mut yields = self.allowances.holds_job(job);
+        self.visit_job(job, |it| {
+            yields |= it.exceeded
+                || it.instance_waiting
+                || it.first_limited
+                    > Some((priority, Reverse(job.slots_total().saturating_sub(1))))
+                || it
+                    .first_waiting
+                    .is_some_and(|(rank, _)| rank.priority >= priority);
+        });
+        yields
     }
 
     /// The higher-ranked job for which released quota is reserved. That job may need more than a single slot releases.
     pub fn reserved_for(&self, job: &Job) -> Option<JobId> {
-        let balance = self.0.borrow();
-        let (rank, id) = balance.get(&job.spec().namespace)?.first_waiting?;
+        let mut first = None;
+        self.visit_job(job, |it| first = it.first_waiting.max(first));
+        let (rank, id) = first?;
         (rank > QuotaRank::of(job)).then_some(id)
     }
 }

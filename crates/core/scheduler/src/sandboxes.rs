@@ -31,7 +31,7 @@ pub(crate) fn plan<'a>(
         if unschedulable
             .iter()
             .any(|failed| needs_at_least(spec, &failed.spec))
-            || !quotas.admits(pool, &spec.namespace, &need)
+            || !quotas.admits(pool, sandbox, &need)
         {
             continue;
         }
@@ -47,7 +47,7 @@ pub(crate) fn plan<'a>(
             Some(node_index) => {
                 plan.instances
                     .push((sandbox.id, search.place(pool, node_index)));
-                quotas.take_instance(&spec.namespace, &spec.charged());
+                quotas.take_instance(sandbox);
             }
             None => unschedulable.push(sandbox),
         }

@@ -56,17 +56,13 @@ impl<'a> JobAllocation<'a> {
 
     /// Number of additional concurrency slots that the job could use within its quota.
     pub fn slots_wanted(&self) -> u32 {
-        let spec = self.job.spec();
         if self.quotas.reserved_for(self.job).is_some()
-            || self.quotas.is_reserved_for_instance(&spec.namespace)
+            || self.quotas.is_reserved_for_instance(self.job)
         {
             return 0;
         }
-        self.quotas.task_slots(
-            &spec.namespace,
-            self.resources(),
-            self.slots_wanted_without_quota(),
-        )
+        self.quotas
+            .task_slots(self.job, self.slots_wanted_without_quota())
     }
 
     pub fn slots_wanted_without_quota(&self) -> u32 {
@@ -122,9 +118,8 @@ impl<'a> JobAllocation<'a> {
         target.allocate(&self.need, task_slots + reserved);
         target.task_slots += task_slots;
         self.task_slots += task_slots + reserved;
-        let namespace = &self.job.spec().namespace;
         self.quotas
-            .take(namespace, &resources, task_slots + reserved);
+            .take(self.job, &resources, task_slots + reserved);
         let entry = self
             .assigned
             .entry(node_index)

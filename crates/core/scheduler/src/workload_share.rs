@@ -44,7 +44,7 @@ impl<'a> Competition<'a> {
         });
         let jobs: Vec<&Job> = firsts
             .filter(|job| job.spec().namespace != *namespace)
-            .filter(|job| quotas.task_slots(&job.spec().namespace, job.task_resources(), 1) > 0)
+            .filter(|job| quotas.task_slots(job, 1) > 0)
             .collect();
         let mut held: BTreeMap<usize, Resources> = BTreeMap::new();
         if jobs.is_empty() {

@@ -7,6 +7,7 @@ use prism_types::{Name, Rejection};
 use crate::access::area::Access;
 use crate::access::audit::AuditSubject;
 use crate::agents::area::Agents;
+use crate::allowances::area::Allowances;
 use crate::backups::area::Backups;
 use crate::cluster::area::Cluster;
 use crate::decide::clock::ClockStep;
@@ -40,6 +41,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Volumes, Volumes::PREFIXES),
     (&Backups, Backups::PREFIXES),
     (&UsageLedger, UsageLedger::PREFIXES),
+    (&Allowances, Allowances::PREFIXES),
     (&Access, Access::PREFIXES),
     (&Cluster, Cluster::PREFIXES),
 ];

@@ -29,6 +29,8 @@ area_enum! {
         Stack(StackChange),
         /// The usage ledger.
         Ledger(crate::LedgerChange),
+        /// Allowances.
+        Allowance(crate::AllowanceChange),
         /// Templates.
         Template(TemplateChange),
         /// Schedules.

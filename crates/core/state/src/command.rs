@@ -22,6 +22,8 @@ area_enum! {
         Stack(StackCommand),
         /// The usage ledger.
         Ledger(crate::LedgerCommand),
+        /// Allowances.
+        Allowance(crate::AllowanceCommand),
         /// Templates.
         Template(TemplateCommand),
         /// Schedules.

@@ -6,6 +6,7 @@
 
 mod access;
 mod agents;
+mod allowances;
 mod area;
 mod backups;
 mod change;
@@ -52,6 +53,10 @@ pub use agents::change::AgentStateChange;
 pub use agents::command::{AgentStateCommand, JobStep};
 pub use agents::index::{PENDING_RUNS_MAX, StartQueue};
 pub use agents::spec::{agent_upgrade, new_agent};
+pub use allowances::{
+    AllowanceChange, AllowanceCheck, AllowanceCommand, AllowanceHolder, AllowanceLimits,
+    AllowanceRecord, GpuUse, usage_hours,
+};
 pub use backups::{
     BackupAttempt, BackupChange, BackupCommand, BackupKey, BackupPolicy, BackupRecord,
     BackupRetention, BackupScope, BackupStatus, BackupTiming, CATALOG_BATCH_MAX, DataSubject,

@@ -136,7 +136,8 @@ impl State {
         let drain = crate::cluster::decide::drain::next_due(self, draining);
         let budget = i.jobs.budgets.first().map(|(at, _)| *at);
         let agent = self.agents.next_timer();
-        [due, budget, instance, key, join, drain, agent]
+        let renewal = self.allowances.timers.first().map(|(at, _)| *at);
+        [renewal, due, budget, instance, key, join, drain, agent]
             .into_iter()
             .flatten()
             .min()

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_state::{
-    Job, Node, PoolRecord, QuotaHeadroom, State, infeasible_reason, may_outlive_node, pool_mismatch,
+    AllowanceCheck, AllowanceHolder, Job, Node, PoolRecord, QuotaHeadroom, State,
+    infeasible_reason, may_outlive_node, pool_mismatch,
 };
 use prism_types::{Name, Resources, TimeMs};
 
@@ -42,7 +43,9 @@ pub(super) fn estimate(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
         .pools()
         .map(|pool| FutureCapacity::of(state, pool, now))
         .collect();
-    let jobs = waiting_jobs(state);
+    let allowances = AllowanceCheck::new(state);
+    let mut planned_gpus: BTreeMap<&AllowanceHolder, u32> = BTreeMap::new();
+    let jobs = waiting_jobs(state, &allowances);
     let schedulable = state.nodes().filter(|node| node.is_schedulable());
     let mut free: Vec<(&Node, Resources)> = match jobs.is_empty() {
         true => Vec::new(),
@@ -55,9 +58,23 @@ pub(super) fn estimate(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
             .entry(namespace)
             .or_insert_with(|| headroom(state, namespace));
         let mut tasks = waiting_tasks(job);
+        let gpu = job.task_resources().gpu.0;
+        let limited = allowances
+            .of(namespace, job.id().0)
+            .into_iter()
+            .flatten()
+            .filter(|_| gpu > 0);
+        for record in limited.clone() {
+            let planned = planned_gpus.get(&record.holder).copied().unwrap_or(0);
+            let left = allowances.gpus_left(record).unwrap_or(u32::MAX);
+            tasks = tasks.min(left.saturating_sub(planned) / gpu);
+        }
         if let Some(quota) = quota {
             tasks = quota.slots(job.task_resources(), tasks);
             quota.take(job.task_resources(), tasks);
+        }
+        for record in limited {
+            *planned_gpus.entry(&record.holder).or_default() += gpu * tasks;
         }
         let remaining = fill_nodes(&mut free, job, tasks, now);
         if tasks > 0 {
@@ -67,7 +84,7 @@ pub(super) fn estimate(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
     pools.into_iter().map(|pool| pool.demand).collect()
 }
 
-fn waiting_jobs(state: &State) -> Vec<&Job> {
+fn waiting_jobs<'a>(state: &'a State, allowances: &AllowanceCheck<'_>) -> Vec<&'a Job> {
     let mut keys = Vec::new();
     // Jobs with the same scheduling shape have the same `pools`, so checking one job covers the whole group.
     for same_shape in state.queue_by_shape() {
@@ -77,7 +94,12 @@ fn waiting_jobs(state: &State) -> Vec<&Job> {
                 .pools()
                 .any(|pool| pool_mismatch(pool, job.spec()).is_none())
         }) {
-            keys.extend(same_shape.iter().take(JOBS_MAX));
+            let allowed = same_shape.iter().filter(|(_, id)| {
+                state
+                    .job(*id)
+                    .is_some_and(|job| allowances.job_reason(job).is_none())
+            });
+            keys.extend(allowed.take(JOBS_MAX));
         }
     }
     keys.sort_unstable();

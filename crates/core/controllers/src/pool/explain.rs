@@ -112,6 +112,11 @@ fn why_not_waiting(state: &State, pool: &PoolRecord, job: &Job) -> &'static str 
         "the job has reached its `concurrency`"
     } else if demand::waiting_tasks(job) == 0 {
         "the job has no task that is waiting for capacity"
+    } else if prism_state::AllowanceCheck::new(state)
+        .job_reason(job)
+        .is_some()
+    {
+        "an allowance or GPU quota allows no more tasks"
     } else if quota.is_some_and(|quota| quota.slots(job.task_resources(), 1) == 0) {
         "the namespace's quota allows no more tasks"
     } else if !job.task_resources().fits(&pool.expected_capacity()) {

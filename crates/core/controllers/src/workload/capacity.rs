@@ -18,11 +18,13 @@ pub(super) fn is_contested(state: &State, old: &InstanceRecord) -> bool {
         let workload = instance.parent.workload().and_then(|id| state.workload(id));
         workload.map_or(0, |workload| workload.policy.priority)
     };
+    let allowances = prism_state::AllowanceCheck::new(state);
     state
         .pending_groups()
         .flat_map(|group| group.take(COMPETITORS_PER_GROUP))
         .filter(|other| other.parent.workload() != old.parent.workload())
         .filter(|other| priority(other) >= priority(old))
+        .filter(|other| allowances.instance_reason(other).is_none())
         .any(|other| {
             let (need, node) = (PlacementNeed::new(state, &other.spec), bound_node(other));
             !need.fits_now(node) && need.fits_without(node, old)

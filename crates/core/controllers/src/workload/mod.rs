@@ -2,6 +2,7 @@
 //! reconcile pass assigns the instances to slots, takes the steps that the rollout's phase allows,
 //! and records the rollout's outcome.
 
+pub(crate) mod allowance;
 mod capacity;
 mod commands;
 mod dependencies;

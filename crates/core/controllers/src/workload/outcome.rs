@@ -74,7 +74,10 @@ impl WorkloadReconciler<'_> {
         if is_idle && !self.stop_waits.is_waiting && self.is_complete(survey) {
             return self.advance(RolloutStep::Complete);
         }
-        if !is_rolling_out(workload) || workload.rollout.waiting.is_some() {
+        if self.track_held_instances()
+            || !is_rolling_out(workload)
+            || workload.rollout.waiting.is_some()
+        {
             return;
         }
         let progressed = workload.rollout.progressed;

@@ -24,7 +24,7 @@ impl WorkloadReconciler<'_> {
             if self.workload.rollout.waiting.is_some() {
                 self.advance(RolloutStep::Progress);
             }
-        } else if self.pass_migrations() && self.pass_dependencies() {
+        } else if self.pass_migrations() && self.pass_dependencies() && self.pass_allowance() {
             let next = if self.workload.rollout.hook_done {
                 RolloutPhase::Rolling
             } else {

@@ -36,8 +36,10 @@ pub(super) struct PendingGroup<'a> {
 impl<'a> PendingGroup<'a> {
     pub fn all(pool: &CandidatePool<'a>, config: &Config) -> Vec<Self> {
         let mut groups = Vec::new();
+        let allowances = prism_state::AllowanceCheck::new(pool.state);
         for revision in pool.state.pending_groups() {
             let mut pending: Vec<_> = revision.take_while(|i| !i.is_sandbox()).collect();
+            pending.retain(|i| !allowances.holds_instance(i));
             pending.sort_by_key(|i| {
                 (
                     i.role as u8,
@@ -154,9 +156,10 @@ impl<'a> PendingGroup<'a> {
     ) -> Option<u32> {
         let instance = self.instances.pop_front()?;
         self.search.need.workload_slot = instance.workload_slot();
-        let (spec, mut affinity) = (&instance.spec, instance.affinity);
-        if !quotas.admits(pool, &spec.namespace, &self.search.need) {
-            return None;
+        let mut affinity = instance.affinity;
+        if !quotas.admits(pool, instance, &self.search.need) {
+            // A GPU quota may still allow the next instance: a replacement, or another user's agent.
+            return (instance.spec.resources.gpu.0 > 0).then_some(0);
         }
         if required_node(affinity).is_none()
             && let Some(group) = self.workload.and_then(|w| w.colocation_group())
@@ -172,7 +175,7 @@ impl<'a> PendingGroup<'a> {
                 .insert(instance.id, self.search.note(pool, slot, affinity));
             plan.instances
                 .push((instance.id, self.search.place(pool, slot)));
-            quotas.take_instance(&spec.namespace, &spec.charged());
+            quotas.take_instance(instance);
             1
         } else if let Some(node) = required_node(affinity) {
             let slots = pool.load(node).map_or(0..0, |slot| slot..slot + 1);
@@ -181,7 +184,7 @@ impl<'a> PendingGroup<'a> {
             // No remaining instance is pinned, so none of them fits either.
             let waiting = u32::try_from(self.instances.len() + 1).unwrap_or(u32::MAX);
             self.instances.clear();
-            let count = quotas.instances(&spec.namespace, &spec.charged(), waiting.min(allowed));
+            let count = quotas.instances(instance, waiting.min(allowed));
             let slots = 0..pool.nodes.len();
             self.claim(pool, slots, count, instance.created, plan)
         };

@@ -47,6 +47,21 @@ impl State {
         groups.map(move |ids| ids.iter().filter_map(move |id| self.instance(*id)))
     }
 
+    /// The pending runs in a start queue that wait for an allowance.
+    pub fn held_runs(&self, queue: crate::StartQueue) -> usize {
+        let check = crate::AllowanceCheck::new(self);
+        let ids = self
+            .index
+            .instances
+            .pending_runs
+            .get(&queue)
+            .filter(|_| self.has_allowances());
+        ids.into_iter()
+            .flatten()
+            .filter_map(|id| check.instance_reason(self.instance(*id)?))
+            .count()
+    }
+
     /// Finished or pending instances whose files a node must keep.
     pub fn instances_kept(&self, node: NodeId) -> impl Iterator<Item = InstanceId> {
         of_node(&self.index.instances.kept, node)

@@ -109,7 +109,7 @@ impl State {
     }
 
     /// The bytes of disk that a workload has or may create, including disks left over from earlier
-    /// revisions and replica slots.
+    /// revisions and replica slots, and snapshots.
     pub(crate) fn disk_bytes_of(&self, workload: &WorkloadRecord, spec: &InstanceSpec) -> u64 {
         let policy = &workload.policy;
         let replicas = match &policy.scale {
@@ -127,8 +127,12 @@ impl State {
             let wanted = spec
                 .pool_disks()
                 .find(|disk| is_in_use && *disk.name == old.name);
-            old.size
+            let snapshots = workload.disk_snapshots.get(&old.slot).copied().unwrap_or(0);
+            let size = old
+                .size
                 .0
+                .max(wanted.as_ref().map_or(0, |disk| disk.size.0));
+            size.saturating_mul(u64::from(snapshots) + 1)
                 .saturating_sub(wanted.map_or(0, |disk| disk.size.0))
         });
         spec.pool_disks()

@@ -71,6 +71,12 @@ pub struct WorkloadRecord {
     /// The node to which the target revision is pinned by `node.id`. Only it publishes the ports.
     #[serde(default, skip_serializing_if = "is_default")]
     pub only_node: Option<NodeId>,
+    /// The slots below this number have started. Tracked only while the cluster has allowances.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub admitted_slots: u32,
+    /// The number of disk snapshots of each slot that has any.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disk_snapshots: BTreeMap<u32, u32>,
 }
 
 impl WorkloadRecord {

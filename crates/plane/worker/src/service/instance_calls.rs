@@ -12,7 +12,7 @@ use crate::session::WorkerShared;
 /// The time between the two readings that give a CPU rate.
 const CPU_WINDOW: Duration = Duration::from_millis(200);
 const PAUSE_WAIT: Duration = Duration::from_secs(60);
-/// Each snapshot can grow to the size of the disks, and no quota counts it.
+/// Each snapshot can grow to the size of the disks.
 const DISK_SNAPSHOTS_MAX: usize = 16;
 
 impl Service {

@@ -111,6 +111,7 @@ fn schedule_on_files_node(
     sandbox: &InstanceRecord,
     node: NodeId,
 ) -> Result<(), Rejection> {
+    crate::AllowanceCheck::admit_sandbox(d, sandbox)?;
     crate::jobs::decide::assign::start_instance(d, sandbox, node, "its files are on this node")
         .map_err(|why| {
             let name = d

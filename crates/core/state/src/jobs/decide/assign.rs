@@ -36,6 +36,13 @@ pub(crate) fn assign(d: &mut ChangeBuilder<'_>, plan: &Plan) -> Reply {
         accepted += u32::from(placed);
         dropped += u32::from(!placed);
     }
+    let state = d.state;
+    if state.has_allowances() {
+        crate::allowances::services::admit(
+            d,
+            &mut started.iter().filter_map(|id| state.instance(*id)),
+        );
+    }
     for (job, node) in &plan.recalls {
         let (job, node) = (*job, *node);
         d.actions.push(Action::Recall { node, job });

@@ -1,9 +1,11 @@
 //! Checks a workload's disks against those that it already has, and against the quota.
 
 use prism_spec::InstanceSpec;
-use prism_types::{Bytes, Reason, Rejection};
+use prism_types::{Bytes, FailureCause, Reason, Rejection};
 
-use crate::{State, WorkloadRecord};
+use crate::decide::draft::ChangeBuilder;
+use crate::volumes::storage::WorkloadSlot;
+use crate::{DataFormat, State, WorkloadRecord};
 
 pub(super) fn check(
     state: &State,
@@ -19,6 +21,35 @@ pub(super) fn check(
         Some(problem) => Err(Rejection::new(Reason::Invalid, format!("disks: {problem}"))),
         None => Ok(()),
     }
+}
+
+/// Records a slot's number of snapshots or, without `count`, reserves quota for one more.
+pub(crate) fn count_snapshots(
+    d: &mut ChangeBuilder<'_>,
+    (id, slot): WorkloadSlot,
+    count: Option<u32>,
+) -> Result<(), Rejection> {
+    let state = d.state;
+    let found = state.workload(id).zip(state.workload_spec(id));
+    let Some((old, spec)) = found.filter(|_| state.data_format() >= DataFormat::Volumes) else {
+        return Ok(());
+    };
+    let mut new = old.clone();
+    let stored = new.disk_snapshots.entry(slot).or_default();
+    *stored = count.unwrap_or(stored.saturating_add(1));
+    new.disk_snapshots.retain(|_, count| *count > 0);
+    if count.is_none()
+        && let Some(excess) = quota_excess(state, &new, spec)
+    {
+        let message = format!("a snapshot counts at the full size of its disks: {excess}");
+        return Err(
+            Rejection::new(Reason::Conflict, message).with_cause(FailureCause::QuotaExceeded)
+        );
+    }
+    if new != *old {
+        super::store(d, new);
+    }
+    Ok(())
 }
 
 fn destructive_change(

@@ -8,7 +8,7 @@ mod conflicts;
 pub(crate) mod data;
 mod dependencies;
 mod discarded_files;
-mod disks;
+pub(crate) mod disks;
 pub(crate) mod lost_slots;
 mod overlay;
 mod ports;
@@ -73,7 +73,8 @@ pub(crate) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), Workload
     Ok(dependencies::restart_dependents(d)?)
 }
 
-pub(crate) fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord) {
+pub(crate) fn store(d: &mut ChangeBuilder<'_>, mut record: WorkloadRecord) {
+    crate::allowances::services::release_slots(&mut record);
     d.push(WorkloadRecordChange::Put(Box::new(record)));
 }
 

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{DiskSnapshotView, Op};
 use prism_protocol::{DiskSnapshotCall, NodeError, invalid_response, rpc};
+use prism_state::{AllowanceCommand, State};
 use prism_types::Name;
 
 use super::{instances, locate};
@@ -26,6 +27,27 @@ async fn call_node(
         created: snapshot.created,
     });
     Ok(views.collect())
+}
+
+/// Updates the snapshot count that the disk quota uses. With `reserve`, then charges one more.
+async fn update_quota(app: &App, instance: &LocatedInstance, reserve: bool) -> ApiResult<()> {
+    let slot = |s: &State| {
+        s.instance(instance.id)
+            .filter(|it| it.spec.has_pool_disks())?
+            .workload_slot()
+    };
+    let Some(slot) = app.control.read(slot).await else {
+        return Ok(());
+    };
+    let count = call_node(instance, DiskSnapshotCall::List).await?.len();
+    let counted = AllowanceCommand::CountSnapshots(slot, count.try_into().unwrap_or(u32::MAX));
+    app.control.propose(counted.into(), None).await?;
+    if reserve {
+        app.control
+            .propose(AllowanceCommand::ReserveSnapshot(slot).into(), None)
+            .await?;
+    }
+    Ok(())
 }
 
 fn sort_key(snapshot: &DiskSnapshotView) -> String {
@@ -54,9 +76,12 @@ pub(crate) async fn change(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     };
     // The node checks the name and then acts on it.
     let _turn = app.locks.turn(format!("disks {}", instance.id)).await;
+    if matches!(call, DiskSnapshotCall::Create(_)) {
+        update_quota(&app, &instance, true).await?;
+    }
     let work = call_node(&instance, call);
-    let affected = app
-        .on_node(&request, instance.subject.clone(), work)
-        .await?;
-    response::json(affected.first().ok_or_else(invalid_response)?)
+    let affected = app.on_node(&request, instance.subject.clone(), work).await;
+    // If this fails, the count stays too high until the next change, never too low.
+    let _ = update_quota(&app, &instance, false).await;
+    response::json(affected?.first().ok_or_else(invalid_response)?)
 }

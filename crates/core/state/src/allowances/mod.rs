@@ -1,0 +1,13 @@
+//! GPU quotas and monthly allowances of namespaces and accounts.
+
+pub(crate) mod area;
+mod check;
+pub(crate) mod command;
+mod record;
+pub(crate) mod services;
+
+pub use area::AllowanceChange;
+pub use check::{AllowanceCheck, GpuUse};
+pub use command::AllowanceCommand;
+pub(crate) use record::AllowanceTable;
+pub use record::{AllowanceHolder, AllowanceLimits, AllowanceRecord, usage_hours};

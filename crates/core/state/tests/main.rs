@@ -17,6 +17,7 @@ mod gossip;
 mod guest_features;
 mod job_messages;
 mod jobs;
+mod ledger;
 mod logins;
 mod members;
 mod microvms;

@@ -458,3 +458,13 @@ fn the_volumes_of_an_older_backup_are_lost_after_a_restore() {
     let (w, _) = restored(&old, &target);
     assert!(w.state.volume("default.db").unwrap().is_lost());
 }
+
+#[test]
+fn usage_is_restored() {
+    let mut source = old();
+    source.ok(ClusterCommand::UpgradeFormat);
+    source.finish(job_id(1), 0, 1, success());
+    let (w, _) = restored(&source, &empty_cluster());
+    assert_eq!(w.state.usage_rows().count(), 1);
+    assert!(w.state.usage_rows().eq(source.state.usage_rows()));
+}

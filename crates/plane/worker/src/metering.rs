@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -51,28 +51,6 @@ impl RunMeter {
         })
     }
 
-    /// Retains the final readings of the exits in `input`.
-    pub(crate) fn observe(self: &Arc<Self>, input: &Input) {
-        let observe_run = |id: InstanceId, run: &ObservedRun| {
-            if let ObservedRun::Exited(report) = run {
-                let run = MeteredRun::Instance {
-                    id,
-                    started: report.started,
-                };
-                self.retain(MeterReading::at_exit(run, report));
-            }
-        };
-        match input {
-            Input::Observed { id, run } => observe_run(*id, run),
-            Input::DriverRecovered { runs, .. } => {
-                for (id, run) in runs {
-                    observe_run(*id, run);
-                }
-            }
-            _ => {}
-        }
-    }
-
     fn retain(self: &Arc<Self>, mut reading: MeterReading) {
         let mut retained = self.retained.lock();
         if let Some(earlier) = retained.get(&reading.run) {
@@ -86,7 +64,9 @@ impl RunMeter {
             retained.pop_first();
         }
         drop(retained);
-        self.save_soon();
+        if reading.is_final {
+            self.save_soon();
+        }
     }
 
     /// Discards recorded readings. Blocks until they cannot return after a restart.
@@ -134,9 +114,7 @@ fn live_reading(run: MeteredRun, started: TimeMs, usage: Usage) -> MeterReading 
 
 async fn read_instance(shared: &WorkerShared, id: InstanceId) -> Option<MeterReading> {
     let record = shared.table.get(id)?;
-    let InstancePhase::Running { since: started } = record.status()?.phase else {
-        return None;
-    };
+    let started = running_since(&record)?;
     let driver = shared.drivers.ready(record.spec.kind.name()).ok()?;
     let usage = match driver.usage(id).await {
         // GPU time needs only the duration.
@@ -151,8 +129,68 @@ async fn read_instance(shared: &WorkerShared, id: InstanceId) -> Option<MeterRea
 }
 
 /// Docker and libvirt discard a run's counters when it exits.
-pub(crate) async fn read_before_stop(shared: &WorkerShared, record: &SavedInstance) {
-    if matches!(record.spec.kind, KindSpec::Docker(_) | KindSpec::Vm(_))
+fn discards_counters(record: &SavedInstance) -> bool {
+    matches!(record.spec.kind, KindSpec::Docker(_) | KindSpec::Vm(_))
+}
+
+/// Notes the starts and exits in an input of the instance manager.
+pub(crate) fn observe(shared: &Arc<WorkerShared>, input: &Input) {
+    let observe_run = |id: InstanceId, run: &ObservedRun| match run {
+        ObservedRun::Exited(report) => {
+            let run = MeteredRun::Instance {
+                id,
+                started: report.started,
+            };
+            shared.run_meter.retain(MeterReading::at_exit(run, report));
+        }
+        ObservedRun::Running { since } => {
+            if shared
+                .table
+                .get(id)
+                .is_some_and(|it| discards_counters(&it))
+            {
+                prism_spawn::task(follow(Arc::downgrade(shared), id, *since));
+            }
+        }
+    };
+    match input {
+        Input::Observed { id, run } => observe_run(*id, run),
+        Input::DriverRecovered { runs, .. } => {
+            for (id, run) in runs {
+                observe_run(*id, run);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Reads a run often enough that its exit loses at most a second, or 2% of its duration.
+async fn follow(shared: Weak<WorkerShared>, id: InstanceId, started: TimeMs) {
+    loop {
+        let pause = (now().since(started).0 / 50).clamp(1_000, 60_000);
+        tokio::time::sleep(Duration::from_millis(pause)).await;
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
+        match shared.table.get(id) {
+            Some(record) if running_since(&record) == Some(started) => {
+                retain_counters(&shared, &record).await
+            }
+            _ => return,
+        }
+    }
+}
+
+fn running_since(record: &SavedInstance) -> Option<TimeMs> {
+    match record.status()?.phase {
+        InstancePhase::Running { since } => Some(since),
+        _ => None,
+    }
+}
+
+/// Keeps the current counters of a run whose exit report will lack them.
+pub(crate) async fn retain_counters(shared: &WorkerShared, record: &SavedInstance) {
+    if discards_counters(record)
         && let Ok(Some(reading)) =
             tokio::time::timeout(READ_WAIT, read_instance(shared, record.id)).await
     {
@@ -185,7 +223,7 @@ fn read_tasks(shared: &WorkerShared) -> Vec<MeterReading> {
     readings
 }
 
-/// Returns the readings of active runs, followed by the retained ones.
+/// Returns the readings of active runs, followed by the final ones.
 pub(crate) async fn read_all(shared: &Arc<WorkerShared>) -> Result<Vec<MeterReading>, NodeError> {
     let owned = Arc::clone(shared);
     let mut readings = prism_spawn::blocking(move || read_tasks(&owned))
@@ -207,6 +245,13 @@ pub(crate) async fn read_all(shared: &Arc<WorkerShared>) -> Result<Vec<MeterRead
             Ok(None) | Err(_) => break,
         }
     }
-    readings.extend(meter.retained.lock().values().copied());
+    readings.extend(
+        meter
+            .retained
+            .lock()
+            .values()
+            .filter(|it| it.is_final)
+            .copied(),
+    );
     Ok(readings)
 }

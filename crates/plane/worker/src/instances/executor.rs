@@ -251,7 +251,7 @@ impl InstanceExecutor {
 
     fn step(&mut self, input: Input) {
         self.note_pause_error(&input);
-        self.shared.run_meter.observe(&input);
+        crate::metering::observe(&self.shared, &input);
         for effect in self.manager.step(input, node_time()) {
             self.execute(effect);
         }

@@ -66,7 +66,7 @@ async fn signal(
         .drivers
         .ready(record.spec.kind.name())
         .map_err(|e| e.to_string())?;
-    crate::metering::read_before_stop(&shared, &record).await;
+    crate::metering::retain_counters(&shared, &record).await;
     log_failure(record.id, "stop", driver.stop(record.id, grace).await)
 }
 

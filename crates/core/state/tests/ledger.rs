@@ -190,7 +190,7 @@ fn an_older_data_format_stores_no_usage() {
 fn gpu_time_is_the_reserved_share_times_the_duration() {
     let mut w = two_nodes();
     let mut node = registration(0, 4);
-    node.capacity.gpu = MilliGpu(2_000);
+    node.offers.gpus = MilliGpu(2_000);
     w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     let mut spec = array(1);
     spec.resources.gpu = MilliGpu(2_000);

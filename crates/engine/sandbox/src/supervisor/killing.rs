@@ -15,8 +15,24 @@ use crate::cgroup::{Driver, Group};
 use crate::procfs;
 
 impl Supervisor {
+    /// Saves a stopped run's CPU time. The kernel discards that of processes that die with their init.
+    fn save_cpu_time(&mut self, index: usize) {
+        if let Some(run) = self.run(index)
+            && matches!(run.kind, RunKind::Task | RunKind::Sandbox)
+            && run.stop_cause.is_some()
+            && run.pid != 0
+        {
+            let mut pids = procfs::descendants(run.pid);
+            // The init of a task may have run earlier tasks.
+            pids.extend(run.is_instance().then_some(run.pid));
+            let cpu_us: u64 = pids.into_iter().map(|pid| procfs::usage(pid).0).sum();
+            run.cpu_us_at_stop = run.cpu_us_at_stop.max(cpu_us);
+        }
+    }
+
     /// Kills everything in a run.
     pub(super) fn kill(&mut self, index: usize) {
+        self.save_cpu_time(index);
         self.kill_if_frozen(index);
         if self.defer_kill_until_spawned(index) {
             return;

@@ -306,6 +306,7 @@ impl Supervisor {
         let index = self.by_id.get(id).copied().unwrap_or(usize::MAX);
         let run = self.running_run(id)?;
         let (pid, finished_cpu_us) = (run.pid, run.exec_cpu_us);
+        let is_instance = run.is_instance();
         let group = run
             .slot
             .as_ref()
@@ -339,6 +340,10 @@ impl Supervisor {
             usage.pids = u32::try_from(all.len()).unwrap_or(u32::MAX);
             let cpu = all.iter().map(|p| procfs::usage(p.unsigned_abs()).0);
             usage.cpu_us = finished_cpu_us + cpu.sum::<u64>();
+        }
+        if is_instance && self.has_init(index) {
+            // Includes the background processes that init has reaped.
+            usage.cpu_us += procfs::usage(pid).0;
         }
         Ok(usage)
     }

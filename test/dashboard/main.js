@@ -14,3 +14,5 @@ import "./pages/pools.js";
 import "./pages/live.js";
 import "./pages/administration.js";
 import "./pages/overview.js";
+// Last, because it restarts the server.
+import "./pages/users.js";

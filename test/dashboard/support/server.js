@@ -22,8 +22,8 @@ export class Server {
   #daemon;
   #exited;
 
-  async start() {
-    const flags = ["dev", "--api=127.0.0.1:0", "--serf=127.0.0.1:0", "--allow-plain", "--name=node-1", "--pressure-threshold=1", `--data-dir=${this.directory}/data`];
+  async start(address = "127.0.0.1:0") {
+    const flags = ["dev", `--api=${address}`, "--serf=127.0.0.1:0", "--allow-plain", "--name=node-1", "--pressure-threshold=1", `--data-dir=${this.directory}/data`];
     this.#daemon = spawn(program("prismd"), flags, { ...this.#options, stdio: ["ignore", "ignore", "pipe"] });
     this.#exited = once(this.#daemon, "exit");
     this.#daemon.stderr.on("data", (text) => (this.log += text));
@@ -34,14 +34,23 @@ export class Server {
     });
     this.url = new URL(context.match(/^api = "(.*)"/m)[1]).origin;
     this.token = context.match(/^token = "(.*)"/m)[1];
-    await until("prismd to be ready", async () => (await (await fetch(`${this.url}/health`)).json()).ready);
+    await until("prismd to be ready", async () => (await (await fetch(`${this.url}/health`).catch(() => undefined))?.json())?.ready);
   }
 
-  async stop() {
+  async #terminate() {
     this.#daemon.kill();
     const timer = setTimeout(() => this.#daemon.kill("SIGKILL"), 60_000);
     await this.#exited;
     clearTimeout(timer);
+  }
+
+  async restart() {
+    await this.#terminate();
+    await this.start(new URL(this.url).host);
+  }
+
+  async stop() {
+    await this.#terminate();
     fs.rmSync(this.directory, { recursive: true, maxRetries: 5 });
     assert.doesNotMatch(this.log, /panicked at/);
   }
@@ -49,6 +58,12 @@ export class Server {
   async ctl(...args) {
     const { stdout } = await promisify(execFile)(program("prismctl"), args, { ...this.#options, timeout: LIMIT_MS });
     return stdout.trim();
+  }
+
+  /** Returns a function that runs `prismctl` as on another machine, without this server's context. */
+  newDevice() {
+    const env = { PATH: process.env.PATH, HOME: fs.mkdtempSync(path.join(this.directory, "device")) };
+    return (...args) => promisify(execFile)(program("prismctl"), args, { cwd: this.directory, env, timeout: 2 * LIMIT_MS });
   }
 
   /** Sends a GET, or a POST if there is a body. */

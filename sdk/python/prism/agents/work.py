@@ -69,13 +69,20 @@ def command(
     on_crash: Literal["park", "retry"] = "park",
     max_attempts: int = 3,
     writes: bool = True,
+    socket: bool = True,
 ) -> Plan[CommandResult]:
-    """Run a command in the agent's sandbox. Commands run one at a time unless `writes` is false."""
+    """Run a command in the agent's sandbox. Commands run one at a time unless `writes` is false.
+
+    With `socket=False`, the command cannot call Prism as the agent. It still shares the agent's files.
+    """
     if isinstance(argv, str):
         raise TypeError('argv must be a list; for a shell command, use ["sh", "-c", TEXT]')
+    action: dict[str, Any] = {"argv": argv, "env": env, "cwd": cwd, "timeout": span(timeout)}
+    if not socket:
+        action["socket"] = False
     return Plan(
         "command",
-        {"argv": argv, "env": env, "cwd": cwd, "timeout": span(timeout)},
+        action,
         lambda result: CommandResult._make(map(result.get, CommandResult._fields)),
         on_crash=on_crash,
         max_attempts=max_attempts,

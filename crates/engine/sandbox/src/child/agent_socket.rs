@@ -6,22 +6,26 @@ use std::path::Path;
 use prism_runtime::Program;
 use prism_sys::{landlock, mounts, process};
 use prism_types::agent::{SOCKET_DIR, SOCKET_NAME, WITHOUT_SOCKET};
+use prism_types::{split_user, with_user};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
 use super::{Context, SetupResult, StepContext};
 
 /// Returns the program to run, and whether the socket must be hidden from it.
 pub fn strip_marker(program: &Program) -> (Cow<'_, Program>, bool) {
-    if program
-        .argv
-        .first()
-        .is_none_or(|first| first != WITHOUT_SOCKET)
-    {
-        return (Cow::Borrowed(program), false);
+    match split_user(&program.argv) {
+        (user, [marker, rest @ ..]) if marker == WITHOUT_SOCKET => {
+            let argv = with_user(user.map(str::to_owned), rest.to_vec());
+            (
+                Cow::Owned(Program {
+                    argv,
+                    ..program.clone()
+                }),
+                true,
+            )
+        }
+        _ => (Cow::Borrowed(program), false),
     }
-    let mut program = program.clone();
-    program.argv.remove(0);
-    (Cow::Owned(program), true)
 }
 
 /// Covers the socket's directory in a new mount namespace. The caller must then enter a Landlock

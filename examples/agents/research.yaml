@@ -9,3 +9,4 @@ env:
 network: ["host.prism.internal:8399"]
 resources: {cpu: 250m, memory: 128Mi}
 budget: {tokens: 100000}
+rights: {}

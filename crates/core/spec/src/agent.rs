@@ -41,6 +41,9 @@ pub struct AgentProgram {
     /// Files that are not saved, in the syntax of `.gitignore`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignore: Vec<String>,
+    /// `None` inherits the rights of the agent's owner.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rights: Option<Box<crate::AgentRights>>,
 }
 
 /// A parsed agent file.
@@ -79,6 +82,7 @@ impl AgentSpec {
         "input",
         "methods",
         "budget",
+        "rights",
         "grace",
     ];
 

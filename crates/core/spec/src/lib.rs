@@ -5,6 +5,7 @@
 
 mod after;
 mod agent;
+mod agent_rights;
 mod attachments;
 mod beam;
 mod best;
@@ -55,6 +56,7 @@ mod workload;
 
 pub use after::{AfterCondition, after_target, required_target};
 pub use agent::{AgentDraft, AgentProgram, AgentSpec, parse_agent_draft, parse_agent_request};
+pub use agent_rights::{AgentRights, NamePatterns};
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::env_name as parameter_variable;
 pub use best::BestRef;

@@ -11,6 +11,8 @@ fn a_request_parses_back_to_its_spec() {
     for fields in [
         "command: [run]",
         "command: [run]\nignore: ['*.log', '!keep.log']",
+        "external: true\nrights: {}",
+        "external: true\nrights: {jobs: true, allow: [host-paths], keys: ['a*']}",
         "external: true\ngrace: 1m\nlabels: {a: b}",
         "image: python\nidle_after: never\npriority: 3\nsecrets: [key]\nnetwork: internet\nservices: [db]",
         "command: run\nbudget: {cpu_time: 1h, tokens: 9, cost: 0.07}\nmethods: {ask: {input: {type: string}}}",

@@ -25,6 +25,9 @@ impl AgentService {
         context: &CallContext,
         action: &Action,
     ) -> Result<StepAction> {
+        if let Some(refusal) = self.refuse_action(context, action).await? {
+            return Ok(refusal);
+        }
         let store = self.payloads(&context.namespace);
         let new_job = || {
             let (ms, entropy) = self.control.new_id_parts();

@@ -168,6 +168,7 @@ impl AgentService {
         directory: Option<BlobRef>,
     ) -> CallResult {
         let store = self.payloads(&context.namespace);
+        self.check_writes(context, &body).await?;
         let (result, usage) = (
             body.result.unwrap_or_default(),
             body.usage.unwrap_or_default(),

@@ -18,6 +18,7 @@ mod long_poll;
 mod methods;
 mod payloads;
 mod replays;
+mod rights;
 mod schema;
 mod service;
 mod step_options;

@@ -46,6 +46,7 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         restored: agent.restored && agent.can_continue(),
         divergence: divergence(agent),
         external: agent.external,
+        rights: state.agent_rights(agent).next().map(Json::of),
         image: spec.and_then(|spec| match spec.image() {
             ImageRef::Named(name) => Some(name.clone()),
             ImageRef::Host => None,

@@ -76,6 +76,8 @@ wire! {
         pub restored: bool,
         /// Whether the program runs outside Prism.
         pub external: bool,
+        /// The `rights` of the spec; `null` if the agent inherits its owner's.
+        pub rights: Option<Json>,
         /// Pinned image of the program.
         pub image: Option<String>,
         /// Number of the current or last run; 0 before the first.

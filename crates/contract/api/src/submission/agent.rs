@@ -14,6 +14,16 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
         "cost": {"type": "number", "minimum": 0},
     });
     let method = object(&[], json!({"input": {}, "output": {}}));
+    let names = json!({"type": "array", "items": text()});
+    let rights = json!({
+        "jobs": boolean(),
+        "secrets": names,
+        "allow": names,
+        "agents": names,
+        "spawn": names,
+        "topics": names,
+        "keys": names,
+    });
     let own = json!({
         "agent": text(),
         "name": text(),
@@ -22,6 +32,7 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
         "input": {},
         "methods": {"type": "object", "additionalProperties": method},
         "budget": object(&[], budget),
+        "rights": object(&[], rights),
         "ignore": {"type": "array", "items": text()},
         "idle_after": string_or_number(),
     });

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use prism_types::agent::{AgentName, Budget, NAME_BYTES_MAX, PAYLOAD_MAX};
-use prism_types::{Millis, Name};
+use prism_types::{Millis, Name, Right};
 
 use super::{common, kind, project, workload};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::{
-    AgentDraft, AgentProgram, AgentSpec, ContainerSpec, InstanceSpec, KindSpec, ProcessSpec,
-    ProgramSpec, RestartPolicy, WorkloadDraft, WorkloadSpec, limits,
+    AgentDraft, AgentProgram, AgentRights, AgentSpec, ContainerSpec, InstanceSpec, KindSpec,
+    NamePatterns, ProcessSpec, ProgramSpec, RestartPolicy, WorkloadDraft, WorkloadSpec, limits,
 };
 
 const IDLE_AFTER_DEFAULT: Millis = Millis(5_000);
@@ -33,6 +33,7 @@ pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
                 .optional("idle_after", idle_after)?
                 .unwrap_or(Some(IDLE_AFTER_DEFAULT)),
             ignore: top.optional("ignore", patterns)?.unwrap_or_default(),
+            rights: top.optional("rights", rights)?.map(Box::new),
         },
         input: top.optional("input", payload)?,
         methods: top.optional("methods", methods)?,
@@ -142,6 +143,57 @@ fn patterns(list: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
         patterns.push(pattern.to_owned());
     }
     Ok(patterns)
+}
+
+fn rights(table: &Cursor<'_>) -> Result<AgentRights, SpecError> {
+    table.check_fields(
+        "a table of rights",
+        &[
+            "jobs", "secrets", "allow", "agents", "spawn", "topics", "keys",
+        ],
+    )?;
+    let names = |field: &'static str| {
+        table
+            .optional(field, name_patterns)
+            .map(Option::unwrap_or_default)
+    };
+    let rights = AgentRights {
+        jobs: table.optional("jobs", |c| c.boolean())? == Some(true),
+        secrets: names("secrets")?,
+        allow: table.optional("allow", host_rights)?.unwrap_or_default(),
+        agents: names("agents")?,
+        spawn: names("spawn")?,
+        topics: names("topics")?,
+        keys: names("keys")?,
+    };
+    if rights.jobs || (rights.secrets.0.is_empty() && rights.allow.is_empty()) {
+        return Ok(rights);
+    }
+    Err(table.error("`secrets` and `allow` apply to the agent's jobs; add `jobs: true`"))
+}
+
+fn host_rights(list: &Cursor<'_>) -> Result<Vec<Right>, SpecError> {
+    let mut rights = Vec::new();
+    for c in list.items("a list of rights", 100)? {
+        rights.push(
+            c.text("a right", 64)?
+                .parse::<Right>()
+                .map_err(|why| c.error(why))?,
+        );
+    }
+    Ok(rights)
+}
+
+fn name_patterns(list: &Cursor<'_>) -> Result<NamePatterns, SpecError> {
+    let mut patterns = Vec::new();
+    for c in list.items("a list of names, such as [\"*\"]", 100)? {
+        let pattern = c.scalar("a name", 512)?;
+        if pattern.is_empty() || pattern.strip_suffix('*').unwrap_or(pattern).contains('*') {
+            return Err(c.error("expected a name, or a prefix followed by *"));
+        }
+        patterns.push(pattern.to_owned());
+    }
+    Ok(NamePatterns(patterns))
 }
 
 fn payload(c: &Cursor<'_>) -> Result<String, SpecError> {

@@ -37,6 +37,7 @@ impl AgentProgram {
         body.extend(without_nulls(json!({
             "external": non_default(&self.external),
             "priority": non_default(&self.priority),
+            "rights": self.rights,
             "ignore": non_default(&self.ignore),
             "idle_after": self.idle_after.map_or(json!("never"), duration),
         })));

@@ -134,6 +134,13 @@ fn facts(cx: &PageContext, agent: &AgentView) -> Facts {
         facts = facts.cell(label, Cell::link(name, cx.url(&format!("/ui/nodes/{id}"))));
     }
     facts
+        .text(
+            "Rights",
+            agent
+                .rights
+                .as_ref()
+                .map_or("Inherited from its owner", |rights| rights.as_str()),
+        )
         .text("Program", if agent.external { "External" } else { "" })
         .text(
             "Image",

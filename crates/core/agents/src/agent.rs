@@ -1,8 +1,9 @@
 //! The record of an agent, and what it requires of its process and jobs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_types::{AgentId, InstanceId, Millis, Name, NodeNo, TimeMs, is_default};
+use prism_types::{AgentId, InstanceId, Millis, Name, NodeNo, TimeMs, TokenId, is_default};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{ARCHIVE_AFTER, BACKOFF_MAX};
@@ -38,6 +39,9 @@ pub struct AgentRecord {
     /// Whether the program runs outside Prism.
     #[serde(rename = "ex", default, skip_serializing_if = "is_default")]
     pub external: bool,
+    /// On a top-level external agent, the general tokens that have run it or a descendant.
+    #[serde(rename = "rn", default, skip_serializing_if = "is_default")]
+    pub runners: Option<Arc<BTreeSet<TokenId>>>,
     /// Time for open steps before a stop, and for cleanup.
     #[serde(rename = "g")]
     pub grace: Millis,

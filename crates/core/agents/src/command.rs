@@ -20,6 +20,11 @@ pub enum AgentCommand {
     Create(Box<NewAgent>),
     /// Replaces an agent's program.
     Upgrade(AgentId, Box<Upgrade>),
+    /// Replaces [`crate::AgentRecord::runners`].
+    SetRunners(
+        AgentId,
+        Arc<std::collections::BTreeSet<prism_types::TokenId>>,
+    ),
     /// Pauses an agent and its descendants.
     Pause(AgentId),
     /// Resumes a paused, parked or failed agent, or changes its budget.

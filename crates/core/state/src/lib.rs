@@ -50,8 +50,9 @@ pub use access::secret::{SecretRecord, VaultSource};
 pub use access::visibility::Visibility;
 pub use access::webhook::{Delivery, WebhookProgress, WebhookRecord};
 pub use agents::change::AgentStateChange;
-pub use agents::command::{AgentStateCommand, JobStep};
+pub use agents::command::{AgentStateCommand, JobStep, NewAgentToken};
 pub use agents::index::{PENDING_RUNS_MAX, StartQueue};
+pub use agents::rights::AgentNeed;
 pub use agents::spec::{agent_upgrade, new_agent};
 pub use allowances::{
     AllowanceChange, AllowanceCheck, AllowanceCommand, AllowanceHolder, AllowanceLimits,

@@ -125,6 +125,7 @@ impl Draft<'_> {
             request: new.request.short(),
             external: new.external,
             grace: new.grace,
+            runners: None,
             entry: None,
             input: new.input.clone().map(Box::new),
             methods: new.methods.clone().map(Box::new),

@@ -76,6 +76,7 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         C::SetKey(namespace, write) => return d.set_key(namespace, write).map(CommandReply::Key),
         C::StartRun(id, instance) => return d.start_run(d.known(*id)?, *instance),
         C::Upgrade(id, upgrade) => d.upgrade(d.known(*id)?, upgrade)?,
+        C::SetRunners(id, all) => d.update(d.known(*id)?, |it| it.runners = Some(all.clone())),
         C::Pause(id) => d.pause(d.known(*id)?)?,
         C::Resume(id, resume) => d.resume(d.known(*id)?, resume)?,
         C::MarkRestored(id) => d.mark_restored(d.known(*id)?),

@@ -21,12 +21,20 @@ pub struct OwnerRecord {
     /// The user for whom the token acted.
     #[serde(default, with = "prism_types::named::only")]
     pub user: Option<UserId>,
+    /// `agent:NAME`, for the job of an agent that declares its rights.
+    #[serde(default, with = "prism_types::named::only")]
+    pub agent: Option<Arc<str>>,
 }
 
 impl OwnerRecord {
+    /// The agent's name if there is one, and otherwise the token's.
+    pub fn display_name(&self) -> String {
+        self.agent.as_ref().unwrap_or(&self.name).to_string()
+    }
+
     /// Whether `text` is the token's name or ID.
     pub fn matches(&self, text: &str) -> bool {
-        *self.name == *text || text.parse() == Ok(self.token)
+        *self.name == *text || self.agent.as_deref() == Some(text) || text.parse() == Ok(self.token)
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_agents::{AgentCommand, AgentId, NewAgent, Upgrade};
 use prism_spec::AgentProgram;
-use prism_types::{JobId, Rejection};
+use prism_types::{JobId, Rejection, TimeMs, TokenId};
 
 use super::decide;
 use crate::access::audit::{AuditSubject, with_namespace};
@@ -31,6 +31,29 @@ pub enum AgentStateCommand {
     BeginJobStep(Box<JobStep>),
     /// Pauses, resumes or cancels a step's job, as [`crate::State::agent_job_change`] requires.
     SyncJob(JobId),
+    /// Creates a token for one agent, which expires no later than the caller's.
+    CreateToken(Box<NewAgentToken>),
+    /// Revokes an agent's tokens, or one of them.
+    RevokeTokens(AgentId, Option<TokenId>),
+    /// Records that a token runs an external agent.
+    AddRunner(AgentId, TokenId),
+}
+
+/// A token to create for one agent.
+#[derive(Clone, Debug)]
+pub struct NewAgentToken {
+    /// The token's ID.
+    pub id: TokenId,
+    /// The agent.
+    pub agent: AgentId,
+    /// The name in audit events.
+    pub name: String,
+    /// Submitter for the agent's program, viewer for a client.
+    pub role: crate::Role,
+    /// SHA-256 of the secret.
+    pub hash: [u8; 32],
+    /// The requested expiry.
+    pub expires: Option<TimeMs>,
 }
 
 /// An agent's step that runs a job or sweep.
@@ -56,6 +79,9 @@ impl AreaCommand for AgentStateCommand {
             Self::StopRun(id) => decide::runs::stop(d, *id),
             Self::EndRun(id) => decide::runs::end(d, *id),
             Self::BeginJobStep(step) => decide::jobs::begin(d, step),
+            Self::CreateToken(new) => decide::credentials::create_token(d, new),
+            Self::RevokeTokens(id, only) => Ok(decide::credentials::revoke_tokens(d, *id, *only)),
+            Self::AddRunner(id, token) => decide::credentials::add_runner(d, *id, *token),
             Self::SyncJob(id) => Ok(decide::jobs::sync(d, *id)),
         }
     }
@@ -71,7 +97,10 @@ impl AreaCommand for AgentStateCommand {
                 let id = named(&new.namespace, &new.name).unwrap_or(new.id);
                 return (Subject::Agent(id), Some(new.namespace.clone()));
             }
+            Self::CreateToken(new) => Subject::Agent(new.agent),
             Self::Upgrade(id, ..)
+            | Self::RevokeTokens(id, _)
+            | Self::AddRunner(id, _)
             | Self::Table(
                 Pause(id)
                 | Resume(id, _)

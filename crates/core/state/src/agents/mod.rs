@@ -7,5 +7,6 @@ pub(crate) mod decide;
 pub(crate) mod index;
 mod invariant;
 mod key;
+pub(crate) mod rights;
 pub(crate) mod spec;
 mod view;

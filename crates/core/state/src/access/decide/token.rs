@@ -39,7 +39,7 @@ pub(crate) fn create(
         ));
     }
     remove_expired(d);
-    let is_valid = |t: &&TokenRecord| t.expires.is_none_or(|at| at > d.now);
+    let is_valid = |t: &&TokenRecord| t.agent.is_none() && t.expires.is_none_or(|at| at > d.now);
     let valid_count = d.state.tokens.values().filter(is_valid).count();
     if valid_count >= TOKENS_MAX {
         return Err(Rejection::new(

@@ -1,13 +1,17 @@
 //! Submits, meters, pauses and cancels the jobs of agents' steps.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use prism_agents::{AgentChange, AgentCommand, JobWant, ProgramCall, Usage};
+use prism_agents::{AgentChange, AgentCommand, AgentRecord, JobWant, ProgramCall, Usage};
 use prism_types::{JobId, Millis, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::{job, settle, submit};
-use crate::{AgentStateChange, Change, JobStep, Reply, State, Subject, TaskResult};
+use crate::{
+    Actor, AgentStateChange, Change, Command, JobCommand, JobStep, Origin, Reply, State, Subject,
+    Submission, TaskResult,
+};
 
 pub(crate) fn begin(d: &mut ChangeBuilder<'_>, request: &JobStep) -> Result<Reply, Rejection> {
     let call = ProgramCall::Begin(Box::new(request.step.clone()));
@@ -39,8 +43,27 @@ pub(crate) fn begin(d: &mut ChangeBuilder<'_>, request: &JobStep) -> Result<Repl
             .or(d.state.owner(agent.id.0))
             .cloned();
         submit::submit(d, &request.job)?;
+        attribute(d, agent, &request.job);
     }
     Ok(Reply::Agent(reply))
+}
+
+/// Names the agent in the job's audit event and, if it declares rights, as the job's owner.
+fn attribute(d: &mut ChangeBuilder<'_>, agent: &AgentRecord, job: &Submission) {
+    let has_rights = d.state.agent_rights(agent).next().is_some();
+    let Some(owner) = &mut d.actor else { return };
+    let name: Arc<str> = format!("agent:{}", agent.name).into();
+    owner.agent = has_rights.then(|| Arc::clone(&name));
+    let origin = Origin {
+        actor: Actor::Token {
+            id: owner.token,
+            name,
+        },
+        op: "job_submit".into(),
+        from: "a step".into(),
+        request_id: job.id.to_string().into(),
+    };
+    d.audit(&origin, &Command::Job(JobCommand::Submit(job.clone())));
 }
 
 /// The job that this decision must submit.

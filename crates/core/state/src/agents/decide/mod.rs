@@ -1,5 +1,6 @@
 //! Runs the commands of the agent table, and derives events and owners from its changes.
 
+pub(crate) mod credentials;
 pub(crate) mod jobs;
 pub(crate) mod programs;
 mod quota;
@@ -21,6 +22,7 @@ pub(crate) fn command(
 ) -> Result<Reply, Rejection> {
     let state = d.state;
     state.require_named_format("agents and shared keys")?;
+    credentials::check_supervisor(d, command)?;
     let incomplete = || {
         Rejection::new(
             Reason::Internal,
@@ -158,6 +160,7 @@ fn announce_approval(d: &mut ChangeBuilder<'_>, step: &StepRecord) {
 /// Cleans up after a deleted agent. The nodes of earlier runs remove their logs when they find that it
 /// is gone.
 fn removed(d: &mut ChangeBuilder<'_>, id: AgentId) {
+    credentials::revoke_tokens(d, id, None);
     let state = d.state;
     let node = state
         .agents

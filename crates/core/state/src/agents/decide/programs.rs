@@ -60,9 +60,26 @@ fn admit(
 ) -> Result<(), Rejection> {
     let (state, spec) = (d.state, &*program.instance);
     state.find_namespace(spec.namespace.as_str(), &Visibility::everything())?;
-    if !program.ignore.is_empty() && state.data_format() < crate::DataFormat::Volumes {
-        let message = "`ignore` needs a newer data format than this cluster uses; upgrade all servers and try again";
-        return Err(Rejection::retryable(Reason::WrongState, message));
+    if !program.ignore.is_empty() {
+        super::credentials::require_format(state, "`ignore`")?;
+    }
+    if let Some(rights) = &program.rights {
+        super::credentials::require_format(state, "`rights`")?;
+        let creator = d.actor.as_ref().and_then(|actor| state.token(actor.token));
+        if let Some(creator) = creator
+            && let Some(right) = rights
+                .host_rights()
+                .without(state.rights(creator))
+                .iter()
+                .next()
+        {
+            let message = format!(
+                "token {:?} lacks the right {}, so its agent cannot have it; remove it from `rights.allow`",
+                creator.name,
+                right.as_str()
+            );
+            return Err(Rejection::new(Reason::Forbidden, message));
+        }
     }
     if !program.external {
         state.check_shared_kernel(

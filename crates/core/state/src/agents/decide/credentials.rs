@@ -1,0 +1,160 @@
+//! Issues tokens for one agent, and keeps an external agent's credential from supervising it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prism_agents::{
+    AgentCommand, AgentRecord, ApprovalOutcome, Budget, Resolution, Resume, StepKind,
+};
+use prism_types::{AgentId, Noun, Reason, Rejection, Rights, Scope, TokenId};
+
+use crate::decide::draft::ChangeBuilder;
+use crate::{AccessChange, DataFormat, NewAgentToken, Reply, State, TokenRecord};
+
+/// Agent tokens in one namespace. Submitters create them, so they have a limit of their own.
+const TOKENS_MAX: usize = 5_000;
+
+pub(super) fn require_format(state: &State, feature: &str) -> Result<(), Rejection> {
+    if state.data_format() >= DataFormat::Volumes {
+        return Ok(());
+    }
+    let message = format!(
+        "{feature} needs a newer data format than this cluster uses; upgrade all servers and try again"
+    );
+    Err(Rejection::retryable(Reason::WrongState, message))
+}
+
+pub(crate) fn create_token(
+    d: &mut ChangeBuilder<'_>,
+    new: &NewAgentToken,
+) -> Result<Reply, Rejection> {
+    let (state, now) = (d.state, d.now);
+    require_format(state, "a token for one agent")?;
+    let agent = super::known(state, new.agent)?;
+    let creator = d.actor.as_ref().and_then(|actor| state.token(actor.token));
+    let creator =
+        creator.ok_or_else(|| Rejection::new(Reason::Forbidden, "your token was revoked"))?;
+    let scope = Scope {
+        namespaces: Some([agent.namespace.clone()].into()),
+        nouns: Some([Noun::Agents].into()),
+        verbs: creator.scope.verbs.clone(),
+    };
+    let mut count = 0;
+    for token in state.tokens().filter(|token| token.agent.is_some()) {
+        if token.expires.is_some_and(|at| at <= now) {
+            d.push(AccessChange::TokenRemoved(token.id));
+        } else if token.scope.namespaces == scope.namespaces {
+            count += 1;
+        }
+    }
+    if count >= TOKENS_MAX {
+        let message = format!(
+            "namespace {} has {TOKENS_MAX} agent tokens; revoke some with `prismctl agent token AGENT --revoke`",
+            agent.namespace
+        );
+        return Err(Rejection::new(Reason::LimitReached, message));
+    }
+    d.push(AccessChange::Token(TokenRecord {
+        id: new.id,
+        name: new.name.clone(),
+        role: new.role,
+        scope,
+        hash: new.hash,
+        created: now,
+        expires: new.expires.into_iter().chain(creator.expires).min(),
+        logins: Vec::new(),
+        rights: Rights::NONE,
+        agent: Some(agent.id),
+        plain: false,
+        ..creator.clone()
+    }));
+    Ok(Reply::TokenCreated { id: new.id })
+}
+
+/// Revokes all of an agent's tokens, or only the given one.
+pub(crate) fn revoke_tokens(
+    d: &mut ChangeBuilder<'_>,
+    agent: AgentId,
+    only: Option<TokenId>,
+) -> Reply {
+    let state = d.state;
+    for token in state.tokens() {
+        if token.agent == Some(agent) && only.is_none_or(|id| id == token.id) {
+            d.push(AccessChange::TokenRemoved(token.id));
+        }
+    }
+    Reply::Ok
+}
+
+pub(crate) fn add_runner(
+    d: &mut ChangeBuilder<'_>,
+    id: AgentId,
+    token: TokenId,
+) -> Result<Reply, Rejection> {
+    let state = d.state;
+    let agent = super::known(state, id)?;
+    let root = state.agent_lineage(agent).last().unwrap_or(agent);
+    let mut runners: BTreeSet<TokenId> = root.runners.as_deref().cloned().unwrap_or_default();
+    runners.retain(|runner| state.token(*runner).is_some());
+    runners.insert(token);
+    super::run(d, &AgentCommand::SetRunners(root.id, Arc::new(runners))).map(Reply::Agent)
+}
+
+/// Refuses an approval or a higher budget from a token that has run the agent.
+pub(super) fn check_supervisor(
+    d: &ChangeBuilder<'_>,
+    command: &AgentCommand,
+) -> Result<(), Rejection> {
+    let (Some(actor), AgentCommand::Answer(id, _) | AgentCommand::Resume(id, _)) =
+        (&d.actor, command)
+    else {
+        return Ok(());
+    };
+    let agent = super::known(d.state, *id)?;
+    if !d.state.is_agent_runner(agent, actor.token) {
+        return Ok(());
+    }
+    let action = match command {
+        AgentCommand::Answer(_, answer) if answer.outcome == ApprovalOutcome::Approved => {
+            "approve its requests"
+        }
+        AgentCommand::Resume(_, resume) if answers_approval(d.state, agent, resume) => {
+            "record the result of its approvals"
+        }
+        AgentCommand::Resume(_, resume)
+            if agent
+                .budget
+                .as_deref()
+                .is_some_and(|old| raises(old, &resume.budget)) =>
+        {
+            "raise its budget"
+        }
+        _ => return Ok(()),
+    };
+    let message = format!(
+        "token {:?} has run agent {}, so it cannot {action}; use another token, and run new agents with one from `prismctl agent token AGENT --for program`",
+        actor.name, agent.name
+    );
+    Err(Rejection::new(Reason::Forbidden, message))
+}
+
+fn answers_approval(state: &State, agent: &AgentRecord, resume: &Resume) -> bool {
+    matches!(resume.resolution, Some(Resolution::Result(_)))
+        && state.agents.steps(agent.id).any(|step| {
+            let is_selected = match &resume.step {
+                Some(name) => *name == step.name,
+                None => step.blocked.is_some() || step.state == prism_agents::StepState::Failed,
+            };
+            is_selected && step.kind == StepKind::Approval
+        })
+}
+
+fn raises(old: &Budget, new: &Budget) -> bool {
+    fn above<T: Ord>(old: Option<T>, new: Option<T>) -> bool {
+        old.is_some() && new > old
+    }
+    above(old.cpu_time, new.cpu_time)
+        || above(old.wall_time, new.wall_time)
+        || above(old.tokens, new.tokens)
+        || above(old.cost, new.cost)
+}

@@ -1,0 +1,129 @@
+//! Evaluates agents' declared rights. Each ancestor's rights also bind an agent, so that upgrading
+//! one member of a tree cannot give a sub-agent more than its parent.
+
+use prism_agents::AgentRecord;
+use prism_spec::{AgentRights, JobSpec};
+use prism_types::{Reason, Rejection, Rights, TokenId};
+
+use crate::{AccessNeeds, State};
+
+/// The named object of an action that needs a right.
+#[derive(Clone, Copy, Debug)]
+pub enum AgentNeed<'a> {
+    /// A secret for a job.
+    Secret(&'a str),
+    /// An agent to message, call or join.
+    Agent(&'a str),
+    /// A sub-agent to start.
+    Spawn(&'a str),
+    /// A topic.
+    Topic(&'a str),
+    /// A shared key.
+    Key(&'a str),
+}
+
+impl State {
+    /// An agent followed by its ancestors.
+    pub fn agent_lineage<'a>(
+        &'a self,
+        agent: &'a AgentRecord,
+    ) -> impl Iterator<Item = &'a AgentRecord> {
+        std::iter::successors(Some(agent), move |child| {
+            self.agents.agent(child.parent?).map(|parent| &**parent)
+        })
+    }
+
+    /// The declared rights that bind an agent, nearest first.
+    pub fn agent_rights<'a>(
+        &'a self,
+        agent: &'a AgentRecord,
+    ) -> impl Iterator<Item = &'a AgentRights> {
+        self.agent_lineage(agent)
+            .filter_map(move |member| self.agent_program(member)?.rights.as_deref())
+    }
+
+    /// The upper bound that specs put on the host rights of an agent's jobs.
+    pub fn agent_host_rights(&self, agent: &AgentRecord) -> Rights {
+        self.agent_rights(agent)
+            .map(AgentRights::host_rights)
+            .fold(Rights::ALL, Rights::intersection)
+    }
+
+    /// Whether a token has run an external agent of this agent's tree.
+    pub fn is_agent_runner(&self, agent: &AgentRecord, token: TokenId) -> bool {
+        self.agent_lineage(agent).any(|member| {
+            member
+                .runners
+                .as_ref()
+                .is_some_and(|all| all.contains(&token))
+        })
+    }
+
+    /// Checks one action.
+    ///
+    /// # Errors
+    /// `forbidden` if the agent lacks the right.
+    pub fn check_agent_right(
+        &self,
+        agent: &AgentRecord,
+        need: AgentNeed<'_>,
+    ) -> Result<(), Rejection> {
+        let root = agent.name.as_str().split('/').next();
+        for rights in self.agent_rights(agent) {
+            let (field, patterns, name) = match need {
+                AgentNeed::Agent(name) if name.split('/').next() == root => break,
+                AgentNeed::Agent(name) => ("agents", &rights.agents, name),
+                AgentNeed::Secret(name) => ("secrets", &rights.secrets, name),
+                AgentNeed::Spawn(name) => ("spawn", &rights.spawn, name),
+                AgentNeed::Topic(name) => ("topics", &rights.topics, name),
+                AgentNeed::Key(name) => ("keys", &rights.keys, name),
+            };
+            if !patterns.matches(name) {
+                let name = &name[..name.floor_char_boundary(200)];
+                return Err(lacks(agent, &format!("{name:?} in `rights.{field}`")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a step's job. It may mount the read-only paths that the agent itself mounts.
+    ///
+    /// # Errors
+    /// `forbidden` if the agent lacks a right.
+    pub fn check_agent_job(&self, agent: &AgentRecord, job: &JobSpec) -> Result<(), Rejection> {
+        if self.agent_rights(agent).any(|rights| !rights.jobs) {
+            return Err(lacks(agent, "`rights.jobs`"));
+        }
+        for secret in &job.attached.secrets {
+            self.check_agent_right(agent, AgentNeed::Secret(&secret.name))?;
+        }
+        let allowed = self.agent_host_rights(agent);
+        if allowed.covers(AccessNeeds::of_job(job).rights()) {
+            return Ok(());
+        }
+        let mut job = job.clone();
+        if let Some(program) = self.agent_program(agent) {
+            let own = &program.instance.attached.paths;
+            job.volumes
+                .retain(|path| !(path.read_only && own.contains(path)));
+        }
+        let missing = AccessNeeds::of_job(&job).rights().without(allowed);
+        match missing.is_empty() {
+            true => Ok(()),
+            false => Err(lacks(agent, &format!("{missing} in `rights.allow`"))),
+        }
+    }
+}
+
+fn lacks(agent: &AgentRecord, right: &str) -> Rejection {
+    let also = if agent.parent.is_some() {
+        " and its ancestors"
+    } else {
+        ""
+    };
+    let message = format!(
+        "agent {} needs {right}; add it to the spec and upgrade the agent{also}",
+        agent.name
+    );
+    Rejection::new(Reason::Forbidden, message)
+}

@@ -14,6 +14,7 @@ mod program;
 mod span;
 mod step;
 mod stream;
+mod token;
 mod view;
 
 pub use action::{
@@ -38,6 +39,7 @@ pub use step::{
     FinishBody, FinishError, OnCrash, StepBody, StepCall, StepError, StepState, StepUsage, StepView,
 };
 pub use stream::{STREAM_STATE_HEADER, StreamState};
+pub use token::{AgentTokenBody, AgentTokenKind};
 pub use view::{
     AgentApplied, AgentFile, AgentState, AgentStateView, AgentUsage, AgentView, BudgetBody,
     BudgetView,

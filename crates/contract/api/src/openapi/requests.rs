@@ -150,6 +150,7 @@ fn agent_example(op: Op) -> Value {
         Op::AgentResume => json!({"budget": {"cost": 20}}),
         Op::AgentSend | Op::TopicPublish => json!({"body": {"focus": "tides"}}),
         Op::AgentCallCreate => json!({"method": "review", "body": {"draft": 2}}),
+        Op::AgentTokenCreate => json!({"kind": "client", "expires_in": "1h"}),
         Op::AgentApprove => json!({"approve": true, "comment": "within the limit"}),
         Op::TemplatePut => json!({"if_version": 0, "snapshots": [], "document": "{}"}),
         Op::SharedKeyPut => json!({"value": {"phase": 1}, "if_version": 0}),

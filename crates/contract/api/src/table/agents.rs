@@ -2,13 +2,13 @@
 
 use prism_types::{Noun, Verb};
 
-use crate::agent::{AgentApplied, AgentStateView, AgentView, ResumeBody, StepView};
+use crate::agent::{AgentApplied, AgentStateView, AgentTokenBody, AgentView, ResumeBody, StepView};
 use crate::route::{ParamKind, Payload};
 use crate::row::{
     ACCESS_TOKEN, CURSOR, FIT, FOLLOW, INTO, LABEL, LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER,
     OUTPUT_FORMAT, OWNER, STREAM, TAIL_BYTES, WITHIN, delete, get, param, post, put,
 };
-use crate::{Page, Role, Untyped};
+use crate::{Page, Role, TokenCreated, Untyped};
 
 declare_routes! {
     /// List agents, newest first
@@ -86,6 +86,15 @@ declare_routes! {
         .takes(Payload::Spec("agent"))
         .large()
         .needs_disk();
+
+    /// Create a token that is valid only for this agent
+    AgentTokenCreate(AgentTokenBody) -> TokenCreated =
+        post("/api/v1/agents/{name}/tokens", Noun::Agents)
+        .needs_disk();
+
+    /// Revoke an agent's tokens
+    AgentTokenRevoke() = delete("/api/v1/agents/{name}/tokens", Noun::Agents)
+        .query(&[WITHIN, param("id", ParamKind::Text, "Revoke only the token with this ID")]);
 
     /// List the steps of an agent, oldest first, without large results
     AgentSteps() -> Page<StepView> = get("/api/v1/agents/{name}/steps", Noun::Agents)

@@ -80,7 +80,7 @@ impl AreaCommand for AgentStateCommand {
             Self::EndRun(id) => decide::runs::end(d, *id),
             Self::BeginJobStep(step) => decide::jobs::begin(d, step),
             Self::CreateToken(new) => decide::credentials::create_token(d, new),
-            Self::RevokeTokens(id, only) => Ok(decide::credentials::revoke_tokens(d, *id, *only)),
+            Self::RevokeTokens(id, only) => decide::credentials::revoke(d, *id, *only),
             Self::AddRunner(id, token) => decide::credentials::add_runner(d, *id, *token),
             Self::SyncJob(id) => Ok(decide::jobs::sync(d, *id)),
         }

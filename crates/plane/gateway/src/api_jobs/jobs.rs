@@ -59,7 +59,7 @@ pub(crate) fn after_jobs(state: &State, job: &Job) -> Option<Vec<SelectedJobView
     let views = names.iter().map(|selected| SelectedJobView {
         name: selected.name.to_string(),
         id: selected.id,
-        owner: state.owner(selected.id.0).map(|by| by.name.to_string()),
+        owner: state.owner(selected.id.0).map(|by| by.display_name()),
         other_active: selected.other_active,
     });
     (!names.is_empty()).then(|| views.collect())
@@ -75,7 +75,7 @@ pub(crate) fn view(state: &State, job: &Job, detailed: bool) -> JobView {
         id: record.id,
         name: spec.name.to_string(),
         namespace: spec.namespace.to_string(),
-        owner: state.owner(record.id.0).map(|by| by.name.to_string()),
+        owner: state.owner(record.id.0).map(|by| by.display_name()),
         owner_token: state.owner(record.id.0).map(|by| by.token),
         kind: match spec.work {
             Work::Array { .. } => JobKind::Array,

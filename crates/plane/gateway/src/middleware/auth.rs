@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use prism_api::agent::AgentTokenKind;
 use prism_api::{Denied, Role, Route};
 use prism_control::Control;
 use prism_frontend::{NewToken, new_token, read_token};
@@ -32,6 +33,8 @@ pub(crate) struct Caller {
     pub(crate) role: Role,
     pub(crate) scope: Arc<Scope>,
     pub(crate) expires: Option<TimeMs>,
+    /// The only agent for which the token is valid.
+    pub(crate) agent: Option<prism_types::AgentId>,
     /// The client certificate, if one was presented instead of the token.
     pub(crate) client: Option<Arc<Client>>,
     /// The hash of the session or login link that was presented instead of the token.
@@ -126,13 +129,25 @@ fn authorize(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Call
         ));
     }
     let role = wire_role(record.role);
-    match route.authorize(role, &record.scope) {
+    let effective_role = match record.agent {
+        None => role,
+        Some(_) if AgentTokenKind::of_role(role).allows(route) => Role::Submitter,
+        Some(_) => {
+            let message = format!(
+                "token {:?} is for one agent and does not allow this request; use your own token",
+                record.name
+            );
+            return Err(ApiError::new(Reason::Forbidden, message));
+        }
+    };
+    match route.authorize(effective_role, &record.scope) {
         Ok(()) => Ok(Caller {
             token: record.id,
             name: record.name.clone(),
             role,
             scope: Arc::new(record.scope.clone()),
             expires: record.expires,
+            agent: record.agent,
             client: None,
             login: None,
         }),

@@ -72,18 +72,33 @@ pub(crate) fn create_token(
 }
 
 /// Revokes all of an agent's tokens, or only the given one.
-pub(crate) fn revoke_tokens(
+pub(crate) fn revoke(
     d: &mut ChangeBuilder<'_>,
     agent: AgentId,
     only: Option<TokenId>,
-) -> Reply {
-    let state = d.state;
-    for token in state.tokens() {
-        if token.agent == Some(agent) && only.is_none_or(|id| id == token.id) {
-            d.push(AccessChange::TokenRemoved(token.id));
-        }
+) -> Result<Reply, Rejection> {
+    let Some(id) = only else {
+        remove_tokens(d, agent);
+        return Ok(Reply::Ok);
+    };
+    if d.state
+        .token(id)
+        .is_none_or(|token| token.agent != Some(agent))
+    {
+        return Err(Rejection::new(
+            Reason::NotFound,
+            format!("the agent has no token {id}"),
+        ));
     }
-    Reply::Ok
+    d.push(AccessChange::TokenRemoved(id));
+    Ok(Reply::Ok)
+}
+
+pub(super) fn remove_tokens(d: &mut ChangeBuilder<'_>, agent: AgentId) {
+    let state = d.state;
+    for token in state.tokens().filter(|token| token.agent == Some(agent)) {
+        d.push(AccessChange::TokenRemoved(token.id));
+    }
 }
 
 pub(crate) fn add_runner(

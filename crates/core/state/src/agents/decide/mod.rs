@@ -160,7 +160,7 @@ fn announce_approval(d: &mut ChangeBuilder<'_>, step: &StepRecord) {
 /// Cleans up after a deleted agent. The nodes of earlier runs remove their logs when they find that it
 /// is gone.
 fn removed(d: &mut ChangeBuilder<'_>, id: AgentId) {
-    credentials::revoke_tokens(d, id, None);
+    credentials::remove_tokens(d, id);
     let state = d.state;
     let node = state
         .agents

@@ -230,7 +230,18 @@ async fn admit_and_propose(
             .await?;
         admit(app, request, id, &mut spec, AdmissionMode::Apply).await?;
     }
-    agent_reply(app.propose(request, command(&spec)).await?)
+    let reply = agent_reply(app.propose(request, command(&spec)).await?)?;
+    let inherits_host_access = |s: &State| {
+        s.data_format() >= prism_state::DataFormat::Volumes
+            && !request.rights(s).is_empty()
+            && s.agents()
+                .agent(id)
+                .is_some_and(|agent| s.agent_rights(agent).next().is_none())
+    };
+    if app.control.read(inherits_host_access).await {
+        request.effect.warn("the agent's jobs inherit your token's host access; limit the agent with `rights` in its spec, such as `rights: {}`");
+    }
+    Ok(reply)
 }
 
 /// Runs the admission checks. Returns whether the spec creates or grows a volume.

@@ -67,6 +67,9 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
     {
         return Err(workloads::host_access_denied(&why));
     }
+    app.control
+        .read(|s| s.check_agent_job(agent, &spec))
+        .await?;
     // A step has no response headers, so its warnings only reach the log.
     let effect = crate::handler::effect::EffectTracker::default();
     submit::admit_job(app, &effect, request.id, &mut spec, may_run_plain, None).await?;

@@ -12,6 +12,7 @@ pub(crate) mod output;
 pub(crate) mod program;
 pub(crate) mod read;
 pub(crate) mod step_stream;
+pub(crate) mod tokens;
 
 use std::sync::Arc;
 
@@ -59,11 +60,20 @@ async fn resolve(app: &App, request: &ApiRequest, text: &str) -> ApiResult<Arc<A
     if let Ok(id) = text.parse::<AgentId>()
         && let Ok(agent) = app.agents.agent(id).await
         && request.can_see(&agent.namespace)
+        && app
+            .control
+            .read(|s| tokens::covers(s, request, &agent))
+            .await
     {
         return Ok(agent);
     }
     let namespace = app.namespace(request).await?;
-    let named = |s: &State| s.agents().named(&namespace, &text.parse().ok()?).cloned();
+    let named = |s: &State| {
+        s.agents()
+            .named(&namespace, &text.parse().ok()?)
+            .filter(|agent| tokens::covers(s, request, agent))
+            .cloned()
+    };
     app.control.read(named).await.ok_or_else(|| {
         let mut error = missing("agent", text);
         error.rejection.message += &format!(" in namespace {namespace}");

@@ -11,7 +11,7 @@ use prism_agents::Caller;
 use prism_api::agent::AgentCall;
 use prism_types::{Reason, Rejection};
 
-use super::{check_owner, find};
+use super::{find, tokens};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -39,8 +39,7 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             );
         }
     };
-    // A hosted agent's sub-agents run any command with the owner's rights.
-    check_owner(app, request, &agent, agent.external).await?;
+    let token = tokens::admit_program(app, request, &agent).await?;
     // A follower may resend a request that has an idempotency key, so the step must recognize the
     // resend.
     if let (AgentCall::Step(step), Some(key)) = (&mut call, &request.key) {
@@ -53,7 +52,7 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             instance: None,
         },
         namespace: agent.namespace.clone(),
-        token: request.caller.as_ref().map(|caller| caller.token),
+        token,
     };
     let mut reply = Err(Rejection::unknown(
         Reason::NotLeader,

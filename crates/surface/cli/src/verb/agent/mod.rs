@@ -14,6 +14,7 @@ pub(super) mod show;
 mod start;
 mod state;
 mod stream;
+mod token;
 
 use clap::{Args, Subcommand};
 use prism_api::agent::AgentState;
@@ -63,6 +64,8 @@ pub enum AgentCommand {
     },
     /// Approve or deny an agent's request
     Approve(approve::ApproveArgs),
+    /// Create or revoke tokens that are valid for one agent
+    Token(token::AgentTokenArgs),
     /// Show an agent's stashes and files, or download the files
     State(state::StateArgs),
     /// Pause agents with their sub-agents and jobs
@@ -150,6 +153,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
             listing::show(server, out, request, ALL_ITEMS, watch, show::approvals).await?;
         }
         AgentCommand::Approve(args) => approve::run(args, server, out).await?,
+        AgentCommand::Token(args) => token::run(args, server, out).await?,
         AgentCommand::State(args) => state::run(&args, server, out).await?,
         AgentCommand::Pause(names) => {
             names

@@ -63,6 +63,9 @@ pub struct ProgramArgs {
     /// Do not save files that match this .gitignore pattern; may be repeated
     #[arg(long, value_name = "PATTERN")]
     ignore: Vec<String>,
+    /// The spec's `rights`, such as '{"jobs": true}' [default: those of your token]
+    #[arg(long, value_name = "JSON")]
+    rights: Option<String>,
     #[command(flatten)]
     attached: AttachArgs,
     /// Program and arguments, or a quoted shell command
@@ -161,6 +164,10 @@ impl ProgramArgs {
             if !value.is_null() {
                 spec["resources"][field] = value;
             }
+        }
+        if let Some(rights) = &self.rights {
+            spec["rights"] = serde_json::from_str(rights)
+                .map_err(|why| Failure::usage(format!("--rights is not JSON: {why}")))?;
         }
         if !self.ignore.is_empty() {
             spec["ignore"] = json!(self.ignore);

@@ -130,7 +130,7 @@ pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> Cli
 }
 
 /// Prints only the token to standard output, so that it can be redirected to a file.
-fn print_created(response: &Value, out: &CliOutput) -> Result<(), Failure> {
+pub(crate) fn print_created(response: &Value, out: &CliOutput) -> Result<(), Failure> {
     let t: TokenCreated = typed(response)?;
     out.restrict_stdout_file();
     if out.format != Format::Table {

@@ -40,6 +40,9 @@ wire! {
         pub owner: String,
         /// Time of the last update.
         pub updated: TimeMs,
+        /// Present while deliveries are paused. Setting the webhook again resumes them.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub paused: Option<bool>,
         /// Number of delivered messages.
         pub delivered: u64,
         /// Number of messages being delivered, up to 100. Later events wait in the event log.

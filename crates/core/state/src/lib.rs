@@ -39,6 +39,7 @@ mod workloads;
 pub use access::audit::{
     AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,
 };
+pub use access::automation::OwnedAutomation;
 pub use access::change::AccessChange;
 pub use access::command::AccessCommand;
 pub use access::decide::token::{instance_reaches_node, reaches_node, workload_reaches_node};

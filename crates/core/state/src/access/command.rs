@@ -27,6 +27,8 @@ pub enum AccessCommand {
     SetWebhook(Box<crate::WebhookRecord>),
     /// Records a webhook's delivery progress.
     AdvanceWebhook(prism_types::Id, crate::WebhookProgress),
+    /// Pauses the webhook with this namespace and ID.
+    PauseWebhook(Name, prism_types::Id),
     /// Removes the webhook with this namespace and name.
     RemoveWebhook(prism_types::Name, prism_types::Name),
     /// Records how much of a namespace's quota its snapshots use.
@@ -128,6 +130,7 @@ impl AreaCommand for AccessCommand {
             }
             Self::EmptyNamespace { name } => namespace::empty(d, name),
             Self::RevokeTokenTree { id } => token::revoke_tree(d, *id),
+            Self::PauseWebhook(_, id) => webhook::pause(d, *id),
             Self::SetWebhook(new) => webhook::set(d, new),
             Self::AdvanceWebhook(id, progress) => Ok(webhook::advance(d, *id, progress)),
             Self::RemoveWebhook(namespace, name) => webhook::remove(d, namespace, name),
@@ -187,6 +190,7 @@ impl AreaCommand for AccessCommand {
             Self::PutNamespace { name, .. }
             | Self::RemoveSecret(name, _)
             | Self::RemoveWebhook(name, _)
+            | Self::PauseWebhook(name, _)
             | Self::EmptyNamespace { name }
             | Self::RemoveNamespace { name } => namespace_subject(name),
             Self::SetSecret(new) => namespace_subject(&new.namespace),

@@ -3,6 +3,7 @@
 pub(crate) mod area;
 mod as_of;
 pub(crate) mod audit;
+pub(crate) mod automation;
 pub(crate) mod change;
 mod codec;
 pub(crate) mod command;

@@ -69,7 +69,7 @@ impl State {
 
     /// Returns the tokens and join tokens created by `creator`, directly or indirectly, except
     /// `excluded` and its descendants.
-    pub(crate) fn descendant_tokens(
+    pub fn descendant_tokens(
         &self,
         creator: TokenId,
         excluded: Option<TokenId>,

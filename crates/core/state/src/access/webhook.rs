@@ -31,6 +31,12 @@ pub struct WebhookRecord {
     pub updated: TimeMs,
     /// Delivery progress.
     pub progress: WebhookProgress,
+    /// The token that last updated the webhook. Earlier releases recorded only its name.
+    #[serde(default, with = "prism_types::named::only")]
+    pub owner_token: Option<prism_types::TokenId>,
+    /// Whether deliveries wait until the webhook is set again.
+    #[serde(default, with = "prism_types::named::only")]
+    pub paused: bool,
 }
 
 /// A webhook's position in the event log and its delivery statistics.

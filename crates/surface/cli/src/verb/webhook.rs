@@ -156,7 +156,10 @@ fn table(items: Vec<WebhookView>) -> Table {
             webhook.delivered.to_string(),
             webhook.pending.to_string(),
             webhook.dropped.to_string(),
-            webhook.last_error.unwrap_or_default(),
+            match webhook.paused {
+                Some(true) => "paused; set it again to resume".to_owned(),
+                _ => webhook.last_error.unwrap_or_default(),
+            },
         ]);
     }
     table

@@ -17,6 +17,7 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &WebhookRecord) -> Result<Repl
     d.state
         .find_namespace(namespace.as_str(), &Visibility::everything())?;
     let mut record = new.clone();
+    record.owner_token = d.actor.as_ref().map(|actor| actor.token);
     match d.state.webhook(namespace, name) {
         Some(old) => (record.id, record.progress) = (old.id, old.progress.clone()),
         None if d
@@ -66,6 +67,29 @@ pub(crate) fn advance(d: &mut ChangeBuilder<'_>, id: Id, progress: &WebhookProgr
         ..old.clone()
     })));
     Reply::Ok
+}
+
+pub(crate) fn pause(d: &mut ChangeBuilder<'_>, id: Id) -> Result<Reply, Rejection> {
+    d.state.require_format_4("paused webhooks")?;
+    let Some(old) = d
+        .state
+        .webhooks()
+        .find(|hook| hook.id == id && !hook.paused)
+    else {
+        return Ok(Reply::Ok);
+    };
+    let subject = Subject::Namespace(old.namespace.clone());
+    d.event(
+        "webhook.set",
+        subject,
+        None,
+        format!("webhook {} paused", old.name),
+    );
+    d.push(AccessChange::Webhook(Box::new(WebhookRecord {
+        paused: true,
+        ..old.clone()
+    })));
+    Ok(Reply::Ok)
 }
 
 pub(crate) fn remove(

@@ -76,6 +76,13 @@ async fn serve(app: Arc<App>, id: Id) {
         else {
             return;
         };
+        if hook.paused {
+            if changed.changed().await.is_err() {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+            continue;
+        }
         let before = WebhookProgress {
             next: next.max(hook.progress.next),
             ..hook.progress.clone()

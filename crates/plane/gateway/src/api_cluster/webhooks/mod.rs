@@ -38,6 +38,7 @@ const READ_ONLY_FIELDS: &[&str] = &[
     "name",
     "namespace",
     "owner",
+    "paused",
     "updated",
     "delivered",
     "pending",
@@ -68,6 +69,7 @@ fn view(hook: &WebhookRecord) -> WebhookView {
         owner,
         updated,
         secret: None,
+        paused: hook.paused.then_some(true),
         delivered: progress.delivered,
         pending: progress.pending.len() as u64,
         dropped: progress.dropped,
@@ -243,6 +245,8 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             .unwrap_or_default(),
         updated: app.control.now(),
         progress: Default::default(),
+        owner_token: None,
+        paused: false,
     };
 
     let command = Command::Access(AccessCommand::SetWebhook(Box::new(record)));

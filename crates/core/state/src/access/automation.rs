@@ -1,0 +1,108 @@
+//! Finds the webhooks, schedules and agents that act on behalf of tokens.
+
+use prism_types::{AgentId, Id, Name, Noun, ScheduleId, TimeMs, TokenId};
+
+use crate::{
+    AccessCommand, AgentStateCommand, Command, ScheduleChange, ScheduleCommand, State,
+    WebhookRecord,
+};
+
+/// A webhook, schedule or agent, with its owner.
+#[derive(Clone, Debug)]
+pub struct OwnedAutomation {
+    /// The resource type.
+    pub resource: Noun,
+    /// The resource's ID.
+    pub id: Id,
+    /// The resource's namespace.
+    pub namespace: Name,
+    /// The resource's name.
+    pub name: String,
+    /// The name of the owning token.
+    pub owner: String,
+    /// The owning token. For a webhook that recorded only a name, every token that could own it.
+    pub tokens: Vec<TokenId>,
+    /// Whether it is paused.
+    pub paused: bool,
+}
+
+impl OwnedAutomation {
+    /// Whether its token was revoked or has expired.
+    pub fn is_orphaned(&self, state: &State, now: TimeMs) -> bool {
+        let mut tokens = self.tokens.iter().filter_map(|id| state.token(*id));
+        tokens.all(|token| token.expires.is_some_and(|at| at <= now))
+    }
+
+    /// Returns the command that pauses it.
+    pub fn pause_command(&self) -> Command {
+        match self.resource {
+            Noun::Agents => {
+                AgentStateCommand::Table(prism_agents::AgentCommand::Pause(AgentId(self.id))).into()
+            }
+            Noun::Schedules => ScheduleCommand::Change {
+                id: ScheduleId(self.id),
+                change: ScheduleChange::Pause,
+            }
+            .into(),
+            _ => AccessCommand::PauseWebhook(self.namespace.clone(), self.id).into(),
+        }
+    }
+}
+
+impl State {
+    /// Returns the webhooks, schedules and unfinished agents that have an owner. An agent stands for
+    /// its children of the same owner, which pause with it.
+    pub fn automation(&self) -> impl Iterator<Item = OwnedAutomation> {
+        let webhooks = self
+            .webhooks()
+            .filter(|hook| !hook.owner.is_empty())
+            .map(|hook| OwnedAutomation {
+                resource: Noun::Webhooks,
+                id: hook.id,
+                namespace: hook.namespace.clone(),
+                name: hook.name.to_string(),
+                owner: hook.owner.clone(),
+                tokens: self.webhook_tokens(hook),
+                paused: hook.paused,
+            });
+        let schedules = self.schedules().filter_map(|schedule| {
+            let owner = schedule.owner.as_ref()?;
+            Some(OwnedAutomation {
+                resource: Noun::Schedules,
+                id: schedule.id.0,
+                namespace: schedule.namespace.clone(),
+                name: schedule.name.to_string(),
+                owner: owner.name.to_string(),
+                tokens: vec![owner.token],
+                paused: schedule.paused,
+            })
+        });
+        let agents = self.agents.agents().filter_map(|agent| {
+            let owner = self.owner(agent.id.0)?;
+            let parent = agent.parent.and_then(|id| self.agents.agent(id));
+            let follows_parent =
+                parent.is_some_and(|it| !it.is_ending() && self.owner(it.id.0) == Some(owner));
+            (!agent.is_ending() && !follows_parent).then(|| OwnedAutomation {
+                resource: Noun::Agents,
+                id: agent.id.0,
+                namespace: agent.namespace.clone(),
+                name: agent.name.to_string(),
+                owner: owner.name.to_string(),
+                tokens: vec![owner.token],
+                paused: agent.pause.is_some(),
+            })
+        });
+        webhooks.chain(schedules).chain(agents)
+    }
+
+    fn webhook_tokens(&self, hook: &WebhookRecord) -> Vec<TokenId> {
+        if let Some(id) = hook.owner_token {
+            return vec![id];
+        }
+        self.tokens()
+            .filter(|token| token.name == hook.owner && token.created <= hook.updated)
+            .filter(|token| token.scope.allows_namespace(&hook.namespace))
+            .map(|token| token.id)
+            .collect()
+    }
+}

@@ -32,6 +32,7 @@ mod logs;
 mod namespace;
 mod node_work;
 mod openapi;
+mod orphan;
 mod overview;
 mod policy;
 mod pool;
@@ -92,6 +93,7 @@ pub use logs::{LogEvent, LogLine, log_time};
 pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView};
 pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;
+pub use orphan::{OrphanOwner, OrphanView};
 pub use overview::{
     AgentCounts, ClusterUse, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewAgent,
     OverviewJob, OverviewJobs, OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,

@@ -6,7 +6,8 @@ use crate::route::ParamKind;
 use crate::row::{CURSOR, LIMIT, delete, get, param, post, put};
 use crate::{
     CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, JoinTokenCreate, JoinTokenCreated,
-    JoinTokenView, NamespaceView, Page, Quota, Role, TokenCreate, TokenCreated, TokenView,
+    JoinTokenView, NamespaceView, OrphanOwner, OrphanView, Page, Quota, Role, TokenCreate,
+    TokenCreated, TokenView,
 };
 
 declare_routes! {
@@ -27,8 +28,22 @@ declare_routes! {
             "made",
             ParamKind::Choice(&["revoke", "keep"]),
             "Whether to also revoke the tokens and join tokens that this token created. Default: `revoke`, or `keep` for a server's own token",
+        ), param(
+            "automation",
+            ParamKind::Choice(&["keep", "pause"]),
+            "Whether to pause the webhooks, schedules and agents of the revoked tokens. Default: `keep`",
         )])
         .role(Role::Admin);
+
+    /// List the webhooks, schedules and agents of revoked and expired tokens
+    OrphanList() -> Page<OrphanView> = get("/api/v1/orphans", Noun::Tokens)
+        .role(Role::Admin)
+        .query(&[LIMIT, CURSOR]);
+
+    /// Pause the webhooks, schedules and agents of a revoked or expired token
+    OrphanPause(OrphanOwner) = post("/api/v1/orphans/pause", Noun::Tokens)
+        .role(Role::Admin)
+        .verb(Verb::Delete);
 
     /// List namespaces with their quotas and usage, sorted by name
     NamespaceList() -> Page<NamespaceView> = get("/api/v1/namespaces", Noun::Namespaces)

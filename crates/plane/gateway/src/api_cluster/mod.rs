@@ -14,6 +14,7 @@ pub(crate) mod logins;
 pub(crate) mod metrics;
 pub(crate) mod namespaces;
 pub(crate) mod nodes;
+pub(crate) mod orphans;
 pub(crate) mod overview;
 pub(crate) mod peers;
 pub(crate) mod pools;
@@ -76,6 +77,8 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     TokenCreate => tokens::create(app, request),
     TokenList => tokens::list(app, &request),
     TokenRevoke => tokens::revoke(app, request),
+    OrphanList => orphans::list(app, &request),
+    OrphanPause => orphans::pause(app, &request),
     WebhookList => webhooks::list(app, &request),
     WebhookGet => webhooks::get(app, &request),
     WebhookPut => webhooks::put(app, &request),

@@ -184,6 +184,21 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         true => Command::Access(AccessCommand::RevokeToken { id }),
         false => Command::Access(AccessCommand::RevokeTokenTree { id }),
     };
+    let to_pause = |s: &State| {
+        let mut tokens = BTreeSet::new();
+        if request.query.text("automation") == Some("pause") && s.token(id).is_some() {
+            tokens.insert(id);
+            if !keep_descendants {
+                tokens.extend(s.descendant_tokens(id, request.caller.as_ref().map(|it| it.token)));
+            }
+        }
+        tokens
+    };
+    let mut tokens = app.control.read(to_pause).await;
+    // Pausing first lets a retry find the descendants. The second pass catches concurrent changes.
+    super::orphans::pause_owned(app, &request, &tokens).await?;
+    tokens.extend(app.control.read(to_pause).await);
     app.propose(&request, command).await?;
+    super::orphans::pause_owned(app, &request, &tokens).await?;
     Ok(response::no_content())
 }

@@ -1,5 +1,6 @@
 //! `token`: create and list API access tokens.
 
+mod orphans;
 mod revoke;
 
 use clap::{Subcommand, ValueEnum};
@@ -73,6 +74,8 @@ pub enum TokenCommand {
     Ls(WatchArgs),
     /// Revoke a token and the tokens created with it; its running work continues
     Revoke(revoke::RevokeArgs),
+    /// List or pause the webhooks, schedules and agents of revoked and expired tokens
+    Orphans(orphans::OrphansArgs),
 }
 
 /// Validates a duration and returns it as entered.
@@ -124,6 +127,7 @@ pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> Cli
         TokenCommand::Ls(watch) => {
             show(server, out, routes::TokenList, 1_000_000, watch, listing).await?;
         }
+        TokenCommand::Orphans(args) => orphans::run(args, server, out).await?,
         TokenCommand::Revoke(args) => revoke::run(&args, server, out).await?,
     }
     Ok(Exit::Ok)

@@ -20,6 +20,9 @@ pub struct RevokeArgs {
     /// What to do with tokens and join tokens created with this token [default: revoke; keep for a server's own token]
     #[arg(long, value_name = "WHAT", value_parser = ["revoke", "keep"])]
     made: Option<String>,
+    /// Also pause the webhooks, schedules and agents of the revoked tokens
+    #[arg(long)]
+    pub(crate) pause: bool,
 }
 
 pub(super) async fn run(
@@ -29,7 +32,9 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let id = prism_api::without_secret(&args.id);
     let before = tokens(server).await;
-    let request = routes::TokenRevoke.at(id);
+    let request = routes::TokenRevoke
+        .at(id)
+        .maybe("automation", args.pause.then_some("pause"));
     server
         .request(request.maybe("made", args.made.as_ref()))
         .await?;
@@ -45,6 +50,7 @@ pub(super) async fn run(
         if let Some(names) = names(children.map(|t| &*t.name)) {
             out.note(&format!("tokens it created, also revoked unless it was a server's own token or --made keep was used: {names}"));
         }
+        out.note("to see its webhooks, schedules and agents, run prismctl token orphans with another token");
         return Ok(());
     };
     let revoked = before
@@ -73,6 +79,7 @@ pub(super) async fn run(
             "newer tokens with no recorded creator are still valid: {names}"
         ));
     }
+    super::orphans::report(&revoked, server, out).await;
     for token in revoked.into_iter().take(NAMES_MAX) {
         note_active_work(token, server, out).await;
     }
@@ -83,7 +90,7 @@ async fn tokens(server: &Server) -> Option<Vec<TokenView>> {
     fetch_all(server, routes::TokenList, u32::MAX).await.ok()
 }
 
-fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
+pub(super) fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
     let all: Vec<&str> = all.collect();
     let more = if all.len() > NAMES_MAX {
         ", and more"

@@ -1,0 +1,68 @@
+//! `token orphans`: list or pause the automation of tokens that are no longer valid.
+
+use clap::Args;
+use prism_api::{OrphanOwner, OrphanView, TokenView, routes};
+
+use crate::exit::Failure;
+use crate::listing::fetch_all;
+use crate::output::CliOutput;
+use crate::server::Server;
+
+/// List or pause the webhooks, schedules and agents of revoked and expired tokens.
+#[derive(Args, Debug)]
+pub struct OrphansArgs {
+    /// First pause those of the token with this name or ID
+    #[arg(long, value_name = "OWNER")]
+    pause: Option<String>,
+}
+
+pub(super) async fn run(
+    args: OrphansArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    if let Some(owner) = args.pause {
+        server
+            .request(routes::OrphanPause.json(&OrphanOwner { owner }))
+            .await?;
+    }
+    let orphans: Vec<OrphanView> = fetch_all(server, routes::OrphanList, u32::MAX).await?;
+    //TABLE
+}
+
+/// Reports the webhooks, schedules and agents of tokens that were just revoked.
+pub(super) async fn report(revoked: &[&TokenView], server: &Server, out: &CliOutput) {
+    let Ok(orphans) = fetch_all(server, routes::OrphanList, u32::MAX).await else {
+        return out
+            .note("could not list its webhooks, schedules and agents; see prismctl token orphans");
+    };
+    let was_revoked = |orphan: &&OrphanView| {
+        revoked.iter().any(|token| {
+            orphan
+                .owner_token
+                .map_or(orphan.owner == token.name, |id| id == token.id)
+        })
+    };
+    for (paused, heading) in [
+        (true, "paused"),
+        (
+            false,
+            "not paused (use prismctl token orphans --pause OWNER)",
+        ),
+    ] {
+        let lines: Vec<String> = orphans
+            .iter()
+            .filter(was_revoked)
+            .filter(|it| it.paused == paused)
+            .map(|it| {
+                format!(
+                    "{}/{} in {} (owner {})",
+                    it.resource, it.name, it.namespace, it.owner
+                )
+            })
+            .collect();
+        if let Some(names) = super::revoke::names(lines.iter().map(String::as_str)) {
+            out.note(&format!("{heading}: {names}"));
+        }
+    }
+}

@@ -13,6 +13,7 @@ use crate::{FormData, PageContext, PageResult, format};
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/ui/tokens", get(list))
+        .route("/ui/tokens/orphans", get(orphans).post(pause_orphans))
         .route("/ui/tokens/new", get(blank_form).post(create))
         .route("/ui/tokens/{id}/revoke", post(revoke))
 }
@@ -52,7 +53,9 @@ async fn list(cx: PageContext) -> PageResult {
     for token in &page.items {
         table.row(token.id, cells(&cx, token));
     }
-    let mut layout = Layout::new("Tokens").live("tokens");
+    let mut layout = Layout::new("Tokens")
+        .live("tokens")
+        .link("Orphans", cx.url("/ui/tokens/orphans"));
     if cx.can(Op::UserList) {
         layout = layout.link("Users", cx.url("/ui/tokens/users"));
     }
@@ -145,7 +148,44 @@ fn request_body(form: &FormData) -> Value {
 
 async fn revoke(cx: PageContext) -> PageResult {
     routes::TokenRevoke.at(cx.param("id")).open(&cx).await?;
-    cx.redirect(&cx.url("/ui/tokens"))
+    // This fails if the session's own token was revoked.
+    let left = routes::OrphanList.call(&cx).await;
+    match left.is_ok_and(|page| page.next.is_some() || page.items.iter().any(|it| !it.paused)) {
+        true => cx.redirect(&cx.url("/ui/tokens/orphans")),
+        false => cx.redirect(&cx.url("/ui/tokens")),
+    }
+}
+
+async fn orphans(cx: PageContext) -> PageResult {
+    let page = routes::OrphanList.paged(&cx).call(&cx).await?;
+    let columns = ["Name", "Type", "Namespace", "Owner", ""].map(Column::text);
+    let mut table = Table::new(&cx, "Orphans", columns.into()).next(page.next);
+    for item in &page.items {
+        let pause = Action::new(&cx, Op::OrphanPause, "Pause", cx.url("/ui/tokens/orphans"))
+            .hidden("owner", &item.owner)
+            .confirm(format!("Pause all orphans of {}?", item.owner))
+            .when(!item.paused);
+        table.row(
+            &item.id,
+            vec![
+                Cell::text(&item.name).note(if item.paused { "paused" } else { "" }),
+                Cell::text(item.resource),
+                Cell::text(&item.namespace),
+                Cell::text(&item.owner),
+                Cell::action(pause),
+            ],
+        );
+    }
+    Layout::new("Orphans")
+        .crumb("Tokens", cx.url("/ui/tokens"))
+        .subtitle("Webhooks, schedules and agents of revoked and expired tokens")
+        .render(&cx, &table)
+}
+
+async fn pause_orphans(cx: PageContext, form: FormData) -> PageResult {
+    let body = json!({"owner": form.get("owner")});
+    routes::OrphanPause.any_json(&body).open(&cx).await?;
+    cx.redirect(&cx.url("/ui/tokens/orphans"))
 }
 
 #[cfg(test)]

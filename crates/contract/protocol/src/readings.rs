@@ -36,6 +36,9 @@ pub struct NodeFacts {
     /// Whether the worker runs with `--borrowed`, as a temporary node of a pool.
     #[serde(default, with = "prism_types::named::only")]
     pub borrowed: bool,
+    /// Whether the node serves only the routes of workloads that are pinned to it.
+    #[serde(default, with = "prism_types::named::only")]
+    pub no_ingress: bool,
 }
 
 /// A node's measurements. Unavailable values are `None`.

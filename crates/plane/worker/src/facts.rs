@@ -38,6 +38,7 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
         allow_plain,
         data_format: prism_types::DATA_FORMAT,
         borrowed: false,
+        no_ingress: false,
     }
 }
 

@@ -99,6 +99,11 @@ impl ProxyClient {
         }
     }
 
+    /// Whether the node serves all routes and published ports.
+    pub fn is_ingress(&self) -> bool {
+        self.shared.state().settings.ingress
+    }
+
     /// Replaces the certificates for tunnels to other nodes.
     pub fn set_credentials(&self, credentials: TunnelCredentials) {
         self.change(|state| {

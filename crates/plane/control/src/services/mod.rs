@@ -54,10 +54,13 @@ impl ServicePublisher {
         self.table.services().next().is_some()
     }
 
-    /// Applies a change that concerns every node.
+    /// Applies a change that concerns every node. A certificate goes only to nodes that serve its host.
     pub(crate) fn broadcast(&mut self, change: TableChange) {
         if self.has_services() {
-            for node in self.subscribers.keys() {
+            for (node, subscriber) in &self.subscribers {
+                if matches!(&change, TableChange::Certificate(it) if !subscriber.serves(&it.host)) {
+                    continue;
+                }
                 self.outbox.push(*node, change.clone());
             }
         }

@@ -62,7 +62,8 @@ impl ServicePublisher {
             self.set_endpoint(id, state.service_endpoint(id));
         }
         for host in hosts {
-            self.refresh_host(host);
+            self.refresh_host(host.clone());
+            self.refresh_key_holders(&host);
         }
     }
 

@@ -18,6 +18,17 @@ pub(super) struct TableSubscriber {
     pub(super) listeners: Vec<ListenerStatus>,
     /// The services that have open requests on the node.
     pub(super) busy: Vec<WorkloadId>,
+    /// For a node without ingress, the hosts of the workloads that are pinned to it.
+    only_hosts: Option<BTreeSet<String>>,
+}
+
+impl TableSubscriber {
+    /// Whether the node may hold the private key of `host`.
+    pub(super) fn serves(&self, host: &str) -> bool {
+        self.only_hosts
+            .as_ref()
+            .is_none_or(|hosts| hosts.contains(host))
+    }
 }
 
 /// Ends a session's subscription, unless a later session has replaced it.
@@ -48,10 +59,46 @@ impl ServicePublisher {
         self.last_session
     }
 
-    pub(crate) fn subscribe(&mut self, state: &State, node: NodeId) {
-        self.subscribers.entry(node).or_default().session = self.last_session;
+    pub(crate) fn subscribe(&mut self, state: &State, node: NodeId, no_ingress: bool) {
+        let pinned = self
+            .hosts
+            .keys()
+            .filter(|host| self.pinned_nodes(host).contains(&node));
+        let only_hosts = no_ingress.then(|| pinned.cloned().collect());
+        let subscriber = self.subscribers.entry(node).or_default();
+        (subscriber.session, subscriber.only_hosts) = (self.last_session, only_hosts);
         if self.has_services() || !namespaces_on(state, node).is_empty() {
             self.send_table(state, node);
+        }
+    }
+
+    fn pinned_nodes(&self, host: &str) -> BTreeSet<NodeId> {
+        self.table
+            .routes_for(host)
+            .filter(|(_, route)| route.host == host && route.tls != prism_spec::RouteTls::Off)
+            .filter_map(|(entry, _)| entry.only_node)
+            .collect()
+    }
+
+    /// Sends or withdraws a host's key when its workloads are pinned to other nodes without ingress.
+    pub(super) fn refresh_key_holders(&mut self, host: &str) {
+        let pinned = self.pinned_nodes(host);
+        let certificate = self.table.certificate(host).filter(|it| it.host == host);
+        for (node, subscriber) in &mut self.subscribers {
+            let Some(hosts) = &mut subscriber.only_hosts else {
+                continue;
+            };
+            if pinned.contains(node) {
+                if hosts.insert(host.to_owned())
+                    && let Some(certificate) = certificate
+                {
+                    self.outbox
+                        .push(*node, TableChange::Certificate(certificate.clone()));
+                }
+            } else if hosts.remove(host) {
+                self.outbox
+                    .push(*node, TableChange::RemoveCertificate(host.to_owned()));
+            }
         }
     }
 
@@ -81,10 +128,17 @@ impl ServicePublisher {
             .filter(|entry| self.receives(node, entry));
         let services: BTreeSet<_> = visible.map(|entry| entry.id).collect();
         let endpoints = services.iter().flat_map(|id| self.table.endpoints(*id));
+        let subscriber = self.subscribers.get(&node);
+        let serves = |host: &str| subscriber.is_some_and(|it| it.serves(host));
         let keys = TableKeys {
             services: services.clone(),
             endpoints: endpoints.map(|endpoint| endpoint.instance).collect(),
-            hosts: self.hosts.keys().cloned().collect(),
+            hosts: self
+                .hosts
+                .keys()
+                .filter(|host| serves(host))
+                .cloned()
+                .collect(),
             peers: self
                 .table
                 .peers()
@@ -93,7 +147,7 @@ impl ServicePublisher {
                 .collect(),
         };
         self.outbox.restart(node, keys);
-        for certificate in self.table.certificates() {
+        for certificate in self.table.certificates().filter(|it| serves(&it.host)) {
             self.outbox
                 .push(node, TableChange::Certificate(certificate.clone()));
         }

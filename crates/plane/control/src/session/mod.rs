@@ -141,7 +141,7 @@ impl Control {
         let number = services.begin_session(node);
         // The table includes the private keys of route certificates.
         if session.is_current() && state.pool_of(node).is_none() {
-            services.subscribe(state, node);
+            services.subscribe(state, node, session.live.facts.no_ingress);
         }
         for (_, message) in services.take_messages() {
             if session.link.outbox.try_send(message).is_err() {

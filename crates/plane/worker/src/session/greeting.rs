@@ -141,6 +141,7 @@ impl Worker {
             .extend(crate::staging::images::pulled(&self.shared));
         self.granted = *config.granted.borrow();
         facts.borrowed = config.borrowed.is_some();
+        facts.no_ingress = !config.proxy.as_ref().is_some_and(|it| it.is_ingress());
         facts.cpus = self.limits.cpus;
         let detected = || prism_types::Resources {
             cpu: self.limits.cpu,

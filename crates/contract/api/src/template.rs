@@ -11,6 +11,9 @@ wire! {
         pub snapshots: Vec<String>,
         /// The builder's description of the template's builds and tags.
         pub document: String,
+        /// Present if `document` is empty because no server has its encryption key.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub key_missing: Option<bool>,
     }
 
     /// Request to create or replace a template's record.

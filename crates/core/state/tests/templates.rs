@@ -16,6 +16,7 @@ fn set(version: u64, document: &str) -> Command {
         version,
         snapshots: vec![snapshot()],
         document: document.into(),
+        sealed: Vec::new(),
     })))
 }
 

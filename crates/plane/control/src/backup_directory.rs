@@ -134,6 +134,7 @@ fn key_ids(state: &State) -> BTreeSet<u64> {
     let sealed = state
         .secrets()
         .map(|it| &it.sealed)
+        .chain(state.all_templates().map(|it| &it.sealed))
         .chain(state.webhooks().map(|it| &it.sealed));
     sealed.filter_map(|it| key_id(it)).collect()
 }

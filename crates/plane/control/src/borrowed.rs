@@ -32,15 +32,7 @@ pub(crate) fn check_mode(state: &State, hello: &Hello) -> Result<(), String> {
 }
 
 impl Control {
-    /// Whether a node may make a request. A borrowed node gets only the inputs of jobs sent to it.
-    pub(crate) fn may_request(&self, state: &State, node: NodeId, request: &DataRequest) -> bool {
-        // A removed node's session can outlast its record by a moment.
-        if state.node(node).is_none() {
-            return false;
-        }
-        if state.pool_of(node).is_none() {
-            return !matches!(request, DataRequest::SaveResults(_));
-        }
+    pub(crate) fn jobs_sent_to(&self, state: &State, node: NodeId) -> Vec<JobId> {
         let mut jobs: Vec<JobId> = state
             .node(node)
             .iter()
@@ -52,6 +44,19 @@ impl Control {
                 .iter()
                 .flat_map(|session| session.jobs.keys()),
         );
+        jobs
+    }
+
+    /// Whether a node may make a request. A borrowed node gets only the inputs of jobs sent to it.
+    pub(crate) fn may_request(&self, state: &State, node: NodeId, request: &DataRequest) -> bool {
+        // A removed node's session can outlast its record by a moment.
+        if state.node(node).is_none() {
+            return false;
+        }
+        if state.pool_of(node).is_none() {
+            return !matches!(request, DataRequest::SaveResults(_));
+        }
+        let jobs = self.jobs_sent_to(state, node);
         let any_job = |test: &dyn Fn(&JobSpec) -> bool| {
             jobs.iter()
                 .filter_map(|id| state.job(*id))

@@ -14,7 +14,7 @@ use crate::Control;
 const RESERVED_REQUESTS: usize = 32;
 
 impl Control {
-    /// Serves a fetch that [`Self::may_request`] has allowed.
+    /// Serves a fetch that [`Self::authorize_request`] has allowed.
     pub(crate) async fn find_source(
         &self,
         to: NodeId,

@@ -50,6 +50,7 @@ impl Control {
             .read(|s| {
                 s.secrets()
                     .map(|secret| &secret.sealed)
+                    .chain(s.all_templates().map(|template| &template.sealed))
                     .chain(s.webhooks().map(|hook| &hook.sealed))
                     .filter_map(|sealed| key_id(sealed))
                     .collect()

@@ -238,11 +238,11 @@ impl Control {
         };
         let control = self.clone();
         prism_spawn::task(async move {
-            let is_allowed = control
-                .read(|s| control.may_request(s, node, &data_request))
-                .await;
+            if let Err(why) = control.authorize_request(node, &data_request).await {
+                drop(permit);
+                return control.send_to_worker(node, ToWorker::Given(request_id, Err(why)));
+            }
             let response = match data_request {
-                _ if !is_allowed => Err("this node is not allowed to make the request".to_owned()),
                 DataRequest::SaveResults(part) => control.save_results(node, *part).await,
                 DataRequest::Secret(owner, name) => control
                     .secret_for(node, owner, &name)

@@ -16,6 +16,9 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &TemplateRecord) -> Result<Rep
         namespace, name, ..
     } = new;
     d.state.require_named_format("templates")?;
+    if !new.sealed.is_empty() {
+        d.state.require_format_4("encrypted templates")?;
+    }
     d.state
         .find_namespace(namespace.as_str(), &Visibility::everything())?;
     let current = d
@@ -73,14 +76,14 @@ fn check_limits<'a>(
             "snapshots: expected at most {SNAPSHOTS_MAX} snapshot IDs"
         ));
     }
-    let size = new.document.len() as u64;
+    let size = new.document_bytes();
     if size > DOCUMENT_MAX.0 {
         return Err(format!(
             "the template's document has {size} bytes; the limit is {DOCUMENT_MAX}"
         ));
     }
     let (count, total) = others.fold((1, size), |(count, total), other| {
-        (count + 1, total + other.document.len() as u64)
+        (count + 1, total + other.document_bytes())
     });
     if count > TEMPLATES_MAX || total > NAMESPACE_MAX.0 {
         return Err(format!(

@@ -20,12 +20,29 @@ pub struct TemplateRecord {
     pub snapshots: Vec<String>,
     /// The builder's description of the template. The state machine does not interpret it.
     pub document: Arc<str>,
+    /// The document, encrypted by `prism-secrets`, in which case `document` is empty. Since data format 4.
+    #[serde(default, with = "crate::codec::binary")]
+    pub sealed: Vec<u8>,
+}
+
+impl TemplateRecord {
+    /// The size of the unencrypted document.
+    pub(crate) fn document_bytes(&self) -> u64 {
+        /// The key ID, nonce and tag.
+        const OVERHEAD: usize = 8 + 12 + 16;
+        (self.document.len() + self.sealed.len().saturating_sub(OVERHEAD)) as u64
+    }
 }
 
 impl State {
     /// Returns a template by name.
     pub fn template(&self, namespace: &Name, name: &Name) -> Option<&TemplateRecord> {
         self.templates.get(&(namespace.clone(), name.clone()))
+    }
+
+    /// Returns the templates of all namespaces.
+    pub fn all_templates(&self) -> impl Iterator<Item = &TemplateRecord> {
+        self.templates.values()
     }
 
     /// Returns a namespace's templates, sorted by name.

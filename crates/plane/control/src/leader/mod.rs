@@ -119,6 +119,9 @@ impl Leader {
                 self.control.clone(),
             )));
             background.spawn(prism_spawn::boxed(certificates::run(self.control.clone())));
+            background.spawn(prism_spawn::boxed(crate::templates::run(
+                self.control.clone(),
+            )));
             background.spawn(prism_spawn::boxed(crate::activity::run(
                 self.control.clone(),
             )));

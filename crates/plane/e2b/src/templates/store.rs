@@ -31,6 +31,12 @@ pub(super) fn optional<T>(result: Result<T>) -> Result<Option<T>> {
 }
 
 pub(super) fn parse(view: &TemplateView) -> Result<Document> {
+    if view.key_missing.is_some() {
+        return Err(Error::conflict(format!(
+            "no server has the encryption key of template {}; copy worker/keys from a previous server, or delete the template and build it again",
+            view.name
+        )));
+    }
     let mut document: Document = serde_json::from_str(&view.document).map_err(|error| {
         Error::internal(format!(
             "cannot read the record of template {}: {error}",
@@ -159,10 +165,14 @@ impl TemplateStore {
 
     /// Deletes the template and its snapshots. Active builds stop at their next heartbeat.
     pub(super) async fn delete(&self) -> Result<()> {
-        let document = self.load().await?;
+        let view = self.view().await?.ok_or_else(|| self.not_found())?;
+        let document = match view.key_missing {
+            Some(_) => Document::default(),
+            None => parse(&view)?,
+        };
         self.call(routes::TemplateDelete.at(self.reference.id()))
             .await?;
-        for snapshot in document.snapshots() {
+        for snapshot in view.snapshots {
             self.discard(routes::SnapshotDelete, &snapshot).await;
         }
         if let Some(staging) = &document.staging {

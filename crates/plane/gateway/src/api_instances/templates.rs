@@ -13,13 +13,15 @@ use crate::handler::{list, response};
 
 const CURSOR_TAG: &str = "template";
 
-fn view(record: &TemplateRecord) -> TemplateView {
-    TemplateView {
+async fn view(app: &App, record: &TemplateRecord) -> ApiResult<TemplateView> {
+    let document = app.control.template_document(record).await?;
+    Ok(TemplateView {
         name: record.name.to_string(),
         version: record.version,
         snapshots: record.snapshots.clone(),
-        document: record.document.to_string(),
-    }
+        key_missing: document.is_none().then_some(true),
+        document: document.unwrap_or_default(),
+    })
 }
 
 async fn key(app: &App, request: &ApiRequest) -> ApiResult<(Name, Name)> {
@@ -38,7 +40,10 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             .filter(|record| Some(&record.name) > after.as_ref());
         rest.take(limit + 1).cloned().collect()
     };
-    let items = app.control.read(select).await.iter().map(view).collect();
+    let mut items = Vec::new();
+    for record in app.control.read(select).await {
+        items.push(view(app, &record).await?);
+    }
     response::json(&list::page(
         items,
         limit,
@@ -54,7 +59,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         .read(|state| state.template(&namespace, &name).cloned())
         .await
     {
-        Some(record) => response::json(&view(&record)),
+        Some(record) => response::json(&view(app, &record).await?),
         None => Err(ApiError::not_found(format!(
             "there is no template {name} in namespace {namespace}"
         ))),
@@ -70,7 +75,9 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         version: body.if_version,
         snapshots: body.snapshots,
         document: body.document.into(),
+        sealed: Vec::new(),
     };
+    let record = app.control.seal_template(record).await?;
     app.propose(
         request,
         Command::Template(TemplateCommand::Set(Box::new(record))),

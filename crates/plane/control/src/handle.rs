@@ -63,6 +63,7 @@ pub(crate) struct ControlShared {
     /// Notified when a workload whose volumes are to be removed has no instances left.
     pub(crate) volumes_released: Notify,
     pub(crate) agent_handler: watch::Sender<Option<std::sync::Weak<dyn crate::AgentHandler>>>,
+    pub(crate) manifests: crate::borrowed_uploads::ManifestCache,
     /// Lock order: `state`, then `services`, then `sessions`.
     pub(crate) services: Mutex<crate::services::ServicePublisher>,
     pub(crate) activity: Mutex<crate::activity::ActivityLog>,

@@ -25,7 +25,14 @@ pub async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
     propose(Command::Pool(PoolCommand::Apply(Box::new(pool)))).await;
     let job =
         r#"{"job": "large", "command": ["x"], "resources": {"cpu": 100}, "pools": ["burst"]}"#;
-    let spec = parse_wire(WireKind::Job, job).unwrap().spec.into();
+    let mut spec = parse_wire(WireKind::Job, job).unwrap().spec;
+    spec.project.0.trees.push(prism_spec::TreeSpec {
+        at: "/work".into(),
+        sha256: "1".repeat(64),
+        version: "1".repeat(64),
+        beam_version: None,
+    });
+    let spec = spec.into();
     propose(Command::Job(JobCommand::Submit(Submission {
         id: JobId::new(1, 1),
         spec,
@@ -154,6 +161,7 @@ async fn it_can_fetch_only_the_inputs_of_its_jobs() {
     };
     assert!(borrowed.request(content("default", None)).await.is_ok());
     for request in [
+        DataRequest::Content("default".into(), None, ContentQuery::Size("2".repeat(64))),
         content("other", None),
         content("_images", None),
         content("_images", Some(&"0".repeat(64))),

@@ -139,6 +139,11 @@ impl FakeWorker {
     }
 }
 
+/// The content of every upload: a manifest of one file, whose digest is all zeros.
+fn manifest() -> String {
+    serde_json::json!({"entries": [{"path": "a", "sha256": "0".repeat(64), "size": 1}]}).to_string()
+}
+
 /// Records data calls, and reports every instance as using one full CPU. Has one condition, if asked.
 struct BusyNode {
     calls: mpsc::Sender<DataCall>,
@@ -175,6 +180,10 @@ impl BusyNode {
                 self.key.get_or_init(|| key.0.clone());
                 DataAnswer::Done
             }
+            DataCall::Content(_, prism_protocol::ContentQuery::Size(_)) => {
+                DataAnswer::Size(manifest().len() as u64)
+            }
+            DataCall::Content(..) => DataAnswer::bytes(manifest().into_bytes()),
             DataCall::Key(_) => DataAnswer::bytes(self.key.get().cloned().unwrap_or_default()),
             _ => DataAnswer::Done,
         };

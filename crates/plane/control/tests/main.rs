@@ -11,5 +11,6 @@ mod object_sources;
 mod read_modes;
 mod restore;
 mod services;
+mod templates;
 mod unit;
 mod workloads;

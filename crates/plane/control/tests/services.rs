@@ -143,3 +143,32 @@ async fn a_renewed_certificate_is_served_once_its_key_matches() {
         new.signing_key.serialize_pem()
     );
 }
+
+#[tokio::test]
+async fn a_node_without_ingress_has_a_key_only_while_its_workload_is_pinned_there() {
+    let (control, mut worker) = cluster().await;
+    let pair = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
+    set_secret(&control, "cert", pair.cert.pem()).await;
+    set_secret(&control, "key", pair.signing_key.serialize_pem()).await;
+    let routes = AUTO.replace("auto", "{cert: cert, key: key}");
+    deploy(&control, &routes).await;
+    worker
+        .await_table(|t| t.certificate("a.test").is_some())
+        .await;
+    let mut greeting = hello(2);
+    greeting.facts.no_ingress = true;
+    let mut other = FakeWorker::connect(&control, greeting).await;
+    assert!(other.table.certificate("a.test").is_none());
+    deploy(
+        &control,
+        &format!("{routes}\nnode: {{id: '{}'}}", hello(2).node),
+    )
+    .await;
+    other
+        .await_table(|t| t.certificate("a.test").is_some())
+        .await;
+    deploy(&control, &routes).await;
+    other
+        .await_table(|t| t.certificate("a.test").is_none())
+        .await;
+}

@@ -11,6 +11,7 @@ mod auth;
 mod hostile;
 mod jobs;
 mod matrix;
+mod orphans;
 mod outcome;
 mod overview;
 mod pools;

@@ -131,6 +131,7 @@ pub(super) fn example(op: Op) -> Value {
         Op::ImageLoad => json!({"path": "/srv/images/debian.tar"}),
         Op::ImagePull => json!({"name": "python:3.12-slim"}),
         Op::ContentMissing => json!({"sha256": ["0".repeat(64)]}),
+        Op::OrphanPause => json!({"owner": "ci"}),
         Op::VolumePut => json!({"size": "1Gi"}),
         Op::WebhookPut => json!({"url": "https://ci.example/prism", "events": ["job.failed"]}),
         _ => agent_example(op),

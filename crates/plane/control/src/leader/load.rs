@@ -79,6 +79,7 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> ControlWith
         server_connected: Notify::new(),
         volumes_released: Notify::new(),
         agent_handler: Default::default(),
+        manifests: Default::default(),
         services: std::sync::Mutex::default(),
         activity: crate::activity::ActivityLog::new(clock.steady()).into(),
         change_feed: std::sync::Mutex::default(),

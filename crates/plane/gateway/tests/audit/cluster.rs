@@ -24,6 +24,10 @@ pub async fn access() -> Vec<Op> {
     let token = a.check(Op::TokenCreate, "", viewer).await.json();
     let [id, secret] = ["id", "token"].map(|field| token[field].as_str().unwrap());
     a.check(Op::TokenRevoke, id, "").await;
+    let (owner, _) = crate::orphans::owner(&a.server).await;
+    a.check(Op::TokenRevoke, &owner, "").await;
+    a.check(Op::OrphanPause, "", &format!(r#"{{"owner": "{owner}"}}"#))
+        .await;
     a.assert_not_logged(&secret[30..]).await;
     a.check(Op::NamespacePut, "team", r#"{"cpu": 1}"#).await;
     a.check(Op::NamespaceRetention, "team", r#"{"keep": "1d"}"#)

@@ -4,9 +4,9 @@ use clap::Args;
 use prism_api::{OrphanOwner, OrphanView, TokenView, routes};
 
 use crate::exit::Failure;
-use crate::listing::fetch_all;
-use crate::output::CliOutput;
-use crate::server::Server;
+use crate::listing::{fetch_all, fetch_json};
+use crate::output::{CliOutput, Column, Table};
+use crate::server::{Server, typed};
 
 /// List or pause the webhooks, schedules and agents of revoked and expired tokens.
 #[derive(Args, Debug)]
@@ -26,8 +26,21 @@ pub(super) async fn run(
             .request(routes::OrphanPause.json(&OrphanOwner { owner }))
             .await?;
     }
-    let orphans: Vec<OrphanView> = fetch_all(server, routes::OrphanList, u32::MAX).await?;
-    //TABLE
+    let response = fetch_json(server, &routes::OrphanList.untyped(), u32::MAX).await?;
+    let orphans: Vec<OrphanView> = typed(&response["items"])?;
+    let mut table =
+        Table::new(["type", "name", "namespace", "owner", "paused"].map(|it| (it, Column::Whole)));
+    for it in orphans {
+        let paused = if it.paused { "yes" } else { "no" };
+        table.row([
+            it.resource.to_string(),
+            it.name,
+            it.namespace.to_string(),
+            it.owner,
+            paused.to_owned(),
+        ]);
+    }
+    out.doc(&response, || table)
 }
 
 /// Reports the webhooks, schedules and agents of tokens that were just revoked.

@@ -135,7 +135,17 @@ pub(crate) struct Args {
     pub(crate) public_url: Option<String>,
     #[command(flatten)]
     pub(crate) e2b: crate::e2b::E2bArgs,
-    /// Allow unsandboxed tasks (`isolation: none`) and host directory mounts (`volumes`) for tokens with that permission
+    /// Accept work that uses these comma-separated rights: host-paths, unsandboxed, vm-networks
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_ALLOW",
+        value_name = "RIGHTS",
+        value_delimiter = ','
+    )]
+    #[arg(help_heading = help::TASKS)]
+    pub(crate) allow: Option<Vec<String>>,
+    /// Accept work that uses any right of --allow
     #[arg(long, global = true, env = "PRISM_ALLOW_PLAIN")]
     #[arg(help_heading = help::TASKS)]
     pub(crate) allow_plain: bool,

@@ -23,7 +23,8 @@ pub fn caveats(settings: &Settings, fallback: UnsandboxedFallback) -> String {
     let plain = settings.allow_plain.then_some(
         "with --allow-plain, a server's own token and tokens from `token create --allow-plain` have full access to this user account, including its tokens",
     );
-    let private_tmp = (settings.allow_plain && has_private_tmp()).then_some(
+    let rights = settings.rights.or_all(settings.allow_plain);
+    let private_tmp = (rights.contains(prism_types::Right::Unsandboxed) && has_private_tmp()).then_some(
         "warning: with PrivateTmp=, restarting this service removes /tmp for current and future unsandboxed tasks; remove that setting, stop the service and run prismd end",
     );
     let score = prism_sandbox::oom_score_warning().filter(|_| prism_sandbox::in_container());

@@ -31,7 +31,7 @@ pub(crate) struct DriverArgs {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = BoolishValueParser::new(), help_heading = help::WORKLOADS)]
     native_driver: Option<bool>,
-    /// Accept `docker` workloads from tokens created with --allow-plain [default: true with --docker-host, otherwise false]
+    /// Accept `docker` workloads from tokens created with --allow docker [default: true with --docker-host, otherwise false]
     #[arg(long, global = true, env = "PRISM_DOCKER_DRIVER", value_name = "BOOL")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = BoolishValueParser::new(), help_heading = help::WORKLOADS)]

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_daemon::{EtcdConfig, ExpectConfig, JoinConfig, TlsFiles};
-use prism_types::{Labels, Name};
+use prism_types::{Labels, Name, Rights};
 
 use crate::addresses::{api, grpc, serf};
 use crate::args::Args;
@@ -58,6 +58,7 @@ pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     pub(crate) labels: Labels,
     pub(crate) allow_plain: bool,
+    pub(crate) rights: Rights,
     pub(crate) cors_origins: Vec<prism_daemon::CorsOrigin>,
     pub(crate) public_url: Option<prism_server::PublicUrl>,
     pub(crate) offers: prism_daemon::OfferConfig,
@@ -119,6 +120,7 @@ impl Settings {
             labels,
             cors_origins: origins(&args.cors_origins.unwrap_or(file.cors_origins))?,
             public_url: public_url(args.public_url.or(file.public_url))?,
+            rights: node_rights(&args.allow.unwrap_or(file.allow))?,
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
             drivers: crate::drivers::read(args.drivers, file.drivers)?,

@@ -38,8 +38,10 @@ wire! {
         /// Lifetime, such as `90d`. By default the token never expires.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub expires_in: Option<String>,
-        /// Whether the holder may use `isolation: none` and host volumes, which grant the
-        /// privileges of the node's own account.
+        /// The holder's rights to access outside a sandbox.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub allow: Option<Vec<prism_types::Right>>,
+        /// Whether the holder has every right, and so the privileges of the node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub allow_plain: Option<bool>,
     }
@@ -58,8 +60,10 @@ wire! {
         pub resources: Option<Vec<Noun>>,
         /// Allowed actions; `null` means all that the role permits.
         pub verbs: Option<Vec<Verb>>,
-        /// Whether the holder may use `isolation: none` and host volumes, which grant the
-        /// privileges of the node's own account.
+        /// The holder's rights to access outside a sandbox.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub allow: Option<Vec<prism_types::Right>>,
+        /// Whether the holder has every right, and so the privileges of the node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub allow_plain: Option<bool>,
         /// Name of the creator's token, if known.

@@ -103,7 +103,10 @@ wire! {
         /// Configuration warnings. Returned only to administrators of all namespaces.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cautions: Option<Vec<String>>,
-        /// Whether the caller may run unsandboxed tasks and mount host directories.
+        /// The caller's rights.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub allow: Option<Vec<prism_types::Right>>,
+        /// Whether the caller has every right.
         pub allow_plain: Option<bool>,
         /// Revision of the store.
         pub revision: u64,
@@ -381,6 +384,9 @@ wire! {
         pub state: NodeState,
         /// Whether the node was closed to new work.
         pub cordoned: bool,
+        /// The rights that the node allows with `--allow` or `--allow-plain`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub allow: Option<Vec<prism_types::Right>>,
         /// Explanation, if jobs avoid the node because of task failures there.
         pub failing: Option<String>,
         /// The pool that provisioned this node.

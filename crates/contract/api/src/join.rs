@@ -151,8 +151,10 @@ wire! {
         /// Lifetime, such as `30d`, up to `90d`.
         #[serde(deserialize_with = "crate::lenient::text")]
         pub expires_in: String,
-        /// Whether the holder may use `isolation: none` and host volumes, which grant the
-        /// privileges of the node's own account.
+        /// The holder's rights to access outside a sandbox.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub allow: Option<Vec<prism_types::Right>>,
+        /// Whether the holder has every right, and so the privileges of the node's own account.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub allow_plain: Option<bool>,
         /// Certificate signing request (PKCS #10, PEM). Only its public key is used.

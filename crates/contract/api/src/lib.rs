@@ -90,7 +90,9 @@ pub use join::{
 };
 pub use login::{CallerView, LOGIN_PATH, LoginLink, SandboxKey, SessionCreated};
 pub use logs::{LogEvent, LogLine, log_time};
-pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView};
+pub use namespace::{
+    GrantChange, NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView,
+};
 pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;
 pub use orphan::{OrphanOwner, OrphanView};

@@ -76,6 +76,26 @@ wire! {
         pub keep_size_in_all: Option<Bytes>,
     }
 
+    /// Request to change the host names and ports that a namespace may use.
+    #[request]
+    pub struct GrantChange {
+        /// Host names to grant, such as `app.example.com` or `*.example.com`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub add_hosts: Option<Vec<String>>,
+        /// Ports to grant, such as `8080` or `8000-8099`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub add_ports: Option<Vec<String>>,
+        /// Host names to remove, as they were granted.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub remove_hosts: Option<Vec<String>>,
+        /// Ports to remove, which may be part of a granted range.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub remove_ports: Option<Vec<String>>,
+        /// Proceed even if affected work exists. It keeps serving.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub force: Option<bool>,
+    }
+
     /// A namespace.
     pub struct NamespaceView {
         /// Namespace name.
@@ -84,6 +104,10 @@ wire! {
         pub quota: QuotaView,
         /// Whether all work must run in microVMs or VMs.
         pub require_microvm: Option<bool>,
+        /// Host names granted for routes.
+        pub hosts: Option<Vec<String>>,
+        /// Ports and port ranges granted for publishing.
+        pub ports: Option<Vec<String>>,
         /// Current usage.
         pub used: UsageView,
         /// Retention policy for finished work.

@@ -6,7 +6,7 @@ use prism_spec::StackEngine;
 use prism_types::{
     AgentId, Bytes, FailureCause, Health, InstanceId, InstanceRole, InstanceState, JobId, JobState,
     Labels, MilliCpu, MissedPolicy, Name, NodeId, NodeState, Noun, Outcome, OverlapPolicy, Reason,
-    Resources, RevisionCause, RolloutPhase, RunNote, RunNotes, ScheduleId, ScheduleOutcome,
+    Resources, RevisionCause, Right, RolloutPhase, RunNote, RunNotes, ScheduleId, ScheduleOutcome,
     TaskState, TimeMs, TokenId, Verb, WorkloadId, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
@@ -293,6 +293,7 @@ listed! {
     MissedPolicy: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Skip;
     ScheduleOutcome: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Started;
     Noun: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Jobs;
+    Right: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Routes;
     Verb: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Read;
     Reason: Self::ALL.iter().map(|(r, _)| r.as_str()).collect(), Self::Timeout;
     Outcome: vec!["applied", "not_applied", "unknown"], Self::NotApplied;

@@ -81,7 +81,7 @@ fn recover_automatically(c: &mut TestCluster) {
         timing: BackupTiming::Every(DELAY),
         retention: BackupRetention::default(),
         hook: None,
-        hook_may_access_host: true,
+        hook_rights: prism_types::Rights::ALL,
         is_set_by_operator: false,
         recover_after: Some(DELAY),
         updated: c.now,

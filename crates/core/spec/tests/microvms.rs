@@ -39,7 +39,7 @@ fn a_hook_is_charged_for_its_monitor_and_a_prefetch_is_not() {
 #[test]
 fn capabilities_in_a_guest_need_no_host_access() {
     let spec = workload("cap_add: [SYS_ADMIN]").unwrap().instance;
-    assert_eq!(spec.needs_host_access(), None);
+    assert_eq!(spec.privileged_setting(), None);
 }
 
 #[test]

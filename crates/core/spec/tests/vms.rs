@@ -76,13 +76,17 @@ fn disks_are_ordered_by_device_after_the_root_disk() {
 fn a_network_other_than_default_needs_host_access() {
     for (network, expected) in [("default", false), ("lan", true)] {
         let spec = file(&format!("networks: [{{network: {network}}}]")).unwrap();
-        assert_eq!(spec.instance.needs_host_access().is_some(), expected);
+        assert_eq!(
+            spec.instance.vm().unwrap().host_access_field().is_some(),
+            expected
+        );
     }
 }
 
 #[test]
 fn files_of_the_node_need_host_access() {
-    let needs_access = |spec: WorkloadSpec| spec.instance.needs_host_access().is_some();
+    let needs_access =
+        |spec: WorkloadSpec| spec.instance.vm().unwrap().host_access_field().is_some();
     assert!(!needs_access(file("").unwrap()));
     assert!(needs_access(
         file("disks: [{path: /a.raw, read_only: true}]").unwrap()

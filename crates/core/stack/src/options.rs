@@ -19,8 +19,8 @@ pub struct TranslateOptions {
     pub previous_engine: Option<StackEngine>,
     /// Pins every service to this node.
     pub node: Option<NodeId>,
-    /// Whether the caller has [`crate::StackPermission::HostAccess`].
-    pub host_access: bool,
+    /// The caller's rights, which decide whether services get private networks and the node's time zone.
+    pub rights: prism_types::Rights,
     /// Uploaded trees by [`crate::BindInput::source`]. A source that does not exist has no entry.
     pub trees: BTreeMap<String, SourceTree>,
     /// The contents of [`crate::StackInputs::secret_files`].
@@ -42,7 +42,7 @@ impl TranslateOptions {
             engine: None,
             previous_engine: None,
             node: None,
-            host_access: false,
+            rights: prism_types::Rights::NONE,
             trees: BTreeMap::new(),
             secret_files: BTreeMap::new(),
             built_images: BTreeMap::new(),

@@ -62,8 +62,8 @@ pub struct PermissionNeed {
 /// A permission of the caller or of the node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StackPermission {
-    /// The caller's token has `--allow-plain`.
-    HostAccess,
+    /// The caller's token has this right, or a grant replaces it.
+    Token(prism_types::Right),
     /// The node's operator allows privileged containers.
     Privileged,
     /// The node's operator allows mounting this path.

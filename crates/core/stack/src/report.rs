@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::Name;
+use prism_types::{Name, Right};
 
 use crate::field::{KeyField, KeyResult};
 use crate::{KeyNote, KeyRefusal, PermissionNeed, SecretBytes, StackPermission};
@@ -67,7 +67,7 @@ impl StackReport {
             self.docker_reasons.insert(note.clone());
             self.permissions.insert(PermissionNeed {
                 note,
-                permission: StackPermission::HostAccess,
+                permission: StackPermission::Token(Right::Docker),
             });
         }
     }
@@ -77,7 +77,7 @@ impl StackReport {
             .insert(field.note("needs the Docker engine"));
         self.need(
             field,
-            StackPermission::HostAccess,
+            StackPermission::Token(Right::Docker),
             "needs the Docker engine",
         );
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_compose::ComposeProject;
 use prism_spec::{StackEngine, StackService, StackSource, StackSpec, WorkloadSpec};
+use prism_types::Right;
 
 use crate::binds::BindLayout;
 use crate::field::{KeyField, KeyResult};
@@ -167,7 +168,7 @@ fn choose_engine(
         if options.engine.is_none() && stated == Some(StackEngine::Docker) {
             report.need(
                 &field,
-                StackPermission::HostAccess,
+                StackPermission::Token(Right::Docker),
                 "selects the Docker engine",
             );
         }
@@ -177,7 +178,7 @@ fn choose_engine(
     {
         report.need(
             &field,
-            StackPermission::HostAccess,
+            StackPermission::Token(Right::Docker),
             "the request selects the Docker engine",
         );
     }

@@ -32,7 +32,7 @@ fn prepare(directory: &Path, name: &str, profile: &str) -> (ComposeProject, Tran
     let project = prism_compose::load(&load, &mut ProjectDirectory(directory.into())).unwrap();
     let inputs = inputs(&project);
     let mut options = TranslateOptions::new(stack_name("app"), stack_name("default"));
-    options.host_access = true;
+    options.rights = prism_types::Rights::ALL;
     options.built_images = inputs
         .builds
         .into_iter()

@@ -42,9 +42,11 @@ pub use access::audit::{
 pub use access::automation::OwnedAutomation;
 pub use access::change::AccessChange;
 pub use access::command::AccessCommand;
-pub use access::decide::token::{instance_reaches_node, reaches_node, workload_reaches_node};
+pub use access::decide::grants::GrantUpdate;
+pub use access::grants::{HostGrant, NamespaceGrants, PortGrant};
 pub use access::login::{LoginKind, LoginRecord};
 pub use access::namespace::{NamespaceRecord, Quota, QuotaHeadroom, Usage};
+pub use access::needs::{AccessNeeds, missing_right};
 pub use access::owner::OwnerRecord;
 pub use access::record::{JoinTokenRecord, Role, TokenRecord};
 pub use access::secret::{SecretRecord, VaultSource};

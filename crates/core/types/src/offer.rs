@@ -52,6 +52,9 @@ pub struct NodeOffers {
     /// Storage pools and VM disks. The legacy formats drop them too.
     #[serde(skip_serializing_if = "is_default")]
     pub storage: NodeStorage,
+    /// The rights given with `prismd --allow`. The legacy formats drop them too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rights: crate::Rights,
 }
 
 /// The health and capabilities of one driver on a node.
@@ -98,6 +101,7 @@ impl Default for NodeOffers {
             kinds: BTreeSet::from([Self::DEFAULT_KIND.to_owned()]),
             drivers: BTreeMap::new(),
             storage: NodeStorage::default(),
+            rights: crate::Rights::NONE,
         }
     }
 }

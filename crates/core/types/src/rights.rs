@@ -15,11 +15,11 @@ crate::named_enum! {
         HostPaths = "host-paths",
         /// Processes without a sandbox.
         Unsandboxed = "unsandboxed",
-        /// Docker containers.
+        /// Docker containers, and builds on a server.
         Docker = "docker",
         /// Docker settings that give root on the host.
         Privileged = "privileged",
-        /// Checkouts and builds on a server.
+        /// Checkouts on a server.
         Git = "git",
         /// Libvirt networks other than `default`.
         VmNetworks = "vm-networks",

@@ -57,8 +57,10 @@ pub struct NodeConfig {
     pub retention: prism_state::Retention,
     /// Whether sandbox files are held in memory when the data directory cannot host them.
     pub sandboxes_in_memory: bool,
-    /// Whether unsandboxed tasks may run on this node.
+    /// Whether this node allows every right (`--allow-plain`).
     pub allow_unsandboxed: bool,
+    /// The rights that it allows otherwise.
+    pub rights: prism_types::Rights,
     /// The web origins allowed to call the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// The volumes, devices, image registries and storage bucket available to work on this node.
@@ -131,6 +133,7 @@ impl NodeConfig {
             retention: prism_state::Retention::default(),
             sandboxes_in_memory: false,
             allow_unsandboxed: false,
+            rights: prism_types::Rights::NONE,
             cors_origins: Vec::new(),
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),

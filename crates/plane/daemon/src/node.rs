@@ -507,7 +507,7 @@ fn open_worker(
     settings.granted = config.granted_capacity.clone();
     settings.offers = config.offers.clone();
     settings.cache_dir = config.cache_dir.clone().unwrap_or(settings.cache_dir);
-    settings.allow_plain = config.allow_unsandboxed;
+    settings.rights = config.rights.or_all(config.allow_unsandboxed);
     if config.unsandboxed_fallback {
         settings.unsandboxed_fallback = UnsandboxedFallback::All;
         settings.inherits_worker_env = true;

@@ -12,7 +12,7 @@ use prism_state::{BackupCommand, BackupRecord, DataSubject, State};
 use prism_types::{Id, Name, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 
-use crate::api_instances::workloads::writer_host_access;
+use crate::api_instances::workloads::check_writer_access;
 use crate::app::App;
 
 /// A call to the service.
@@ -95,14 +95,17 @@ pub fn check_scheduled_hook(
     subjects: &[DataSubject],
     hook: &str,
 ) -> Result<(), Rejection> {
-    let mut policies = subjects.iter().filter_map(|it| state.backup_policy_for(it));
-    if policies.any(|it| it.hook.as_deref() == Some(hook) && !it.hook_may_access_host)
-        && let Some(why) = subjects.iter().find_map(|it| writer_host_access(state, it))
-    {
-        let message = format!(
-            "the hook cannot run: {why}; set the schedule with a token created with --allow-plain"
-        );
-        return Err(Rejection::new(Reason::Forbidden, message));
+    let policies = subjects.iter().filter_map(|it| state.backup_policy_for(it));
+    for policy in policies.filter(|it| it.hook.as_deref() == Some(hook)) {
+        for subject in subjects {
+            check_writer_access(state, subject, policy.hook_rights).map_err(|why| {
+                let message = format!(
+                    "the token that set the schedule may not run its hook: {}",
+                    why.message
+                );
+                Rejection::new(Reason::Forbidden, message)
+            })?;
+        }
     }
     Ok(())
 }

@@ -41,8 +41,8 @@ pub struct Config {
     pub capacity: Option<Resources>,
     /// Capacity granted while the worker runs. Once set, it overrides `capacity` and only grows.
     pub granted: tokio::sync::watch::Sender<Option<Resources>>,
-    /// Whether unsandboxed tasks may run here.
-    pub allow_plain: bool,
+    /// The access to the host that work may have here.
+    pub rights: prism_types::Rights,
     /// Which tasks may run unsandboxed if the sandbox that they request is unavailable.
     pub unsandboxed_fallback: UnsandboxedFallback,
     /// Whether unsandboxed tasks find programs through the worker's environment variables. Set when
@@ -96,7 +96,7 @@ impl Config {
             data_dir,
             capacity: None,
             granted: tokio::sync::watch::Sender::default(),
-            allow_plain: false,
+            rights: prism_types::Rights::NONE,
             unsandboxed_fallback: UnsandboxedFallback::None,
             inherits_worker_env: false,
             files_on_disk: false,

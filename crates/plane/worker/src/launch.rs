@@ -10,7 +10,7 @@ use prism_runtime::{
     Scratch, Volume,
 };
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, TaskCommand, VolumeSpec};
-use prism_types::{Bytes, Env, InstanceId, JobId, Resources, RunId, TaskRef};
+use prism_types::{Bytes, Env, InstanceId, JobId, Resources, Right, RunId, TaskRef};
 
 use crate::{Config, UnsandboxedFallback, inputs};
 
@@ -113,9 +113,11 @@ fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), Runti
             "an image needs a sandbox, but this task would run unsandboxed; run `prismctl doctor` to check sandbox support on this node",
         ),
         IsolationSpec::Sandbox => Ok((Isolation::Plain, true)),
-        IsolationSpec::None if config.allow_plain => Ok((Isolation::Plain, false)),
+        IsolationSpec::None if config.rights.contains(Right::Unsandboxed) => {
+            Ok((Isolation::Plain, false))
+        }
         IsolationSpec::None => unsupported(
-            "this node does not run tasks with `isolation: none`; start it with --allow-plain, or remove that setting",
+            "this node does not run tasks with `isolation: none`; start it with --allow unsandboxed, or remove that setting",
         ),
     }
 }
@@ -149,9 +151,9 @@ fn scratch_of(
 
 /// Returns the host directories that a task mounts.
 fn volumes(config: &Config, spec: &JobSpec) -> Result<Vec<Volume>, RuntimeError> {
-    if !spec.volumes.is_empty() && !config.allow_plain {
+    if !spec.volumes.is_empty() && !config.rights.contains(Right::HostPaths) {
         return Err(RuntimeError::Unsupported(
-            "this node does not allow mounting host directories; start it with --allow-plain, or remove `volumes`".to_owned(),
+            "this node does not allow mounting host directories; start it with --allow host-paths, or remove `volumes`".to_owned(),
         ));
     }
     let volume = |v: &VolumeSpec| Volume {

@@ -88,6 +88,10 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         kinds,
         drivers: shared.drivers.statuses(),
         storage: shared.storage.current(),
+        // The full set is reported as `allow_plain`, which every format can store.
+        rights: Some(shared.config.rights)
+            .filter(|it| !it.covers(prism_types::Rights::NODE))
+            .unwrap_or_default(),
         ..present
     }
 }

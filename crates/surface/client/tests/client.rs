@@ -157,6 +157,7 @@ async fn typed_calls_cover_tokens_and_health() {
     let server = server().await;
     let client = client(&server, Role::Admin).await;
     let request = TokenCreate {
+        allow: None,
         allow_plain: None,
         name: "x".to_owned(),
         role: Role::Viewer,

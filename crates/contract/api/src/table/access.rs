@@ -75,6 +75,12 @@ declare_routes! {
         .everywhere()
         .etag();
 
+    /// Grant or remove a namespace's host names and ports
+    NamespaceGrant(crate::GrantChange) -> NamespaceView =
+        post("/api/v1/namespaces/{name}/grants", Noun::Namespaces)
+        .role(Role::Admin)
+        .everywhere();
+
     /// Delete a namespace that has no active work, including its finished jobs and snapshots
     NamespaceRemove() = delete("/api/v1/namespaces/{name}", Noun::Namespaces)
         .role(Role::Admin)

@@ -205,14 +205,6 @@ impl InstanceSpec {
         matches!(&self.kind, KindSpec::Docker(docker) if docker.privileged)
     }
 
-    /// The setting that needs a token with `allow-plain`. Attachments are checked separately.
-    pub fn needs_host_access(&self) -> Option<&'static str> {
-        let is_docker = matches!(self.kind, KindSpec::Docker(_));
-        self.privileged_setting()
-            .or(is_docker.then_some("`kind: docker`"))
-            .or_else(|| self.vm()?.host_access_setting())
-    }
-
     /// The kind that a node must offer. Older nodes offer `container` for sandboxes only, so a
     /// container with a main program needs `process`.
     pub fn required_kind(&self) -> &str {

@@ -1,6 +1,6 @@
 //! The `vm` kind. CPUs and memory are in [`InstanceSpec::resources`].
 
-use prism_types::{Millis, is_default};
+use prism_types::{Millis, Right, Rights, is_default};
 use serde::{Deserialize, Serialize};
 
 use super::{InstanceSpec, KindSpec, VmDisk, VmImage, VmNetwork};
@@ -54,27 +54,36 @@ impl VmSpec {
             .any(|nic| nic.network != VmNetwork::DEFAULT)
     }
 
-    /// The field that opens a file or network of the node. It needs the same right as a host volume.
+    /// The field that opens a file or network of the node.
     pub fn host_access_field(&self) -> Option<&'static str> {
-        self.host_access().map(|(field, _)| field)
+        self.host_access().next().map(|(_, field, _)| field)
     }
 
-    /// Describes [`Self::host_access_field`] for messages.
-    pub fn host_access_setting(&self) -> Option<&'static str> {
-        self.host_access().map(|(_, setting)| setting)
+    /// The first setting that needs a right outside `allowed`, described for messages.
+    pub fn denied_setting(&self, allowed: Rights) -> Option<(Right, &'static str)> {
+        self.host_access()
+            .map(|(right, _, setting)| (right, setting))
+            .find(|(right, _)| !allowed.contains(*right))
     }
 
-    fn host_access(&self) -> Option<(&'static str, &'static str)> {
-        if self.disks.iter().any(|disk| disk.path().is_some()) {
-            return Some(("disks", "a disk's `path`"));
-        }
-        if self.has_named_network() {
-            return Some(("networks", "a network other than `default`"));
-        }
-        self.image
-            .as_ref()?
-            .file_path()
-            .map(|_| ("image", "a file:// image"))
+    /// The right, field and description of each setting that both the token and the node must allow.
+    pub fn host_access(&self) -> impl Iterator<Item = (Right, &'static str, &'static str)> {
+        let has_path = self.disks.iter().any(|disk| disk.path().is_some());
+        let has_file = self
+            .image
+            .as_ref()
+            .is_some_and(|image| image.file_path().is_some());
+        [
+            has_path.then_some((Right::HostPaths, "disks", "a disk's `path`")),
+            self.has_named_network().then_some((
+                Right::VmNetworks,
+                "networks",
+                "a network other than `default`",
+            )),
+            has_file.then_some((Right::HostPaths, "image", "a file:// image")),
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 

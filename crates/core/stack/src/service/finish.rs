@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::{Constraint, SpecError, StackEngine, WorkloadSpec};
-use prism_types::EgressRule;
+use prism_types::{EgressRule, Right};
 use serde_json::Value;
 
 use super::draft::{ServiceDraft, equals};
@@ -93,7 +93,7 @@ fn apply_extension(workload: &mut WorkloadSpec, table: &KeyField<'_>, report: &m
     {
         report.need(
             &field,
-            StackPermission::HostAccess,
+            StackPermission::Token(Right::Routes),
             "serves a host name on the nodes",
         );
     }
@@ -107,7 +107,7 @@ fn apply_extension(workload: &mut WorkloadSpec, table: &KeyField<'_>, report: &m
     {
         report.need(
             &field,
-            StackPermission::HostAccess,
+            StackPermission::Token(Right::PrivateNetwork),
             "reaches the node's private network",
         );
     }

@@ -3,7 +3,7 @@
 use core::net::{IpAddr, SocketAddr};
 
 use prism_spec::ContainerOptions;
-use prism_types::{EgressRule, HOST_NAMES, is_host_name, is_private};
+use prism_types::{EgressRule, HOST_NAMES, Right, is_host_name, is_private};
 
 use super::ServiceReader;
 use crate::field::{KeyField, KeyResult};
@@ -73,7 +73,7 @@ impl ServiceReader<'_> {
         if is_internal {
             return Ok(());
         }
-        let private = if self.stack.options.host_access {
+        let private = if self.stack.options.rights.contains(Right::PrivateNetwork) {
             PRIVATE_RANGES
         } else {
             &[]
@@ -148,7 +148,7 @@ impl ServiceReader<'_> {
         if address == ContainerOptions::HOST_GATEWAY && self.draft.has_egress() {
             self.report.need(
                 field,
-                StackPermission::HostAccess,
+                StackPermission::Token(Right::PrivateNetwork),
                 "reaches the node's own ports",
             );
             self.allow(field, HOST_NAMES[0])?;
@@ -165,7 +165,7 @@ impl ServiceReader<'_> {
         if is_private(server) && self.draft.has_egress() {
             self.report.need(
                 field,
-                StackPermission::HostAccess,
+                StackPermission::Token(Right::PrivateNetwork),
                 "reaches the node's private network",
             );
             self.allow(field, &SocketAddr::new(server, 53).to_string())?;

@@ -2,7 +2,7 @@
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use prism_types::{PortProtocol, PublishedPort};
+use prism_types::{PortProtocol, PublishedPort, Right};
 
 use super::ServiceReader;
 use crate::StackPermission;
@@ -59,7 +59,7 @@ impl ServiceReader<'_> {
         };
         self.report.need(
             field,
-            StackPermission::HostAccess,
+            StackPermission::Token(Right::Publish),
             "publishes a port on the nodes",
         );
         if (1..1024).contains(&outside) {

@@ -4,7 +4,7 @@ mod relative;
 
 use prism_compose::clean_path;
 use prism_spec::{NamedVolume, VolumeSpec, image_volume_name};
-use prism_types::{Bytes, Name};
+use prism_types::{Bytes, Name, Right};
 
 use super::ServiceReader;
 use crate::StackPermission;
@@ -144,7 +144,7 @@ impl ServiceReader<'_> {
         }
         let is_zone =
             at == "/etc/localtime" && (path == at || path.starts_with("/usr/share/zoneinfo/"));
-        if is_zone && !self.stack.options.host_access {
+        if is_zone && !self.stack.options.rights.contains(Right::HostPaths) {
             self.report.no_effect(
                 field,
                 "the token may not mount the node's files; set TZ in `environment`",
@@ -161,7 +161,7 @@ impl ServiceReader<'_> {
         let read_only = field.flag("read_only") || is_zone;
         let effect = format!("mounts {path} of the node");
         self.report
-            .need(field, StackPermission::HostAccess, &effect);
+            .need(field, StackPermission::Token(Right::HostPaths), &effect);
         self.report.need(
             field,
             StackPermission::HostPath {

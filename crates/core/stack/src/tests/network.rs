@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::StackPermission;
+use prism_types::Right;
 
 #[test]
 fn names_are_aliases_on_the_stacks_own_network() {
@@ -23,7 +24,7 @@ fn private_ranges_need_host_access() {
         &["a: {image: x}"],
         "",
         &TranslateOptions {
-            host_access: true,
+            rights: Right::PrivateNetwork.into(),
             ..options()
         },
     );
@@ -36,7 +37,7 @@ fn private_ranges_need_host_access() {
     ] {
         assert_eq!(
             single(key).permissions[0].permission,
-            StackPermission::HostAccess
+            StackPermission::Token(Right::PrivateNetwork)
         );
     }
 }

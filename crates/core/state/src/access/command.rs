@@ -3,7 +3,7 @@
 use prism_types::{Name, Outcome, Rejection, Rights, Scope, TimeMs, TokenId};
 
 use super::audit::{AuditSubject, namespace_subject, sole_namespace, with_namespace};
-use super::decide::{login, namespace, secret, token, webhook};
+use super::decide::{grants, login, namespace, secret, token, webhook};
 use crate::area::AreaCommand;
 use crate::cluster::decide::join;
 use crate::decide::draft::ChangeBuilder;
@@ -95,6 +95,8 @@ pub enum AccessCommand {
         /// `None` keeps the current setting.
         require_microvm: Option<bool>,
     },
+    /// Changes a namespace's host names and ports.
+    UpdateGrants(Name, Box<crate::GrantUpdate>),
     /// Removes one batch of jobs from a namespace that has too many to remove in one commit.
     EmptyNamespace {
         /// Namespace name.
@@ -177,6 +179,7 @@ impl AreaCommand for AccessCommand {
                 new,
                 require_microvm,
             } => namespace::put(d, name, quota, *new, *require_microvm),
+            Self::UpdateGrants(name, change) => grants::update(d, name, change),
             Self::RemoveNamespace { name } => namespace::remove(d, name),
             // The command's only effect is its audit event.
             Self::RecordAudit { .. } => Ok(Reply::Ok),
@@ -188,6 +191,7 @@ impl AreaCommand for AccessCommand {
     fn audit_subject(&self, state: &State) -> AuditSubject {
         match self {
             Self::PutNamespace { name, .. }
+            | Self::UpdateGrants(name, _)
             | Self::RemoveSecret(name, _)
             | Self::RemoveWebhook(name, _)
             | Self::PauseWebhook(name, _)

@@ -73,6 +73,9 @@ pub struct NamespaceRecord {
     /// Whether all work must have its own kernel.
     #[serde(default, with = "prism_types::named::only")]
     pub require_microvm: bool,
+    /// Host names and ports that work here may use without a right.
+    #[serde(default, with = "prism_types::named::only")]
+    pub grants: crate::NamespaceGrants,
     /// Overrides of the cluster's retention policy.
     #[serde(default)]
     pub retention: crate::Retention,
@@ -108,6 +111,7 @@ impl NamespaceRecord {
             quota: Quota::default(),
             created: TimeMs(0),
             require_microvm: false,
+            grants: crate::NamespaceGrants::default(),
             retention: crate::Retention::default(),
             events_from: 0,
             snapshots: 0,

@@ -49,11 +49,6 @@ impl State {
         token.rights.or_all(token.plain || self.is_ownerless(token))
     }
 
-    /// Whether a token has every right.
-    pub fn may_run_unsandboxed(&self, token: &TokenRecord) -> bool {
-        self.rights(token).is_all()
-    }
-
     fn is_ownerless(&self, token: &TokenRecord) -> bool {
         token.user.is_none()
             && token.agent.is_none()

@@ -105,8 +105,9 @@ pub struct BackupPolicy {
     pub retention: BackupRetention,
     /// A shell command that runs in a user of the data before each backup.
     pub hook: Option<String>,
-    /// Whether the policy's author may run commands in workloads that access their host.
-    pub hook_may_access_host: bool,
+    /// The rights of the policy's author, which limit the workloads that the hook may run in.
+    #[serde(default)]
+    pub hook_rights: prism_types::Rights,
     /// Whether the policy's author may delete backups, and so shorten the terms of existing ones.
     #[serde(default)]
     pub is_set_by_operator: bool,

@@ -8,7 +8,7 @@ use prism_spec::{
     Attachments, Constraint, ImageRef, InstanceSpec, IsolationSpec, JobSpec, KindSpec, MicroVmSpec,
     VmSpec,
 };
-use prism_types::{FailureCause, VolumeAccess};
+use prism_types::{FailureCause, Right, VolumeAccess};
 
 use super::guest_fit::{guest_mismatch, lacks_host_image, lacks_shared_volumes};
 use crate::NodeRecord;
@@ -61,7 +61,7 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMismat
     if let Some(mismatch) = pool_node_mismatch(node, &spec.namespace, &spec.attached) {
         return Some(mismatch);
     }
-    if !spec.volumes.is_empty() && !node.allow_plain {
+    if !spec.volumes.is_empty() && !node.rights().contains(Right::HostPaths) {
         return Some(NodeMismatch::new(FailureCause::NodePolicy, NO_HOST_DIRS));
     }
     if spec.has_gpus()
@@ -93,10 +93,8 @@ pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeM
             NO_SANDBOXES,
         ));
     }
-    if let Some(setting) = spec.vm().and_then(|vm| vm.host_access_setting())
-        && !node.allow_plain
-    {
-        let message = format!("does not allow {setting}; start it with --allow-plain");
+    if let Some((right, setting)) = spec.vm().and_then(|vm| vm.denied_setting(node.rights())) {
+        let message = format!("does not allow {setting}; start it with --allow {right}");
         return Some(NodeMismatch::new(FailureCause::NodePolicy, message));
     }
     driver_mismatch(node, spec)
@@ -223,7 +221,7 @@ pub fn unmet_constraint<'a>(
 const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
 const NO_GUESTS: &str =
     " (run `prismctl doctor` on the node; without KVM, prismd needs --allow-emulation)";
-const NO_HOST_DIRS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
+const NO_HOST_DIRS: &str = "does not allow mounting host directories (`volumes`); start it with --allow host-paths, or offer a named volume with --volume NAME=DIR";
 
 /// The first constraint, volume or device that rules out `node`.
 pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMismatch> {
@@ -232,7 +230,7 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
             "does not meet the constraint {constraint}"
         )));
     }
-    if !attached.paths.is_empty() && !node.allow_plain {
+    if !attached.paths.is_empty() && !node.rights().contains(Right::HostPaths) {
         return Some(NodeMismatch::new(FailureCause::NodePolicy, NO_HOST_DIRS));
     }
     if !attached.inputs.is_empty() && node.offers.bucket.is_none() {
@@ -287,10 +285,10 @@ pub fn lacks_isolation_or_image(
     isolation: IsolationSpec,
 ) -> Option<NodeMismatch> {
     match isolation {
-        IsolationSpec::None if !node.allow_plain => {
+        IsolationSpec::None if !node.rights().contains(Right::Unsandboxed) => {
             return Some(NodeMismatch::new(
                 FailureCause::NodePolicy,
-                "does not allow unsandboxed processes (prismd --allow-plain)",
+                "does not allow unsandboxed processes (prismd --allow unsandboxed)",
             ));
         }
         IsolationSpec::Sandbox | IsolationSpec::MicroVm if !node.facts.isolation => {

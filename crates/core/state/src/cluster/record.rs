@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use prism_types::{
     Bytes, Id, InstanceId, JobId, Labels, Name, NodeId, NodeNo, NodeOffers, NodeState, Reason,
-    Resources, ScheduleId, TimeMs, TokenId, WorkloadId,
+    Resources, Rights, ScheduleId, TimeMs, TokenId, WorkloadId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -77,7 +77,7 @@ pub struct NodeRecord {
     pub offers: NodeOffers,
     /// Total schedulable resources.
     pub capacity: Resources,
-    /// Whether the node runs unsandboxed tasks.
+    /// Whether the node allows every right.
     pub allow_plain: bool,
     /// Self-reported facts.
     pub facts: NodeFacts,
@@ -101,6 +101,16 @@ pub struct NodeRecord {
     /// The current or completed drain.
     #[serde(default)]
     pub drain: Option<Drain>,
+}
+
+impl NodeRecord {
+    /// The access that the node's operator allows.
+    pub fn rights(&self) -> Rights {
+        self.offers
+            .rights
+            .or_all(self.allow_plain)
+            .intersection(Rights::NODE)
+    }
 }
 
 /// Progress of a node drain. The node stays cordoned until it is explicitly uncordoned.

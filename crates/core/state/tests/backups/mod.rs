@@ -53,7 +53,7 @@ fn schedule(edit: impl FnOnce(&mut BackupPolicy)) -> BackupCommand {
             monthly: 0,
         },
         hook: None,
-        hook_may_access_host: true,
+        hook_rights: prism_types::Rights::ALL,
         is_set_by_operator: false,
         recover_after: None,
         updated: TimeMs(0),

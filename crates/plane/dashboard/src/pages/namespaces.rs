@@ -37,6 +37,7 @@ async fn list(cx: PageContext) -> PageResult {
         Column::number("Sandboxes").secondary(),
         Column::number("Finished jobs").secondary(),
         Column::number("Kept for").secondary(),
+        Column::text("Hosts and ports").secondary(),
         Column::number(""),
         Column::number(""),
     ];
@@ -93,6 +94,9 @@ fn cells(cx: &PageContext, namespace: &NamespaceView) -> Vec<Cell> {
         ),
         Cell::optional(namespace.kept_jobs.map(format::count)),
         Cell::optional(retention.map(|policy| policy.keep.as_deref().unwrap_or("Forever"))),
+        Cell::text(format::join(
+            namespace.hosts.iter().chain(&namespace.ports).flatten(),
+        )),
         match cx.can(Op::NamespacePut) {
             true => Cell::link("Edit quota", url("quota")),
             false => Cell::default(),

@@ -83,7 +83,10 @@ fn cells(cx: &PageContext, token: &TokenView) -> Vec<Cell> {
     let url = cx.url(&format!("/ui/tokens/{}/revoke", token.id));
     vec![
         Cell::text(&token.name).note(note),
-        Cell::text(token.role),
+        Cell::text(token.role).note(match token.allow_plain {
+            Some(true) => "all rights".to_owned(),
+            _ => format::join(token.allow.iter().flatten()),
+        }),
         Cell::optional((!limits.is_empty()).then(|| limits.join(" · "))),
         Cell::optional(token.owner.as_ref()),
         Cell::ago(cx, token.created),
@@ -142,6 +145,7 @@ fn request_body(form: &FormData) -> Value {
         "namespaces": words("namespaces"),
         "resources": words("resources"),
         "verbs": words("verbs"),
+        "allow": words("allow"),
         "expires_in": text("expires_in"),
     })
 }

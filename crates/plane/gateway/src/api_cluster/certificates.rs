@@ -70,7 +70,8 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         by: api_request.caller.as_ref().map(|caller| caller.token),
         hash: key.0,
         expires: Some(expires),
-        rights: prism_types::Rights::NONE.or_all(body.allow_plain == Some(true)),
+        rights: prism_types::Rights::from_iter(body.allow.iter().flatten().copied())
+            .or_all(body.allow_plain == Some(true)),
     });
     let id = match app.propose(&api_request, command).await? {
         Reply::TokenCreated { id } => id,

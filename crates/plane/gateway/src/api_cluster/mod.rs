@@ -55,6 +55,7 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     NamespaceList => namespaces::list(app, &request),
     NamespaceGet => namespaces::get(app, &request),
     NamespacePut => namespaces::put(app, request),
+    NamespaceGrant => namespaces::grant(app, &request),
     NamespaceRetention => namespaces::retention(app, &request),
     NamespaceRemove => namespaces::remove(app.clone(), request),
     NodeList => nodes::list_nodes(app, &request),

@@ -8,8 +8,8 @@ use prism_api::{NamespaceView, QuotaView, RetentionChange, RetentionView, UsageV
 use prism_control::{LocatedSnapshot, finished_job_budget, snapshot_namespace};
 use prism_protocol::SnapshotCall;
 use prism_state::{
-    AccessCommand, ClusterCommand, Command, Limits, NamespaceRecord, Quota, Retention, State,
-    Visibility,
+    AccessCommand, ClusterCommand, Command, GrantUpdate, Limits, NamespaceGrants, NamespaceRecord,
+    Quota, Retention, State, Visibility,
 };
 use prism_types::{Bytes, Millis, Name, Outcome, Reason, Rejection};
 
@@ -44,6 +44,22 @@ fn view(app: &App, state: &State, record: &NamespaceRecord) -> NamespaceView {
             sandboxes: quota.sandboxes,
         },
         require_microvm: Some(record.require_microvm),
+        hosts: Some(
+            record
+                .grants
+                .hosts
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        ),
+        ports: Some(
+            record
+                .grants
+                .ports
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        ),
         used: UsageView {
             cpu: used.resources.cpu,
             memory: used.resources.memory,
@@ -138,7 +154,7 @@ async fn extract_quota(app: &App, request: &mut ApiRequest) -> ApiResult<Option<
     if !sent["quota"].is_object() {
         return Ok(None);
     }
-    let name = request.param("name")?.parse().ok();
+    let name: Option<Name> = request.param("name")?.parse().ok();
     let limits = app
         .control
         .read(|s| s.limits(name.as_ref(), app.control.now()))
@@ -150,6 +166,16 @@ async fn extract_quota(app: &App, request: &mut ApiRequest) -> ApiResult<Option<
             "retention cannot be changed here; use POST /api/v1/namespaces/NAME/retention",
         )
         .detail("field", "retention"));
+    }
+    let current = |s: &State| Some(view(app, s, s.namespace(name.as_ref()?)?));
+    let current = app.control.read(current).await;
+    let (hosts, ports) = current.map_or((None, None), |it| (it.hosts, it.ports));
+    for (field, granted) in [("hosts", hosts), ("ports", ports)] {
+        if !sent[field].is_null() && sent[field] != serde_json::json!(granted.unwrap_or_default()) {
+            let message =
+                format!("{field} cannot be changed here; use POST /api/v1/namespaces/NAME/grants");
+            return Err(ApiError::invalid(message).detail("field", field));
+        }
     }
     let known = serde_json::json!(<NamespaceView as prism_api::Described>::sample());
     let mut fields = sent
@@ -315,6 +341,49 @@ pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> ApiResult
     app.propose(
         request,
         Command::Cluster(ClusterCommand::SetRetention { name, rule }),
+    )
+    .await?;
+    by_name(app, text, &visibility).await
+}
+
+/// `POST /namespaces/{name}/grants`
+pub(crate) async fn grant(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    fn parse<T: std::str::FromStr<Err = String>>(
+        field: &str,
+        texts: Option<Vec<String>>,
+    ) -> ApiResult<Vec<T>> {
+        let parsed: Result<Vec<T>, String> = texts
+            .into_iter()
+            .flatten()
+            .map(|text| text.parse())
+            .collect();
+        parsed.map_err(|why| ApiError::invalid(why).detail("field", field))
+    }
+    let (text, visibility) = (request.param("name")?, request.visibility());
+    let body: prism_api::GrantChange = request.json()?;
+    let update = GrantUpdate {
+        add: NamespaceGrants {
+            hosts: parse("add_hosts", body.add_hosts)?.into_iter().collect(),
+            ports: parse("add_ports", body.add_ports)?,
+        },
+        remove: NamespaceGrants {
+            hosts: parse("remove_hosts", body.remove_hosts)?
+                .into_iter()
+                .collect(),
+            ports: parse("remove_ports", body.remove_ports)?,
+        },
+        force: body.force == Some(true),
+    };
+    let name = app
+        .control
+        .read(|s| {
+            s.find_namespace(text, &visibility)
+                .map(|it| it.name.clone())
+        })
+        .await?;
+    app.propose(
+        request,
+        Command::Access(AccessCommand::UpdateGrants(name, Box::new(update))),
     )
     .await?;
     by_name(app, text, &visibility).await

@@ -107,6 +107,7 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
         name: record.name.to_string(),
         state: record.state,
         cordoned: record.cordoned,
+        allow: Some(record.rights().iter().collect()),
         failing: node.is_failing().then(|| FAILING_MESSAGE.to_owned()),
         pool: record.pool.clone(),
         drain: drain_view(state, node),

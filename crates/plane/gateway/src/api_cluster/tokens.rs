@@ -32,7 +32,8 @@ fn view(state: &State, record: &TokenRecord) -> TokenView {
         verbs: to_list(record.scope.verbs.as_ref()),
         owner: state.owner(record.id.0).map(|owner| owner.name.to_string()),
         owner_token: state.owner(record.id.0).map(|owner| owner.token),
-        allow_plain: Some(state.may_run_unsandboxed(record)),
+        allow_plain: Some(state.rights(record).is_all()),
+        allow: Some(state.rights(record).iter().collect()),
         created: record.created,
         expires: record.expires,
     }
@@ -128,7 +129,8 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         by: request.caller.as_ref().map(|caller| caller.token),
         hash: token.hash,
         expires,
-        rights: prism_types::Rights::NONE.or_all(body.allow_plain == Some(true)),
+        rights: prism_types::Rights::from_iter(body.allow.iter().flatten().copied())
+            .or_all(body.allow_plain == Some(true)),
     });
     let id = match app.propose(&request, command).await? {
         Reply::TokenCreated { id } => id,

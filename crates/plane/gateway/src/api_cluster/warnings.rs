@@ -1,7 +1,7 @@
 //! Warnings about risky cluster settings, shown by `info` and `doctor`.
 
 use prism_state::{Role, State};
-use prism_types::TimeMs;
+use prism_types::{Right, Rights, TimeMs};
 
 /// Maximum number of names listed in a warning.
 const LISTED_NAMES_MAX: usize = 4;
@@ -24,12 +24,17 @@ pub(crate) fn collect(state: &State, is_on_network: bool, now: TimeMs) -> Vec<St
             .filter(|t| t.expires.is_none_or(|at| at > now));
         valid.filter(|t| !state.is_root_token(t))
     };
-    let nodes = state.nodes().map(|n| n.record()).filter(|n| n.allow_plain);
+    let opens_host =
+        |rights: Rights| rights.contains(Right::Unsandboxed) || rights.contains(Right::HostPaths);
+    let nodes = state
+        .nodes()
+        .map(|n| n.record())
+        .filter(|n| opens_host(n.rights()));
     let unsandboxed = name_list(nodes.map(|n| n.name.as_str())).map(|nodes| {
-        let allowed = issued_tokens().filter(|t| t.role > Role::Viewer && state.may_run_unsandboxed(t));
+        let allowed = issued_tokens().filter(|t| t.role > Role::Viewer && opens_host(state.rights(t)));
         let token_names = name_list(allowed.map(|t| t.name.as_str()));
         let token_names = token_names.map_or(String::new(), |token_names| format!(", as can {token_names}"));
-        format!("--allow-plain on {nodes}: unsandboxed tasks have the permissions of the node's user account and can read its tokens; a server's own token can run such tasks{token_names}")
+        format!("host access on {nodes}: tasks with host paths or without a sandbox have the permissions of the node's user account and can read its tokens; a server's own token can run such tasks{token_names}")
     });
     let non_expiring = issued_tokens().filter(|t| t.expires.is_none());
     let non_expiring = name_list(non_expiring.map(|t| t.name.as_str()))

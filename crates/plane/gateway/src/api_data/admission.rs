@@ -29,7 +29,7 @@ pub(crate) struct AdmissionRequest<'a> {
     /// The node for new volumes. Default: the eligible node with the most free disk.
     pub volume_node: Option<NodeId>,
     pub resources: Resources,
-    pub may_access_host: bool,
+    pub rights: prism_types::Rights,
 }
 
 /// Whether admission creates and grows volumes, or only checks that it could.
@@ -85,12 +85,15 @@ impl AdmissionRequest<'_> {
         fit: Option<bool>,
         mode: AdmissionMode,
     ) -> ApiResult<Vec<VolumeChange>> {
-        // The caller may not access the host, so the state machine will reject this work. Create nothing for it.
-        if !self.may_access_host
-            && prism_state::reaches_node(self.isolation, self.paths, self.attached).is_some()
-        {
-            return Ok(Vec::new());
-        }
+        // The state machine repeats this check, but by then the volumes would exist.
+        let needs = prism_state::AccessNeeds::of_parts(
+            self.namespace,
+            self.isolation,
+            self.paths,
+            self.attached,
+        );
+        let held = self.rights;
+        app.control.read(|s| needs.check(s, held)).await?;
         // A workload's secrets are checked separately, because its stack may be about to store some of them.
         if self.instance.is_none() && !self.attached.secrets.is_empty() {
             app.control

@@ -74,7 +74,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
             instance: None,
             volume_node: None,
             resources: spec.isolation.reserves(spec.resources),
-            may_access_host: app.control.read(|s| request.may_access_host(s)).await,
+            rights: app.control.read(|s| request.rights(s)).await,
         };
         work.admit(app, request.query.optional_flag("fit")).await?;
     }

@@ -48,7 +48,7 @@ pub(crate) fn unexpected(reply: &Reply) -> ApiError {
 async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResult<JobId> {
     let (key, origin, visibility) = (request.key.clone(), request.origin(), request.visibility());
     let fit = request.query.optional_flag("fit");
-    let may_run_plain = app.control.read(|s| request.may_access_host(s)).await;
+    let rights = app.control.read(|s| request.rights(s)).await;
     let ApiRequest {
         body,
         memory: permit,
@@ -78,7 +78,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
     let (ms, entropy) = app.control.new_id_parts();
     let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
     if is_new_request(app, key.as_ref()).await {
-        admit_job(app, &effect, id, spec, may_run_plain, fit).await?;
+        admit_job(app, &effect, id, spec, rights, fit).await?;
     }
     let spec = Arc::new(submission.spec);
     let command = Command::Job(JobCommand::Submit(Submission {
@@ -110,7 +110,7 @@ pub(crate) async fn admit_job(
     effect: &EffectTracker,
     id: JobId,
     spec: &mut prism_spec::JobSpec,
-    may_run_plain: bool,
+    rights: prism_types::Rights,
     fit: Option<bool>,
 ) -> ApiResult<()> {
     let trees = contents::digests(&spec.project);
@@ -142,7 +142,7 @@ pub(crate) async fn admit_job(
         instance: None,
         volume_node: None,
         resources: spec.isolation.reserves(spec.resources),
-        may_access_host: may_run_plain,
+        rights,
     };
     match work.admit(app, fit).await {
         Err(rejection) => {

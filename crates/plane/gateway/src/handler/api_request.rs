@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use prism_api::{Role, Route};
 use prism_state::{Actor, IdempotencyKey, Origin, Visibility};
-use prism_types::{Name, Reason, nearest};
+use prism_types::{Name, Reason, Rights, nearest};
 use serde::de::DeserializeOwned;
 
 use crate::handler::accept;
@@ -83,13 +83,14 @@ impl ApiRequest {
         Err(ApiError::new(Reason::Conflict, why))
     }
 
-    /// Whether the caller may run work with direct access to the host.
-    pub(crate) fn may_access_host(&self, state: &prism_state::State) -> bool {
-        self.caller.as_ref().is_none_or(|caller| {
-            state
-                .token(caller.token)
-                .is_some_and(|token| state.may_run_unsandboxed(token))
-        })
+    /// The rights of the caller's token.
+    pub(crate) fn rights(&self, state: &prism_state::State) -> Rights {
+        let Some(caller) = &self.caller else {
+            return Rights::ALL;
+        };
+        state
+            .token(caller.token)
+            .map_or(Rights::NONE, |token| state.rights(token))
     }
 
     /// Identifies the caller for audit events.

@@ -32,6 +32,8 @@ pub async fn access() -> Vec<Op> {
     a.check(Op::NamespacePut, "team", r#"{"cpu": 1}"#).await;
     a.check(Op::NamespaceRetention, "team", r#"{"keep": "1d"}"#)
         .await;
+    a.check(Op::NamespaceGrant, "team", r#"{"add_ports": ["8080"]}"#)
+        .await;
     a.check(Op::NamespaceRemove, "team", "").await;
     a.finish().await
 }

@@ -125,7 +125,11 @@ impl Worker {
             self.capabilities = self.shared.runtime.capabilities();
         }
         let capabilities = &self.capabilities;
-        let mut facts = facts::facts(&config.data_dir, capabilities, config.allow_plain);
+        let mut facts = facts::facts(
+            &config.data_dir,
+            capabilities,
+            config.rights.covers(prism_types::Rights::NODE),
+        );
         self.cgroup = self.shared.runtime.group();
         self.hostname.clone_from(&facts.hostname);
         self.reprobe_at = match facts.isolation {

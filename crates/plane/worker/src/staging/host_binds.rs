@@ -8,6 +8,7 @@ use std::path::Path;
 use prism_content::open_unused_directory;
 use prism_protocol::{BindCall, DataAnswer, PathStatus};
 use prism_spec::{InstanceSpec, NamedVolume};
+use prism_types::Right;
 use rustix::fs::{Access, AtFlags, CWD, StatxFlags, access, statx};
 
 use super::ownership::{SANDBOX_IDS, program_owner};
@@ -45,9 +46,9 @@ pub(crate) fn handle_call(shared: &WorkerShared, call: BindCall) -> io::Result<D
                 .run(&dir, &super::store(config), user_namespace.as_deref())
                 .map(DataAnswer::Skipped);
         }
-        _ if !config.allow_plain => {
+        _ if !config.rights.contains(Right::HostPaths) => {
             return Err(io::Error::other(
-                "this node does not mount host directories without --allow-plain",
+                "this node does not mount host directories without --allow host-paths",
             ));
         }
         BindCall::Inspect(paths) => paths,
@@ -125,7 +126,7 @@ fn reject_symlinks(spec: &InstanceSpec) -> Result<(), String> {
 
 /// Makes the user of an instance on Prism's engine the owner of its unused bind directories, as for a new volume.
 pub(crate) fn prepare(shared: &WorkerShared, spec: &InstanceSpec) -> Result<(), String> {
-    if !shared.config.allow_plain {
+    if !shared.config.rights.contains(Right::HostPaths) {
         return Ok(());
     }
     reject_symlinks(spec)?;

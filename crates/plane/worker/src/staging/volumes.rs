@@ -14,7 +14,7 @@ use prism_lifecycle::SavedInstance;
 use prism_protocol::data_tasks::DataRef;
 use prism_runtime::RuntimeError;
 use prism_spec::{Attachments, NamedVolume};
-use prism_types::{Bytes, Id};
+use prism_types::{Bytes, Id, Right};
 
 use super::StagedInputs;
 use super::ownership::FileOwner;
@@ -279,9 +279,9 @@ pub(super) fn stage(
     attached: &Attachments,
     staged: &mut StagedInputs,
 ) -> io::Result<()> {
-    if !attached.paths.is_empty() && !config.allow_plain {
+    if !attached.paths.is_empty() && !config.rights.contains(Right::HostPaths) {
         return Err(io::Error::other(
-            "this node does not mount host directories by path without --allow-plain",
+            "this node does not mount host directories by path without --allow host-paths",
         ));
     }
     for volume in &attached.paths {

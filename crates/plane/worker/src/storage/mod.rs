@@ -61,11 +61,11 @@ pub(crate) fn refresh(shared: &WorkerShared) {
 
 /// Repeats the scheduler's check, because the operator may have withdrawn the permission since.
 pub(crate) fn check_host_access(config: &Config, spec: &InstanceSpec) -> Result<(), String> {
-    match spec.vm().and_then(|vm| vm.host_access_setting()) {
-        Some(setting) if !config.allow_plain => Err(format!(
-            "this node does not allow {setting} without --allow-plain"
+    match spec.vm().and_then(|vm| vm.denied_setting(config.rights)) {
+        Some((right, setting)) => Err(format!(
+            "this node does not allow {setting} without --allow {right}"
         )),
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use prism_api::{ContentsOffer, MissingContent, routes};
 use prism_spec::{ContentRange, Manifest, Submission, VolumeSpec};
-use prism_types::FailureCause;
+use prism_types::{FailureCause, Right};
 use serde_json::Value;
 
 use super::{Progress, add_tree, note, scan};
@@ -38,7 +38,12 @@ pub async fn can_mount_local_dirs(server: &Server) -> Option<bool> {
         return None;
     }
     let cluster = server.call(routes::ClusterGet).await.ok()?;
-    Some(facts.allow_plain && cluster.allow_plain != Some(false))
+    let lists_paths =
+        |rights: Option<&[Right]>| rights.is_some_and(|it| it.contains(&Right::HostPaths));
+    Some(
+        (facts.allow_plain || lists_paths(node.allow.as_deref()))
+            && (cluster.allow_plain != Some(false) || lists_paths(cluster.allow.as_deref())),
+    )
 }
 
 /// Uploads everything that a submission refers to, and returns its request body.

@@ -33,7 +33,10 @@ pub struct IssueArgs {
     /// Validity period, at most 90d
     #[arg(long, value_name = "TIME", value_parser = duration_text, default_value = "30d")]
     expires_in: String,
-    /// Allow jobs with `isolation: none` or host `volumes`, which grants the full access of the node's user account
+    /// Grant these comma-separated rights: routes, publish, private-network, host-paths, unsandboxed, docker, privileged, git, vm-networks
+    #[arg(long, value_name = "RIGHTS", value_delimiter = ',')]
+    allow: Vec<prism_types::Right>,
+    /// Grant every right, which gives the full access of the node's user account
     #[arg(long)]
     allow_plain: bool,
     /// Directory for NAME.pem, NAME.key and NAME-ca.pem
@@ -75,6 +78,7 @@ pub async fn run(args: IssueArgs, server: &Server, out: &CliOutput) -> Result<()
         resources: non_empty(args.resources),
         verbs: non_empty(args.verbs),
         expires_in: args.expires_in,
+        allow: non_empty(args.allow),
         allow_plain: args.allow_plain.then_some(true),
         request: private_key.request_pem().map_err(|e| keygen_failure(&e))?,
     };

@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 use prism_api::{
-    ApiRequest, NamespaceView, Op, Quota, QuotaView, RetentionChange, RetentionView, routes,
+    ApiRequest, GrantChange, NamespaceView, Op, Quota, QuotaView, RetentionChange, RetentionView,
+    routes,
 };
 use prism_types::{Bytes, FailureCause, MilliCpu, Name};
 use serde_json::Value;
@@ -20,6 +21,7 @@ Examples:
   prismctl namespace create team --cpu 8 --memory 16Gi --sandboxes 10
   prismctl namespace set team --cpu 16 --sandboxes none
   prismctl namespace set team --keep 90d --keep-size 1Gi
+  prismctl namespace grant team --host '*.team.example.com' --port 8000-8099
   prismctl namespace ls
   prismctl namespace rm team")]
 pub enum NamespaceCommand {
@@ -47,11 +49,58 @@ pub enum NamespaceCommand {
         /// Retention flags.
         keep: RetentionArgs,
     },
+    /// Reserve host names and ports for a namespace, whose submitters can then use them
+    Grant(GrantArgs),
+    /// Take host names and ports away from a namespace
+    Revoke(GrantArgs),
     /// Remove a namespace that has no active work, with its finished jobs and snapshots
     Rm {
         /// Namespace name
         name: Name,
     },
+}
+
+/// The arguments of `grant` and `revoke`.
+#[derive(Args, Debug)]
+pub struct GrantArgs {
+    /// Namespace name
+    name: Name,
+    /// Host names for routes, such as app.example.com or `*.example.com`
+    #[arg(
+        long,
+        value_name = "HOSTS",
+        value_delimiter = ',',
+        required_unless_present = "port"
+    )]
+    host: Vec<String>,
+    /// Ports to publish, such as 8080 or 8000-8099
+    #[arg(long, value_name = "PORTS", value_delimiter = ',')]
+    port: Vec<String>,
+    /// Proceed even if affected work uses them; it keeps serving
+    #[arg(long)]
+    force: bool,
+}
+
+impl GrantArgs {
+    async fn send(self, adds: bool, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+        let body = GrantChange {
+            add_hosts: adds.then(|| self.host.clone()),
+            add_ports: adds.then(|| self.port.clone()),
+            remove_hosts: (!adds).then_some(self.host),
+            remove_ports: (!adds).then_some(self.port),
+            force: self.force.then_some(true),
+        };
+        let response = server
+            .request(routes::NamespaceGrant.at(self.name.as_str()).json(&body))
+            .await?;
+        out.doc(&response, || fields(&response))?;
+        Ok(())
+    }
+}
+
+fn grants(namespace: &NamespaceView) -> String {
+    let all = namespace.hosts.iter().chain(&namespace.ports).flatten();
+    all.map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
 /// Quota flags; `none` means no limit.
@@ -210,6 +259,7 @@ impl NamespaceCommand {
             Self::Create { name, .. } | Self::Set { name, .. } | Self::Rm { name } => {
                 (Some(name.to_string()), true)
             }
+            Self::Grant(args) | Self::Revoke(args) => (Some(args.name.to_string()), true),
             Self::Ls(_) => (None, false),
         }
     }
@@ -227,6 +277,8 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) ->
             let response = update_quota(server, &name, &quota).await?;
             keep.set(response, server, out).await?;
         }
+        NamespaceCommand::Grant(args) => args.send(true, server, out).await?,
+        NamespaceCommand::Revoke(args) => args.send(false, server, out).await?,
         NamespaceCommand::Ls(watch) => {
             let call = routes::NamespaceList;
             show(server, out, call, 1_000_000, watch, listing).await?;
@@ -321,6 +373,10 @@ fn fields(response: &Value) -> Table {
             t.row([name, &text]);
         }
         t.row(["jobs", &n.used.jobs.to_string()]);
+        let granted = grants(&n);
+        if !granted.is_empty() {
+            t.row(["grants", &granted]);
+        }
         if n.require_microvm == Some(true) {
             t.row(["requires", "microVMs"]);
         }
@@ -345,6 +401,7 @@ fn listing(items: Vec<NamespaceView>) -> Table {
         ("keeps", Column::Extra),
         ("kept", Column::Extra),
         ("requires", Column::Extra),
+        ("grants", Column::Extra),
     ]);
     let now = now();
     for n in items {
@@ -372,6 +429,7 @@ fn listing(items: Vec<NamespaceView>) -> Table {
             keeps,
             retained_usage(&n),
             requires.to_owned(),
+            grants(&n),
         ]);
     }
     t

@@ -160,6 +160,6 @@ fn only_capabilities_beyond_dockers_defaults_need_privilege() {
     for (name, expected) in [("CHOWN", false), ("net_admin", true), ("ALL", true)] {
         let spec = file(&format!("cap_add: {name}")).unwrap().instance;
         assert_eq!(spec.needs_privilege(), expected);
-        assert_eq!(spec.needs_host_access().is_some(), expected);
+        assert_eq!(spec.privileged_setting().is_some(), expected);
     }
 }

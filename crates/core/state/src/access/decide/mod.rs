@@ -1,5 +1,6 @@
 //! Decides the commands on namespaces, tokens, secrets and webhooks.
 
+pub(crate) mod grants;
 pub(crate) mod isolation;
 pub(crate) mod login;
 pub(crate) mod namespace;

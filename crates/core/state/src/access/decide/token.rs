@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::{
-    Attachments, InstanceSpec, IsolationSpec, JobSpec, VolumeSpec, WorkloadPolicy, WorkloadSpec,
-};
-use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
+use prism_spec::{InstanceSpec, JobSpec};
+use prism_types::{Millis, Reason, Rejection, Rights, TimeMs, TokenId};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{AccessChange, Change, Reply, Role, Subject, TokenRecord, Visibility};
+use crate::{AccessChange, AccessNeeds, Change, Reply, Role, Subject, TokenRecord, Visibility};
 
 /// Maximum number of valid tokens.
 const TOKENS_MAX: usize = 10_000;
@@ -23,6 +21,9 @@ pub(crate) fn create(
             Reason::Invalid,
             "a token name must be 1 to 100 characters long",
         ));
+    }
+    if !new.rights.is_empty() {
+        d.state.require_format_4("separate rights")?;
     }
     if let Some(by) = by {
         check_creator(d, by, &new)?;
@@ -67,96 +68,30 @@ pub(crate) fn remove_expired(d: &mut ChangeBuilder<'_>) {
         .extend(expired.map(|t| Change::Access(AccessChange::TokenRemoved(t.id))));
 }
 
-/// Rejects a job that needs host access unless the caller's token allows it.
+/// The rights of the command's token. The cluster's own commands have all.
+pub(crate) fn caller_rights(d: &ChangeBuilder<'_>) -> Rights {
+    let Some(actor) = &d.actor else {
+        return Rights::ALL;
+    };
+    d.state
+        .token(actor.token)
+        .map_or(Rights::NONE, |token| d.state.rights(token))
+}
+
+/// Rejects a job that needs a right or grant that the caller lacks.
 pub(crate) fn check_job_host_access(
     d: &ChangeBuilder<'_>,
     spec: &JobSpec,
 ) -> Result<(), Rejection> {
-    require_host_access(
-        d,
-        reaches_node(spec.isolation, &spec.volumes, &spec.attached),
-    )
+    AccessNeeds::of_job(spec).check(d.state, caller_rights(d))
 }
 
-/// Rejects a sandbox or workload that needs host access unless the caller's token allows it.
+/// Rejects an instance that needs a right or grant that the caller lacks.
 pub(crate) fn check_instance_host_access(
     d: &ChangeBuilder<'_>,
     spec: &InstanceSpec,
 ) -> Result<(), Rejection> {
-    require_host_access(d, instance_reaches_node(spec))
-}
-
-/// Why starting an instance, or running a command in it, needs a token with `--allow-plain`.
-pub fn instance_reaches_node(spec: &InstanceSpec) -> Option<String> {
-    let by_kind = spec
-        .needs_host_access()
-        .map(|what| format!("{what} gives access to the node"));
-    by_kind.or_else(|| reaches_node(IsolationSpec::Sandbox, &[], &spec.attached))
-}
-
-/// Why applying a workload needs a token with `--allow-plain`.
-pub fn workload_reaches_node(spec: &WorkloadSpec) -> Option<String> {
-    instance_reaches_node(&spec.instance).or_else(|| policy_reaches_node(&spec.policy))
-}
-
-/// Rejects published ports and routes unless the caller's token allows host access.
-pub(crate) fn check_exposure_allowed(
-    d: &ChangeBuilder<'_>,
-    policy: &WorkloadPolicy,
-) -> Result<(), Rejection> {
-    require_host_access(d, policy_reaches_node(policy))
-}
-
-fn policy_reaches_node(policy: &WorkloadPolicy) -> Option<String> {
-    if policy.publish.is_empty() {
-        (!policy.routes.is_empty()).then(|| "`routes` opens a port on the node".to_owned())
-    } else {
-        Some("`publish` opens a port on the node".to_owned())
-    }
-}
-
-/// Describes why the work needs host access, if it does.
-pub fn reaches_node(
-    isolation: IsolationSpec,
-    paths: &[VolumeSpec],
-    attached: &Attachments,
-) -> Option<String> {
-    let as_account = |what: &str| {
-        Some(format!(
-            "{what} has the permissions of the node's user account"
-        ))
-    };
-    if !isolation.is_isolated() {
-        as_account("a job with `isolation: none`")
-    } else if !paths.is_empty() {
-        as_account("a job with `volumes`")
-    } else if !attached.paths.is_empty() {
-        as_account("a volume mounted by `path`")
-    } else if let Some(rule) = attached.network.iter().find(|rule| rule.allows_private()) {
-        Some(format!(
-            "network: {rule} gives access to the node's private network"
-        ))
-    } else {
-        (!attached.publish.is_empty()).then(|| "`publish` opens a port on the node".to_owned())
-    }
-}
-
-fn require_host_access(d: &ChangeBuilder<'_>, why: Option<String>) -> Result<(), Rejection> {
-    let Some(why) = why else { return Ok(()) };
-    let Some(actor) = &d.actor else { return Ok(()) };
-    if d.state
-        .token(actor.token)
-        .is_some_and(|t| d.state.may_run_unsandboxed(t))
-    {
-        return Ok(());
-    }
-    Err(Rejection::new(
-        Reason::Forbidden,
-        format!(
-            "{why}, which the token {:?} does not allow: use a token created with `prismctl token create --allow-plain`",
-            actor.name
-        ),
-    ))
+    AccessNeeds::of_instance(spec).check(d.state, caller_rights(d))
 }
 
 /// Describes a token's permissions for events, which outlive the token's record.
@@ -188,10 +123,10 @@ fn describe_permissions(token: &TokenRecord, now: TimeMs) -> String {
         restriction("namespaces", scope.namespaces.as_ref()),
         restriction("resources", scope.nouns.as_ref()),
         restriction("verbs", scope.verbs.as_ref()),
-        if token.plain {
-            ", unsandboxed tasks"
-        } else {
-            ""
+        match token.rights.or_all(token.plain) {
+            Rights::NONE => String::new(),
+            Rights::ALL => ", all rights".to_owned(),
+            rights => format!(", rights {rights}"),
         }
     )
 }
@@ -213,11 +148,15 @@ fn check_creator(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Resul
             "the new token would have a wider scope than yours; limit it to namespaces, resources and verbs that your token covers",
         ));
     }
-    if new.plain && !d.state.may_run_unsandboxed(creator) {
-        return Err(Rejection::new(
-            Reason::Forbidden,
-            "your token cannot run unsandboxed tasks, so it cannot grant that permission; use a server's own token",
-        ));
+    let missing = new
+        .rights
+        .or_all(new.plain)
+        .without(d.state.rights(creator));
+    if !missing.is_empty() {
+        let message = format!(
+            "your token cannot grant rights that it lacks ({missing}); use a server's own token"
+        );
+        return Err(Rejection::new(Reason::Forbidden, message));
     }
     let outlives = creator
         .expires

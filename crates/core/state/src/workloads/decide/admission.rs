@@ -4,10 +4,10 @@ use prism_spec::InstanceSpec;
 use prism_types::{Reason, Rejection};
 
 use super::WorkloadRefusal;
-use crate::access::decide::token::{check_exposure_allowed, check_instance_host_access};
+use crate::access::decide::token::{caller_rights, check_instance_host_access};
 use crate::access::decide::{isolation, namespace};
 use crate::decide::draft::ChangeBuilder;
-use crate::{ExpectedVersion, INSTANCES_MAX, WorkloadRecord, unmet_constraint};
+use crate::{AccessNeeds, ExpectedVersion, INSTANCES_MAX, WorkloadRecord, unmet_constraint};
 
 /// Limits the replicas of all workloads together. Each slot can then hold an instance and its
 /// replacement, so the instance limit never has to refuse a controller.
@@ -52,8 +52,9 @@ pub(super) fn check_change(
     if !grows && new.revision == old.revision {
         return Ok(());
     }
-    check_instance_host_access(d, target)?;
-    check_exposure_allowed(d, &new.policy)?;
+    AccessNeeds::of_instance(target)
+        .with_policy(&new.policy)
+        .check(d.state, caller_rights(d))?;
     // If the rollout fails, the additional instances run the stable revision.
     if grows
         && let Some(stable) = new

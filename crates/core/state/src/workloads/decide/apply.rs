@@ -7,9 +7,9 @@ use prism_spec::WorkloadSpec;
 use prism_types::{DesiredState, Reason, Rejection, RevisionCause, RolloutPhase, WorkloadId};
 
 use super::{WorkloadRefusal, admission, change, ports, revision};
-use crate::access::decide::token::{check_exposure_allowed, check_instance_host_access};
+use crate::access::decide::token::caller_rights;
 use crate::decide::draft::ChangeBuilder;
-use crate::{ExpectedVersion, Reply, RevisionRecord, Rollout, State, WorkloadRecord};
+use crate::{AccessNeeds, ExpectedVersion, Reply, RevisionRecord, Rollout, State, WorkloadRecord};
 
 const WORKLOADS_MAX: usize = 10_000;
 
@@ -48,13 +48,9 @@ fn create_or_update(
     stopped: Option<bool>,
     has_lost_data: bool,
 ) -> Result<Reply, WorkloadRefusal> {
-    check_instance_host_access(d, &spec.instance)?;
-    let exposure = match spec.policy.publish.is_empty() {
-        true => "routes",
-        false => "publish",
-    };
-    check_exposure_allowed(d, &spec.policy)
-        .map_err(|why| WorkloadRefusal::new(id, exposure, why))?;
+    AccessNeeds::of_workload(spec)
+        .check_fields(d.state, caller_rights(d))
+        .map_err(|(field, why)| WorkloadRefusal::new(id, field, why))?;
     let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) else {
         if let Some(expected) = expected {
             let message = format!(

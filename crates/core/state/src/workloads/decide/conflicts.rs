@@ -5,6 +5,7 @@ use prism_types::{InstanceId, PublishedPort, Reason, Rejection, WorkloadId};
 
 use super::{WorkloadOverlay, WorkloadRefusal};
 use crate::WorkloadRecord;
+use crate::access::grants::hosts_overlap;
 
 /// Checks the ports and routes that `new` adds, against the outcome of the whole decision.
 pub(super) fn check(
@@ -92,18 +93,12 @@ fn port_holder(
 
 /// A host, including every name under a wildcard, belongs to one namespace.
 fn blocks_route(other: &WorkloadRecord, new: &WorkloadRecord, route: &RouteSpec) -> bool {
-    let covers = |pattern: &str, host: &str| {
-        pattern == host
-            || pattern
-                .strip_prefix('*')
-                .is_some_and(|suffix| host.ends_with(suffix))
-    };
     let blocks = |held: &RouteSpec| match other.namespace == new.namespace {
         true => {
             held.host == route.host
                 && held.path.trim_end_matches('/') == route.path.trim_end_matches('/')
         }
-        false => covers(&held.host, &route.host) || covers(&route.host, &held.host),
+        false => hosts_overlap(&held.host, &route.host),
     };
     other.id != new.id && !other.deleting && other.policy.routes.iter().any(blocks)
 }

@@ -7,8 +7,9 @@ use prism_types::service_net::ALLOCATED_PORTS;
 use prism_types::{PublishedPort, Reason, Rejection};
 
 use super::{WorkloadOverlay, conflicts};
+use crate::access::grants::ServedAddress;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, PortExposure, WorkloadRecord, WorkloadRecordChange};
+use crate::{Change, PortExposure, PortGrant, WorkloadRecord, WorkloadRecordChange};
 
 /// Replaces each host port 0 in `requested` with one that the workload was allocated earlier,
 /// preferably for the same container port.
@@ -43,7 +44,7 @@ pub(super) fn reuse_allocated(
 }
 
 /// Allocates a free port for every host port that is still 0 in the pending changes. Runs once all
-/// explicitly requested ports are known.
+/// explicitly requested ports are known. A namespace with port grants gets one of those.
 pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
     let (state, after) = (d.state, WorkloadOverlay::of(d));
     if after
@@ -54,25 +55,38 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
     {
         return Ok(());
     }
-    let used: BTreeSet<u16> = after
+    let mut used: BTreeSet<u16> = after
         .all()
         .flat_map(|w| &w.published)
         .map(|port| port.outside.port())
         .collect();
-    let mut free = ALLOCATED_PORTS.filter(|number| !used.contains(number));
     for change in &mut d.changes {
         let Change::Workload(WorkloadRecordChange::Put(workload)) = change else {
             continue;
         };
+        let namespace = workload.namespace.clone();
+        let (first, last) = ALLOCATED_PORTS.into_inner();
+        let shared = [PortGrant { first, last }];
+        let granted = state
+            .namespace(&namespace)
+            .map(|it| it.grants.ports.as_slice());
+        let ranges = granted
+            .filter(|ranges| !ranges.is_empty())
+            .unwrap_or(&shared);
+        let mut candidates = ranges.iter().flat_map(|range| range.first..=range.last);
         for port in workload
             .published
             .iter_mut()
             .filter(|port| port.outside.port() == 0)
         {
             loop {
-                port.outside
-                    .set_port(free.next().ok_or_else(ports_exhausted)?);
-                if !state.nodes().any(|node| node.port_in_use(port)) {
+                let number = candidates.next().ok_or_else(|| ports_exhausted(ranges))?;
+                port.outside.set_port(number);
+                if !used.contains(&number)
+                    && !state.is_granted_elsewhere(&namespace, ServedAddress::Port(number))
+                    && !state.nodes().any(|node| node.port_in_use(port))
+                {
+                    used.insert(number);
                     break;
                 }
             }
@@ -81,9 +95,12 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn ports_exhausted() -> Rejection {
-    let (first, last) = ALLOCATED_PORTS.into_inner();
-    let message = format!("all ports from {first} to {last} are in use; state the port to publish");
+fn ports_exhausted(ranges: &[PortGrant]) -> Rejection {
+    let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
+    let message = format!(
+        "all ports in {} are in use; state the port to publish",
+        ranges.join(", ")
+    );
     Rejection::new(Reason::Overloaded, message)
 }
 
@@ -99,7 +116,20 @@ pub(super) fn restore(
         return;
     }
     earlier.clone().assign_to(workload);
-    if conflicts::check(&WorkloadOverlay::of(d), workload).is_err() {
+    // Admission sees only the requested 0, so it cannot check an allocated port against the grants.
+    let is_reassigned =
+        earlier
+            .requested
+            .iter()
+            .zip(&earlier.published)
+            .any(|(requested, port)| {
+                requested.outside.port() == 0
+                    && d.state.is_granted_elsewhere(
+                        &workload.namespace,
+                        ServedAddress::Port(port.outside.port()),
+                    )
+            });
+    if is_reassigned || conflicts::check(&WorkloadOverlay::of(d), workload).is_err() {
         current.with_inside_ports_of(earlier).assign_to(workload);
     }
 }

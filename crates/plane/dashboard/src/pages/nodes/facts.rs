@@ -165,9 +165,13 @@ pub(super) fn capabilities(cx: &PageContext, node: &NodeView) -> Table {
         table.row(
             "plain",
             vec![
-                Cell::text("Unsandboxed tasks"),
-                availability(host.allow_plain),
-                Cell::text(""),
+                Cell::text("Host access"),
+                availability(
+                    node.allow
+                        .as_ref()
+                        .map_or(host.allow_plain, |it| !it.is_empty()),
+                ),
+                Cell::text(format::join(node.allow.iter().flatten())),
             ],
         );
         table.row(

@@ -4,7 +4,7 @@ use prism_api::{Op, Route};
 use prism_state::{DataSubject, State};
 use prism_types::{Name, Reason};
 
-use crate::api_instances::workloads::{host_access_denied, writer_host_access};
+use crate::api_instances::workloads::check_writer_access;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -53,10 +53,7 @@ pub(super) fn check_hook(
     {
         require(request, Op::ExecStart, "a hook in a sandbox")?;
     }
-    match writer_host_access(state, subject) {
-        Some(why) if !request.may_access_host(state) => Err(host_access_denied(&why)),
-        _ => Ok(()),
-    }
+    Ok(check_writer_access(state, subject, request.rights(state))?)
 }
 
 /// Reading or writing a VM's disks gives as much access as an exec in the VM.

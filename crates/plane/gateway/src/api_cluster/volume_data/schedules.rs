@@ -136,7 +136,7 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             recover_after: duration("recover_after", body.recover_after.as_deref())?,
             repository: s.find_repository(body.repository.as_deref())?.name.clone(),
             hook: body.hook.clone(),
-            hook_may_access_host: request.may_access_host(s),
+            hook_rights: request.rights(s),
             is_set_by_operator: request.may_call(Op::VolumeBackupDelete),
             updated: now,
         })

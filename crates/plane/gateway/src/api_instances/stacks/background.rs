@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use prism_api::{Op, StackBody};
-use prism_types::{Name, Reason};
+use prism_types::{Name, Reason, Right, Rights};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -34,8 +34,8 @@ pub(super) struct LoadTask {
     pub app: Arc<App>,
     pub key: StackKey,
     pub body: StackBody,
-    /// Whether the caller's token has `--allow-plain`.
-    pub host_access: bool,
+    /// See [`LoadTask::rights_of`].
+    pub rights: Rights,
     /// Stops `git` and `docker`.
     pub cancel: Arc<AtomicBool>,
     progress: watch::Sender<LoadProgress>,
@@ -116,13 +116,33 @@ fn interrupted() -> ApiError {
 }
 
 impl LoadTask {
-    pub(super) fn new(app: &Arc<App>, key: &StackKey, body: &StackBody, host_access: bool) -> Self {
+    /// The caller's rights, plus those that a grant may replace. Each host name and port is checked
+    /// when the stack is applied.
+    pub(super) fn rights_of(
+        state: &prism_state::State,
+        request: &ApiRequest,
+        key: &StackKey,
+    ) -> Rights {
+        let granted = state.namespace(&key.namespace).into_iter().flat_map(|it| {
+            [
+                (!it.grants.hosts.is_empty()).then_some(Right::Routes),
+                (!it.grants.ports.is_empty()).then_some(Right::Publish),
+            ]
+        });
+        request.rights(state).union(granted.flatten().collect())
+    }
+
+    pub(super) fn may_use_host_paths(&self) -> bool {
+        self.rights.contains(Right::HostPaths)
+    }
+
+    pub(super) fn new(app: &Arc<App>, key: &StackKey, body: &StackBody, rights: Rights) -> Self {
         let step = "reading the Compose files".to_owned();
         Self {
             app: app.clone(),
             key: key.clone(),
             body: body.clone(),
-            host_access,
+            rights,
             cancel: Arc::default(),
             progress: watch::channel(LoadProgress { step, result: None }).0,
         }
@@ -178,15 +198,15 @@ pub(super) async fn load(
     key: &StackKey,
     body: &StackBody,
 ) -> ApiResult<LoadedStack> {
-    let (host_access, version) = app
+    let (rights, version) = app
         .control
-        .read(|s| (request.may_access_host(s), key.version(s)))
+        .read(|s| (LoadTask::rights_of(s, request, key), key.version(s)))
         .await;
     let token = request.caller.as_ref().map(|caller| caller.token);
     let identity =
         crate::handler::response::line(&(request.route.op.name(), &key.name, version, token, body));
     let id: LoadKey = (key.namespace.clone(), Sha256::digest(identity).into());
-    let task = LoadTask::new(app, key, body, host_access);
+    let task = LoadTask::new(app, key, body, rights);
     let mut progress = app.stack_loads.join_or_start(&id, task)?;
     let budget = if request.route.op == Op::StackPush {
         Duration::MAX

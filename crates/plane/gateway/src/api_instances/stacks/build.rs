@@ -1,5 +1,4 @@
-//! Builds the images of a stack from Git on the leader's Docker engine. The checkout has already
-//! required `--allow-plain`.
+//! Builds the images of a stack from Git on the leader's Docker engine.
 
 use std::time::Duration;
 

@@ -3,10 +3,10 @@
 use prism_api::GitRepository;
 use prism_checkout::{CheckoutError, FailureKind, GitCheckout, GitRequest, GitUrl};
 use prism_spec::GitSource;
-use prism_types::Reason;
+use prism_state::missing_right;
+use prism_types::{Reason, Right};
 
 use super::background::LoadTask;
-use crate::api_instances::workloads::host_access_denied;
 use crate::handler::api_error::{ApiError, ApiResult};
 
 /// Blocks. The source lacks the files and profiles, which only the loader knows.
@@ -15,11 +15,12 @@ pub(super) fn fetch(
     repository: &GitRepository,
 ) -> ApiResult<(GitCheckout, GitSource)> {
     // Git follows redirects and submodules, so no check of the URL keeps it off private addresses.
-    if !task.host_access {
-        return Err(
-            host_access_denied("git: a checkout connects from the server's own network")
-                .detail("field", "git"),
-        );
+    if !task.rights.contains(Right::Git) {
+        return Err(ApiError::from(missing_right(
+            Right::Git,
+            "git: a checkout connects from the server's own network",
+        ))
+        .detail("field", "git"));
     }
     let (text, in_url) = prism_checkout::split_reference(&repository.url);
     if in_url.is_some() && repository.reference.is_some() {
@@ -36,7 +37,7 @@ pub(super) fn fetch(
     let url = GitUrl::parse(text)?;
     task.report(format!("fetching {url}"));
     let mut request = GitRequest::new(url, reference);
-    request.host_access = task.host_access;
+    request.host_access = task.may_use_host_paths();
     request.limits.cancel = task.cancel.clone();
     let checkout = prism_checkout::fetch(&request, &task.app.config.checkout_dir)?;
     let source = GitSource {

@@ -6,7 +6,7 @@ use prism_compose::{ComposeError, ComposeProject};
 use prism_spec::{StackEngine, StackSource};
 use prism_stack::{KeyNote, StackPermission, TranslateOptions, Translation};
 use prism_state::State;
-use prism_types::Reason;
+use prism_types::{Reason, Right, Rights};
 use serde_json::{Value, json};
 
 use super::background::LoadTask;
@@ -56,7 +56,7 @@ pub(super) fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOpti
             .or_else(|| state.removed_stack(&key.namespace, &key.name))
             .map(|stack| stack.engine),
         node: node.map(|node| node.record().id),
-        host_access: task.host_access,
+        rights: task.rights,
         built_images: body.built_images.clone().unwrap_or_default(),
         existing_volumes: volumes::managed(state)
             .filter_map(|(key, ..)| key.strip_prefix(&prefix)?.parse().ok())
@@ -98,6 +98,13 @@ fn load_project(
     let binds = task.block_on(runtime, context.resolve(&mut options))?;
     let mut warnings: Vec<String> = project.warnings.iter().map(ToString::to_string).collect();
     let builds = build::select(task, &inputs.builds, &mut warnings)?;
+    if !builds.is_empty() && !task.rights.contains(Right::Docker) {
+        return Err(prism_state::missing_right(
+            Right::Docker,
+            "`build` runs on the server's Docker engine",
+        )
+        .into());
+    }
     // Stand-in names let a refusal come before a long build.
     options.built_images.extend(
         builds
@@ -138,6 +145,33 @@ fn load_project(
     })
 }
 
+fn check_rights(task: &LoadTask, translation: &Translation) -> ApiResult<()> {
+    let (mut missing, mut notes) = (Rights::NONE, Vec::new());
+    for need in &translation.permissions {
+        if let StackPermission::Token(right) = need.permission
+            && !task.rights.contains(right)
+        {
+            missing = missing.with(right);
+            notes.push(need.note.clone());
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let grant = match missing.contains(Right::Routes) || missing.contains(Right::Publish) {
+        true => {
+            "; for host names and ports, an administrator can instead run `prismctl namespace grant`"
+        }
+        false => "",
+    };
+    let mut error = refusal(Reason::Forbidden, &notes);
+    error.rejection.message = format!(
+        "{}; this needs a token created with `prismctl token create --allow {missing}`{grant}",
+        error.rejection.message
+    );
+    Err(error)
+}
+
 pub(super) fn translate(
     task: &LoadTask,
     project: &ComposeProject,
@@ -145,17 +179,7 @@ pub(super) fn translate(
 ) -> ApiResult<Translation> {
     let mut translation =
         prism_stack::translate(project, options).map_err(|all| refusal(Reason::Invalid, &all))?;
-    let needs = translation
-        .permissions
-        .iter()
-        .filter(|need| need.permission == StackPermission::HostAccess);
-    let needs: Vec<_> = needs.map(|need| need.note.clone()).collect();
-    if !task.host_access && !needs.is_empty() {
-        let mut error = refusal(Reason::Forbidden, &needs);
-        error.rejection.message +=
-            "; this needs a token created with `prismctl token create --allow-plain`";
-        return Err(error);
-    }
+    check_rights(task, &translation)?;
     translation
         .spec
         .revision_id

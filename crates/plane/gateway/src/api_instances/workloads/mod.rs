@@ -39,7 +39,7 @@ pub(crate) use change::{change, delete, deletes_volumes, impact_of_change, keep_
 pub(crate) use explain::{explain, explanation, instance_explanation};
 pub(crate) use image::SuspendedLookups;
 pub(crate) use plan::plan;
-pub(crate) use preconditions::{checked_version, host_access_denied, lock, writer_host_access};
+pub(crate) use preconditions::{check_writer_access, checked_version, lock};
 pub(crate) use view::{live_view, view};
 
 pub(crate) fn state_of(state: &State, workload: &WorkloadRecord) -> WorkloadState {

@@ -2,8 +2,8 @@
 
 use prism_api::WorkloadTag;
 use prism_spec::WorkloadSpec;
-use prism_state::{ExpectedVersion, State, WorkloadRecord, workload_reaches_node};
-use prism_types::{Name, Reason, Rejection};
+use prism_state::{AccessNeeds, ExpectedVersion, State, WorkloadRecord};
+use prism_types::{Name, Reason, Rejection, Rights};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::app::App;
@@ -87,23 +87,23 @@ pub(super) fn command_error(request: &ApiRequest, rejection: Rejection) -> ApiEr
     }
 }
 
-/// Rejects a spec that accesses its host, unless the token has `--allow-plain` (permission to run unsandboxed).
+/// Rejects a spec that needs a right or grant that the caller lacks.
 pub(super) fn check_host_access(
     state: &State,
     request: &ApiRequest,
     spec: &WorkloadSpec,
 ) -> ApiResult<()> {
-    match workload_reaches_node(spec).filter(|_| !request.may_access_host(state)) {
-        Some(why) => Err(host_access_denied(&why)),
-        None => Ok(()),
-    }
+    AccessNeeds::of_workload(spec)
+        .check_fields(state, request.rights(state))
+        .map_err(|(field, why)| ApiError::from(why).detail("field", field))
 }
 
-/// How a workload that writes to the data accesses its host, if any does.
-pub(crate) fn writer_host_access(
+/// Checks that `held` allows a command in all work that writes to the data.
+pub(crate) fn check_writer_access(
     state: &State,
     subject: &prism_state::DataSubject,
-) -> Option<String> {
+    held: Rights,
+) -> Result<(), Rejection> {
     if let prism_state::DataSubject::Replica {
         namespace,
         workload,
@@ -111,25 +111,21 @@ pub(crate) fn writer_host_access(
     } = subject
         && let Some(record) = state.workload_named(namespace, workload)
         && let Some(spec) = super::revisions::current_spec(state, record.id)
-        && let Some(why) = workload_reaches_node(&spec)
     {
-        return Some(why);
+        AccessNeeds::of_workload(&spec).check(state, held)?;
     }
-    state
-        .data_writers(subject)
-        .into_iter()
-        .find_map(|instance| {
-            let mut spec = super::revisions::current_spec(state, instance.parent.workload()?)?;
-            spec.instance = instance.spec.clone();
-            workload_reaches_node(&spec)
-        })
-}
-
-pub(crate) fn host_access_denied(why: &str) -> ApiError {
-    ApiError::new(
-        Reason::Forbidden,
-        format!(
-            "{why}, which this token does not allow: use a token created with `prismctl token create --allow-plain`"
-        ),
-    )
+    for instance in state.data_writers(subject) {
+        match instance
+            .parent
+            .workload()
+            .and_then(|id| super::revisions::current_spec(state, id))
+        {
+            Some(mut spec) => {
+                spec.instance = instance.spec.clone();
+                AccessNeeds::of_workload(&spec).check(state, held)?;
+            }
+            None => AccessNeeds::of_instance(&instance.spec).check(state, held)?,
+        }
+    }
+    Ok(())
 }

@@ -118,7 +118,6 @@ impl PreparedApply {
             return Err(ApiError::new(Reason::Forbidden, message));
         }
         preconditions::check_host_access(state, request, &self.spec)
-            .map_err(|error| error.detail("field", host_access_field(&self.spec)))
     }
 
     fn skip_if_applied(&mut self, state: &State) {
@@ -251,8 +250,8 @@ impl PreparedApply {
             false => Some(false),
         };
         let (mut image, mut attached) = (ImageRef::Host, self.spec.instance.attached.clone());
-        let may_run_plain = app.control.read(|s| request.may_access_host(s)).await;
-        let work = self.admission(&mut image, &mut attached, may_run_plain);
+        let rights = app.control.read(|s| request.rights(s)).await;
+        let work = self.admission(&mut image, &mut attached, rights);
         self.volumes = work.run(app, fit, mode).await?;
         Arc::make_mut(&mut self.spec.instance).attached = attached;
         Ok(())
@@ -281,7 +280,7 @@ impl PreparedApply {
         &'a self,
         image: &'a mut ImageRef,
         attached: &'a mut Attachments,
-        may_run_plain: bool,
+        rights: prism_types::Rights,
     ) -> AdmissionRequest<'a> {
         let instance = &*self.spec.instance;
         AdmissionRequest {
@@ -295,14 +294,18 @@ impl PreparedApply {
             instance: Some(instance),
             volume_node: self.volume_node,
             resources: instance.charged(),
-            may_access_host: may_run_plain,
+            rights,
         }
     }
 
     pub(crate) fn eligible_nodes(&self, state: &State) -> ApiResult<Vec<NodeId>> {
         let mut attached = self.spec.instance.attached.clone();
-        self.admission(&mut ImageRef::Host, &mut attached, false)
-            .nodes(state, usize::MAX)
+        self.admission(
+            &mut ImageRef::Host,
+            &mut attached,
+            prism_types::Rights::NONE,
+        )
+        .nodes(state, usize::MAX)
     }
 
     pub(super) fn command(&self, expected: Option<ExpectedVersion>) -> Command {
@@ -329,29 +332,6 @@ impl PreparedApply {
         prism_state::propose(state, &proposal, now)
             .map(|decided| decided.reply)
             .map_err(|why| preconditions::command_error(request, why))
-    }
-}
-
-fn host_access_field(workload: &WorkloadSpec) -> &'static str {
-    let spec = &workload.instance;
-    match spec.needs_host_access() {
-        Some(_) if spec.is_privileged() => "privileged",
-        Some(_) if spec.needs_privilege() && !spec.options.cap_add.is_empty() => "cap_add",
-        Some(_) => spec
-            .vm()
-            .and_then(|vm| vm.host_access_field())
-            .unwrap_or("kind"),
-        None if !spec.attached.paths.is_empty() => "volumes",
-        None if spec
-            .attached
-            .network
-            .iter()
-            .any(|rule| rule.allows_private()) =>
-        {
-            "network"
-        }
-        None if workload.policy.publish.is_empty() => "routes",
-        None => "publish",
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     }
     let read = |state: &State| {
         let cluster = state.find_cluster(name)?.name.clone();
-        Ok::<_, ApiError>((cluster, request.may_access_host(state)))
+        Ok::<_, ApiError>((cluster, request.rights(state).is_all()))
     };
     let (cluster, may_run_plain) = app.control.read(read).await?;
     // The body is not inspected, and the stored token may have this right.

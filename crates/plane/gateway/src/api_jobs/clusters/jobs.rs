@@ -194,11 +194,7 @@ async fn act(app: Arc<App>, request: ApiRequest, sent: SentJob) -> ApiResult<Res
 fn check_retry(state: &State, request: &ApiRequest, sent: &SentJob) -> ApiResult<()> {
     let (job, cluster) = (jobs::by_id_in(state, sent.key.job)?, &sent.cluster);
     let (record, spec) = (job.record(), job.spec());
-    let reaches_node = prism_state::reaches_node(spec.isolation, &spec.volumes, &spec.attached);
-    if let Some(why) = reaches_node.filter(|_| !request.may_access_host(state)) {
-        let message = format!("{why}, so it needs a token with --allow-plain");
-        return Err(ApiError::new(Reason::Forbidden, message));
-    }
+    prism_state::AccessNeeds::of_job(spec).check(state, request.rights(state))?;
     let is_setting = |name: &&str| !["namespace", "tasks", "indexes"].contains(name);
     let setting = request.query.pairs().map(|(name, _)| name).find(is_setting);
     let why = if let Some(name) = setting {

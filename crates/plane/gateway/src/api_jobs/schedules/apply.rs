@@ -51,13 +51,13 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
     submit::check_memory(app).await?;
     let (ms, entropy) = app.control.new_id_parts();
     let id = JobId::new(ms, entropy);
-    let may_run_plain = app.control.read(|s| request.may_access_host(s)).await;
+    let rights = app.control.read(|s| request.rights(s)).await;
     submit::admit_job(
         app,
         &request.effect,
         id,
         &mut spec,
-        may_run_plain,
+        rights,
         request.query.optional_flag("fit"),
     )
     .await?;

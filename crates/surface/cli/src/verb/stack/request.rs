@@ -173,7 +173,7 @@ fn predict_engine(
     let mut options = TranslateOptions::new(name.clone(), name);
     options.engine = body.engine;
     options.previous_engine = previous;
-    options.host_access = true;
+    options.rights = prism_types::Rights::ALL;
     options.secret_files = secrets;
     for (source, tree) in body.trees.iter().flatten() {
         let tree = SourceTree {

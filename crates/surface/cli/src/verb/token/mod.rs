@@ -66,7 +66,10 @@ pub enum TokenCommand {
         /// Validity period, such as 90d [default: never expires]
         #[arg(long, value_name = "TIME", value_parser = duration_text)]
         expires_in: Option<String>,
-        /// Allow jobs with `isolation: none` or host `volumes`, which grants the full access of the node's user account
+        /// Grant these comma-separated rights: routes, publish, private-network, host-paths, unsandboxed, docker, privileged, git, vm-networks
+        #[arg(long, value_name = "RIGHTS", value_delimiter = ',')]
+        allow: Vec<prism_types::Right>,
+        /// Grant every right, which gives the full access of the node's user account
         #[arg(long)]
         allow_plain: bool,
     },
@@ -110,6 +113,7 @@ pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> Cli
             resources,
             verbs,
             expires_in,
+            allow,
             allow_plain,
         } => {
             let body = TokenCreate {
@@ -119,6 +123,7 @@ pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> Cli
                 resources: non_empty(resources),
                 verbs: non_empty(verbs),
                 expires_in,
+                allow: non_empty(allow),
                 allow_plain: allow_plain.then_some(true),
             };
             let response = server.request(routes::TokenCreate.json(&body)).await?;
@@ -166,7 +171,7 @@ fn listing(items: Vec<TokenView>) -> Table {
         ("for", Column::Cut),
         ("age", Column::ExtraRight),
         ("expires", Column::Whole),
-        ("plain", Column::Extra),
+        ("rights", Column::Extra),
         ("created by", Column::Extra),
     ]);
     let now = now();
@@ -178,11 +183,11 @@ fn listing(items: Vec<TokenView>) -> Table {
             scope_of(&token),
             human::age(token.created, now),
             token.expires.map_or("never".to_owned(), human::timestamp),
-            token
-                .allow_plain
-                .filter(|allowed| *allowed)
-                .map_or("", |_| "yes")
-                .to_owned(),
+            match token.allow_plain {
+                Some(true) => "all".to_owned(),
+                _ => prism_types::Rights::from_iter(token.allow.iter().flatten().copied())
+                    .to_string(),
+            },
             token.owner.unwrap_or_default(),
         ]);
     }

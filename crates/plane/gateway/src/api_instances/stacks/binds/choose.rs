@@ -32,15 +32,16 @@ impl BindContext<'_> {
         let Some(local) = &self.task.body.directory else {
             return Ok(Err("the files come from Git or the API".to_owned()));
         };
-        if !self.task.host_access {
-            return Ok(Err("the token lacks --allow-plain".to_owned()));
+        if !self.task.may_use_host_paths() {
+            return Ok(Err("the token lacks --allow host-paths".to_owned()));
         }
         let (nodes, mut calls) = (self.candidates(local).await, Vec::new());
         for (_, node) in &nodes {
             calls.push(self.shared_sources(*node, local));
         }
         let responses = futures::future::join_all(calls).await;
-        let mut reason = "no schedulable node with --allow-plain sees this directory".to_owned();
+        let mut reason =
+            "no schedulable node with --allow host-paths sees this directory".to_owned();
         for ((hostname_differs, node), response) in nodes.into_iter().zip(responses) {
             let shared = match response {
                 Ok(Some(shared)) => shared,
@@ -79,7 +80,7 @@ impl BindContext<'_> {
         let is_eligible = |s: &State, id: NodeId| {
             s.node(id).is_some_and(|it| {
                 it.is_schedulable()
-                    && it.record().allow_plain
+                    && it.record().rights().contains(prism_types::Right::HostPaths)
                     && it.record().facts.data_format >= NODE_FORMAT
             })
         };

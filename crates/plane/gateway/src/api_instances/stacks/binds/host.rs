@@ -36,7 +36,7 @@ impl BindContext<'_> {
     ) -> Option<HostDirectory> {
         let (app, local) = (&self.task.app, self.task.body.directory.as_ref()?);
         if local.path == stored.path
-            || !self.task.host_access
+            || !self.task.may_use_host_paths()
             || app.control.read(|s| s.node(stored.node).is_none()).await
         {
             return None;
@@ -81,7 +81,7 @@ impl BindContext<'_> {
             return Ok(false);
         }
         let shared = match &self.task.body.directory {
-            Some(local) if local.path == stored.path && self.task.host_access => {
+            Some(local) if local.path == stored.path && self.task.may_use_host_paths() => {
                 self.shared_sources(stored.node, local).await?
             }
             _ => None,
@@ -155,7 +155,7 @@ impl BindContext<'_> {
             }
             return Ok(true);
         }
-        if is_live || !self.task.host_access {
+        if is_live || !self.task.may_use_host_paths() {
             return Ok(false);
         }
         let found = path_statuses(app, stored.node, BindCall::Inspect, data).await?;
@@ -181,9 +181,9 @@ impl BindContext<'_> {
         mut sources: BTreeMap<String, HostSource>,
         choice: &mut BindChoice,
     ) -> ApiResult<()> {
-        if !sources.is_empty() && !self.task.host_access {
+        if !sources.is_empty() && !self.task.may_use_host_paths() {
             let message = format!(
-                "the stack mounts its binds from {}; this needs a token created with `prismctl token create --allow-plain`",
+                "the stack mounts its binds from {}; this needs a token created with `prismctl token create --allow host-paths`",
                 host.path
             );
             return Err(ApiError::new(Reason::Forbidden, message));

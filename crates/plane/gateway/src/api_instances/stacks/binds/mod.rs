@@ -161,8 +161,11 @@ pub(crate) async fn locate_binds(
             imported: Vec::new(),
         });
     }
-    let host_access = app.control.read(|s| request.may_access_host(s)).await;
-    let task = LoadTask::new(app, &key, &body, host_access);
+    let rights = app
+        .control
+        .read(|s| LoadTask::rights_of(s, request, &key))
+        .await;
+    let task = LoadTask::new(app, &key, &body, rights);
     let mut options = app.control.read(|s| load::options(s, &task)).await?;
     let runtime = tokio::runtime::Handle::current();
     let found = blocking(move || {

@@ -47,6 +47,7 @@ mod sweep_analysis;
 mod table;
 mod template;
 mod transport;
+mod usage;
 mod volume_backups;
 mod volume_operations;
 mod webhook;
@@ -124,6 +125,7 @@ pub use sweep_analysis::{
 pub use table::{ROUTES, routes};
 pub use template::{TemplateBody, TemplateView};
 pub use transport::{ApiTransport, JsonResponse, ResponseFuture};
+pub use usage::{AllowanceUpdate, AllowanceView, LimitedAmount, USAGE_GROUPS, UsageRow};
 pub use volume_backups::{
     BUCKET_VARIABLES, BackupHealth, BackupScheduleBody, BackupScheduleView, BackupView,
     RepositoryBody, RepositoryView,

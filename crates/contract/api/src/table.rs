@@ -26,6 +26,7 @@ mod schedules;
 mod stacks;
 mod sweeps;
 mod templates;
+mod usage;
 mod volume_backups;
 mod webhooks;
 mod workload_instances;
@@ -60,6 +61,7 @@ parts! {
     agent_messages,
     agent_program,
     access,
+    usage,
     logins,
     logs,
     events,

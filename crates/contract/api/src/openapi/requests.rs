@@ -128,6 +128,7 @@ pub(super) fn example(op: Op) -> Value {
         Op::JoinTokenCreate => json!({"uses": 1, "expires_in": "1h"}),
         Op::NamespacePut => json!({"cpu": "8", "memory": "16Gi"}),
         Op::NamespaceGrant => json!({"add_hosts": ["*.team.example.com"]}),
+        Op::AllowanceSet => json!({"holder": "namespace:default", "cpu_hours": "500"}),
         Op::NamespaceRetention => json!({"keep": "90d"}),
         Op::ImageLoad => json!({"path": "/srv/images/debian.tar"}),
         Op::ImagePull => json!({"name": "python:3.12-slim"}),

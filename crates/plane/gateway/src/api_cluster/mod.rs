@@ -1,5 +1,6 @@
 //! Nodes, access, backups, pools, webhooks and views of the whole cluster.
 
+pub(crate) mod allowances;
 pub(crate) mod backups;
 pub(crate) mod ca;
 pub(crate) mod certificates;
@@ -19,6 +20,7 @@ pub(crate) mod overview;
 pub(crate) mod peers;
 pub(crate) mod pools;
 pub(crate) mod tokens;
+pub(crate) mod usage;
 pub(crate) mod volume_data;
 pub(crate) mod warnings;
 pub(crate) mod webhooks;
@@ -52,6 +54,9 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     SessionCreate => logins::create_session(app, &request),
     SessionDelete => logins::end_sessions(app, &request),
     Metrics => metrics::get(app),
+    UsageList => usage::list(app, &request),
+    AllowanceList => allowances::list(app, &request),
+    AllowanceSet => allowances::set(app, &request),
     NamespaceList => namespaces::list(app, &request),
     NamespaceGet => namespaces::get(app, &request),
     NamespacePut => namespaces::put(app, request),

@@ -85,6 +85,34 @@ pub(crate) fn paginate<T>(
     Ok(page(rest.take(limit + 1).collect(), limit, tag, cursor_key))
 }
 
+/// Like [`paginate`], for unique keys that are too long for a cursor.
+pub(crate) fn paginate_by_digest<T>(
+    request: &ApiRequest,
+    items: Vec<T>,
+    tag: &str,
+    key: impl Fn(&T) -> String,
+) -> ApiResult<Page<T>> {
+    use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+    let digest = |item: &T| BuildHasherDefault::<DefaultHasher>::default().hash_one(key(item));
+    let stale = || {
+        ApiError::invalid("the list has changed; start again without the cursor")
+            .detail("field", "cursor")
+    };
+    let start = match cursor::<u64>(request, tag)? {
+        Some(last) => {
+            items
+                .iter()
+                .position(|it| digest(it) == last)
+                .ok_or_else(stale)?
+                + 1
+        }
+        None => 0,
+    };
+    let limit = limit(request)?;
+    let rest = items.into_iter().skip(start).take(limit + 1).collect();
+    Ok(page(rest, limit, tag, |it: &T| digest(it).to_string()))
+}
+
 /// Rejects a list request for a namespace that does not exist, or for an unknown owner whose name
 /// resembles an existing one.
 pub(crate) async fn reject_unmatchable(app: &App, request: &ApiRequest) -> ApiResult<()> {

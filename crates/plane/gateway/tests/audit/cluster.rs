@@ -34,6 +34,12 @@ pub async fn access() -> Vec<Op> {
         .await;
     a.check(Op::NamespaceGrant, "team", r#"{"add_ports": ["8080"]}"#)
         .await;
+    a.check(
+        Op::AllowanceSet,
+        "",
+        r#"{"holder": "namespace:team", "gpu": "1"}"#,
+    )
+    .await;
     a.check(Op::NamespaceRemove, "team", "").await;
     a.finish().await
 }

@@ -33,6 +33,9 @@ impl FakeNode {
         match call {
             _ if !self.data.is_enabled() => Err(unsupported()),
             InstanceCall::SetPaused(_) => Ok(InstanceAnswer::Done),
+            InstanceCall::DiskSnapshots(DiskSnapshotCall::List) => {
+                Ok(InstanceAnswer::DiskSnapshots(Vec::new()))
+            }
             InstanceCall::DiskSnapshots(Create(name) | Restore(name) | Remove(name)) => {
                 let snapshot = DiskSnapshot {
                     name,

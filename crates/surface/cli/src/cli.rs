@@ -154,6 +154,11 @@ pub enum Command {
     /// Manage namespaces, their quotas and retention
     #[command(subcommand)]
     Namespace(verb::namespace::NamespaceCommand),
+    /// Show CPU, memory and GPU time by namespace, user, node or kind
+    Usage(verb::usage::UsageArgs),
+    /// Manage GPU quotas and monthly allowances
+    #[command(subcommand)]
+    Allowance(verb::usage::AllowanceCommand),
     /// Back up the cluster's state to a file, or verify a backup
     Backup(verb::backup::BackupArgs),
     /// Restore a backup into a new, empty cluster
@@ -209,6 +214,8 @@ impl Command {
                 (None, !matches!(c, verb::cluster::ClusterCommand::Ls(_))),
             ),
             Self::Peer(c) => ("peer", true, c.about()),
+            Self::Usage(_) => ("usage", false, (None, false)),
+            Self::Allowance(c) => ("allowance", true, c.about()),
             Self::Namespace(c) => ("namespace", true, c.about()),
             Self::Open(_) => ("login link", false, (None, false)),
             Self::Backup(_) => ("backup", false, (None, false)),
@@ -450,6 +457,10 @@ mod tests {
         "namespace create team --cpu 8 --memory 16Gi",
         "namespace set team --sandboxes none",
         "namespace ls",
+        "usage --by user,kind --from 2026-10",
+        "allowance set token:ci --gpu 1 --cpu-hours none",
+        "allowance ls",
+        "allowance rm token:ci",
         "namespace rm team",
         "events --kind audit",
         "events --verify",

@@ -423,6 +423,8 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Server(command) => verb::server::run(command, server, out).await,
         Command::Backup(args) => verb::backup::backup(&args, server, out).await,
         Command::Restore(args) => verb::backup::restore(&args, server, out).await,
+        Command::Usage(args) => verb::usage::run(args, server, out).await,
+        Command::Allowance(command) => verb::usage::allowance(command, server, out).await,
         Command::Namespace(command) => verb::namespace::run(command, server, out).await,
         Command::Mcp => verb::mcp::run(server).await,
         Command::Open(args) => verb::open::run(&args, server, out).await,

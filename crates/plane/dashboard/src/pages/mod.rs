@@ -19,6 +19,7 @@ mod submit;
 mod sweeps;
 mod terminal;
 mod tokens;
+mod usage;
 mod users;
 mod volumes;
 mod workloads;
@@ -47,6 +48,7 @@ pub(crate) fn routes() -> Router {
         .merge(terminal::routes())
         .merge(tokens::routes())
         .merge(users::routes())
+        .merge(usage::routes())
         .merge(volumes::routes())
         .merge(workloads::routes())
 }

@@ -35,6 +35,7 @@ pub mod stack;
 pub mod sweep;
 pub mod token;
 pub mod top;
+pub mod usage;
 pub mod volume;
 pub mod webhook;
 pub mod workload;

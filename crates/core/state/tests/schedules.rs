@@ -118,6 +118,7 @@ fn a_run_of_a_revoked_owner_is_refused_and_replaces_nothing() {
         token: TokenId(Id(9)),
         name: "gone".into(),
         user: None,
+        agent: None,
     });
     w.state
         .apply(&[Change::Schedule(ScheduleRecordChange::Put(Box::new(

@@ -21,6 +21,9 @@ pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
         "a table of agent fields",
         &[AgentSpec::FIELDS, AgentSpec::PROCESS_FIELDS].concat(),
     )?;
+    if let Some(c) = top.get_or_null("rights").filter(|c| c.is_null()) {
+        return Err(c.error("write `rights: {}` for none, or remove the field to inherit yours"));
+    }
     let external = top.optional("external", |c| c.boolean())? == Some(true);
     let instance = Arc::new(instance(top, &root, external)?);
     let spec = AgentSpec {

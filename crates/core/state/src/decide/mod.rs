@@ -45,7 +45,12 @@ fn decide_for(
     if let Some(crate::Actor::Token { id, name }) = origin.map(|origin| &origin.actor) {
         let (token, name) = (*id, Arc::clone(name));
         let user = state.token(token).and_then(|token| token.user);
-        draft.actor = Some(crate::OwnerRecord { token, name, user });
+        draft.actor = Some(crate::OwnerRecord {
+            token,
+            name,
+            user,
+            agent: None,
+        });
     }
     let reply = command.of_area().decide(&mut draft)?;
     if let Some(origin) = origin {

@@ -112,6 +112,7 @@ fn check_rights(app: &App, state: &State, request: &ApiRequest, spec: &JobSpec) 
         token: caller.token,
         name: caller.name.as_str().into(),
         user: state.token(caller.token).and_then(|token| token.user),
+        agent: None,
     };
     Ok(state.check_submitter(Some(&owner), spec, app.control.now())?)
 }

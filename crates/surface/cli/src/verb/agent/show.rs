@@ -136,6 +136,15 @@ pub(super) fn fields(agent: &AgentView, answer: &Value) -> Table {
             ),
         ),
         ("owner", optional(&agent.owner)),
+        (
+            "rights",
+            optional(
+                &agent
+                    .rights
+                    .as_ref()
+                    .map(|rights| rights.as_str().to_owned()),
+            ),
+        ),
         ("image", optional(&agent.image)),
         ("node", optional(&agent.node_name)),
         ("created", human::timestamp(agent.created)),

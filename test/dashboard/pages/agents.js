@@ -8,8 +8,16 @@ import { resources } from "../support/server.js";
 /** Starts an agent whose program is the test, and returns a function that makes its calls. */
 async function startExternal(name, fields = {}) {
   await server.api(`/agents/${name}`, { agent: name, external: true, ...fields }, "PUT");
-  const { fence } = await server.api(`/agents/${name}/start`, {});
-  return (call, body) => server.api(`/agents/${name}/${call}?fence=${fence}`, body);
+  const { token } = await server.api(`/agents/${name}/tokens`, { kind: "program" });
+  const post = async (path, body) => {
+    const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+    const response = await fetch(`${server.url}/api/v1/agents/${name}/${path}`, { method: "POST", headers, body: JSON.stringify(body) });
+    const reply = await response.json();
+    assert.ok(response.ok, reply.message);
+    return reply;
+  };
+  const { fence } = await post("start", {});
+  return (call, body) => post(`${call}?fence=${fence}`, body);
 }
 
 const quote = (text) => `'${text.replaceAll("'", "'\\''")}'`;

@@ -18,7 +18,8 @@ def agent_url(path, operation):
     name, approval = operation.lower(), None
     agent = f"{api}/agents/{name}"
     session.put(agent, json={"agent": name, "external": True}).raise_for_status()
-    fence = f"?fence={session.post(agent + '/start').json()['fence']}"
+    program = {"authorization": "Bearer " + session.post(agent + "/tokens", json={"kind": "program"}).json()["token"]}
+    fence = f"?fence={session.post(agent + '/start', headers=program).json()['fence']}"
     if operation == "AgentResume":
         session.post(agent + "/pause")
     if operation in ("AgentFinish", "AgentWait"):
@@ -26,7 +27,7 @@ def agent_url(path, operation):
     if operation == "AgentWait":
         session.post(agent + "/finish" + fence, json={"name": "search", "result": 3})
     if operation == "AgentApprove":
-        session.post(agent + "/step" + fence, json={"name": "ask", "approval": {"prompt": "Pay?"}, "wait": False})
+        session.post(agent + "/step" + fence, json={"name": "ask", "approval": {"prompt": "Pay?"}, "wait": False}, headers=program)
         approval = session.get(agent).json()["approvals"][0]["id"]
     takes_fence = any(parameter["name"] == "fence" for parameter in paths[path]["post"]["parameters"])
     return url.format(name=name, id=approval) + (fence if takes_fence and operation != "AgentStart" else "")

@@ -98,7 +98,8 @@ async fn the_first_answer_to_an_approval_wins() {
         pending["items"][0]["id"].as_str().unwrap()
     );
     client.post(&path, json!({"approve": false})).await.ok();
-    client
+    Client::submitter(&server)
+        .await
         .post(&path, json!({"approve": true}))
         .await
         .error(409);

@@ -5,7 +5,9 @@ mod attention;
 mod cancellation;
 mod jobs;
 mod messages;
+mod rights;
 mod steps;
+mod tokens;
 
 use prism_api::Role;
 use serde_json::{Value, json};
@@ -21,12 +23,14 @@ struct Client<'a> {
 impl<'a> Client<'a> {
     /// A submitter that has started the external agent `a`.
     async fn started(server: &'a Server) -> Self {
-        let client = Self {
-            server,
-            token: server.token(Role::Submitter).await,
-        };
+        let client = Self::submitter(server).await;
         client.start("a", json!({})).await;
         client
+    }
+
+    async fn submitter(server: &'a Server) -> Self {
+        let token = server.token(Role::Submitter).await;
+        Self { server, token }
     }
 
     async fn start(&self, name: &str, mut spec: Value) {
@@ -114,9 +118,10 @@ async fn a_reached_budget_holds_steps_until_it_is_raised() {
         .call("step", json!({"name": "next", "wait": false}))
         .await;
     assert_eq!(held.error(409)["details"]["state"], "PAUSED");
+    let supervisor = Client::submitter(&server).await;
     let (step, _) = tokio::join!(
         client.step(json!({"name": "next"})),
-        client.post("agents/a/resume", json!({"budget": {"cost": 2}}))
+        supervisor.post("agents/a/resume", json!({"budget": {"cost": 2}}))
     );
     assert_eq!(step["state"], "RUNNING");
 }

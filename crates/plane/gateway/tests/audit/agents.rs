@@ -16,6 +16,9 @@ async fn start_agent(a: &Auditor, name: &str) {
 pub async fn lifecycle() -> Vec<Op> {
     let a = Auditor::start().await;
     start_agent(&a, "a").await;
+    a.check(Op::AgentTokenCreate, "a", r#"{"kind": "client"}"#)
+        .await;
+    a.check(Op::AgentTokenRevoke, "a", "").await;
     a.check(Op::AgentPause, "a", "").await;
     a.check(Op::AgentResume, "a", "").await;
     let spec =
@@ -40,7 +43,7 @@ pub async fn messages() -> Vec<Op> {
     a.check(Op::AgentStep, RUN, ask).await;
     let pending = a.get("approvals").await;
     let approval = format!("a {}", pending["items"][0]["id"].as_str().unwrap());
-    a.check(Op::AgentApprove, &approval, r#"{"approve": true}"#)
+    a.check(Op::AgentApprove, &approval, r#"{"approve": false}"#)
         .await;
     a.check(Op::SharedKeyPut, "k", r#"{"value": "hunter2"}"#)
         .await;

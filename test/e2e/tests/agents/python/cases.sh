@@ -78,10 +78,10 @@ external() {
     # The node unpacks the SDK for its first agent.
     submit_python unpack none '-c, pass'
     local sdk; sdk=$(find s1/data -path '*/prism/py.typed' -printf %h/.. -quit)
-    outside() { PYTHONPATH=$sdk PRISM_API=$(context api) PRISM_TOKEN=$(context token) python3 -B scenarios.py remote; }
+    outside() { PYTHONPATH=$sdk PRISM_API=$(context api) PRISM_TOKEN=$1 python3 -B scenarios.py remote; }
     echo '{agent: remote, external: true}' > remote.yaml; agent run remote.yaml --detach
-    ends 137 outside
-    agent send remote hello; outside
+    ends 137 outside "$(context token)"
+    agent send remote hello; outside "$(agent token remote --for program)"
     has remote .result hello; same "$(effects)" '0 1 2 3'
 }
 

@@ -7,10 +7,10 @@ wire! {
     pub struct OrphanView {
         /// The resource's ID.
         pub id: String,
-        /// `webhooks`, `schedules` or `agents`.
+        /// `webhooks`, `schedules`, `agents`, or `volumes` for the hook of a backup schedule.
         pub resource: Noun,
         /// The resource's namespace.
-        pub namespace: Name,
+        pub namespace: Option<Name>,
         /// The resource's name.
         pub name: String,
         /// The token's name.

@@ -81,6 +81,8 @@ fn recover_automatically(c: &mut TestCluster) {
         timing: BackupTiming::Every(DELAY),
         retention: BackupRetention::default(),
         hook: None,
+        hook_owner: None,
+        hook_paused: false,
         hook_rights: prism_types::Rights::ALL,
         is_set_by_operator: false,
         recover_after: Some(DELAY),

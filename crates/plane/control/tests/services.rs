@@ -161,7 +161,7 @@ async fn a_node_without_ingress_has_a_key_only_while_its_workload_is_pinned_ther
     assert!(other.table.certificate("a.test").is_none());
     deploy(
         &control,
-        &format!("{routes}\nnode: {{id: '{}'}}", hello(2).node),
+        &format!("{routes}\nconstraints: {{node.id: '{}'}}", hello(2).node),
     )
     .await;
     other

@@ -97,6 +97,10 @@ pub fn check_scheduled_hook(
 ) -> Result<(), Rejection> {
     let policies = subjects.iter().filter_map(|it| state.backup_policy_for(it));
     for policy in policies.filter(|it| it.hook.as_deref() == Some(hook)) {
+        if policy.hook_paused {
+            let message = "the schedule's hook is paused because its token is no longer valid; set the schedule again";
+            return Err(Rejection::new(Reason::Forbidden, message));
+        }
         for subject in subjects {
             check_writer_access(state, subject, policy.hook_rights).map_err(|why| {
                 let message = format!(

@@ -39,6 +39,8 @@ fn a_stacks_schedule_captures_a_replicas_volumes_together() {
         timing: BackupTiming::Every(Millis::DAY),
         retention: Default::default(),
         hook: None,
+        hook_owner: None,
+        hook_paused: false,
         hook_rights: prism_types::Rights::ALL,
         is_set_by_operator: false,
         recover_after: None,

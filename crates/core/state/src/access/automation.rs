@@ -1,21 +1,23 @@
 //! Finds the webhooks, schedules and agents that act on behalf of tokens.
 
-use prism_types::{AgentId, Id, Name, Noun, ScheduleId, TimeMs, TokenId};
+use prism_types::{Name, Noun, TimeMs, TokenId};
 
 use crate::{
     AccessCommand, AgentStateCommand, Command, ScheduleChange, ScheduleCommand, State,
     WebhookRecord,
 };
 
-/// A webhook, schedule or agent, with its owner.
+/// A webhook, schedule, agent or backup hook, with its owner.
 #[derive(Clone, Debug)]
 pub struct OwnedAutomation {
     /// The resource type.
     pub resource: Noun,
     /// The resource's ID.
-    pub id: Id,
+    pub id: String,
+    /// The command that pauses it.
+    pub pause: Command,
     /// The resource's namespace.
-    pub namespace: Name,
+    pub namespace: Option<Name>,
     /// The resource's name.
     pub name: String,
     /// The name of the owning token.
@@ -32,21 +34,6 @@ impl OwnedAutomation {
         let mut tokens = self.tokens.iter().filter_map(|id| state.token(*id));
         tokens.all(|token| token.expires.is_some_and(|at| at <= now))
     }
-
-    /// Returns the command that pauses it.
-    pub fn pause_command(&self) -> Command {
-        match self.resource {
-            Noun::Agents => {
-                AgentStateCommand::Table(prism_agents::AgentCommand::Pause(AgentId(self.id))).into()
-            }
-            Noun::Schedules => ScheduleCommand::Change {
-                id: ScheduleId(self.id),
-                change: ScheduleChange::Pause,
-            }
-            .into(),
-            _ => AccessCommand::PauseWebhook(self.namespace.clone(), self.id).into(),
-        }
-    }
 }
 
 impl State {
@@ -58,8 +45,9 @@ impl State {
             .filter(|hook| !hook.owner.is_empty())
             .map(|hook| OwnedAutomation {
                 resource: Noun::Webhooks,
-                id: hook.id,
-                namespace: hook.namespace.clone(),
+                id: hook.id.to_string(),
+                pause: AccessCommand::PauseWebhook(hook.namespace.clone(), hook.id).into(),
+                namespace: Some(hook.namespace.clone()),
                 name: hook.name.to_string(),
                 owner: hook.owner.clone(),
                 tokens: self.webhook_tokens(hook),
@@ -69,8 +57,13 @@ impl State {
             let owner = schedule.owner.as_ref()?;
             Some(OwnedAutomation {
                 resource: Noun::Schedules,
-                id: schedule.id.0,
-                namespace: schedule.namespace.clone(),
+                id: schedule.id.to_string(),
+                pause: ScheduleCommand::Change {
+                    id: schedule.id,
+                    change: ScheduleChange::Pause,
+                }
+                .into(),
+                namespace: Some(schedule.namespace.clone()),
                 name: schedule.name.to_string(),
                 owner: owner.name.to_string(),
                 tokens: vec![owner.token],
@@ -84,15 +77,35 @@ impl State {
                 parent.is_some_and(|it| !it.is_ending() && self.owner(it.id.0) == Some(owner));
             (!agent.is_ending() && !follows_parent).then(|| OwnedAutomation {
                 resource: Noun::Agents,
-                id: agent.id.0,
-                namespace: agent.namespace.clone(),
+                id: agent.id.to_string(),
+                pause: AgentStateCommand::Table(prism_agents::AgentCommand::Pause(agent.id)).into(),
+                namespace: Some(agent.namespace.clone()),
                 name: agent.name.to_string(),
                 owner: owner.name.to_string(),
                 tokens: vec![owner.token],
                 paused: agent.pause.is_some(),
             })
         });
-        webhooks.chain(schedules).chain(agents)
+        webhooks
+            .chain(schedules)
+            .chain(agents)
+            .chain(self.backup_hooks())
+    }
+
+    fn backup_hooks(&self) -> impl Iterator<Item = OwnedAutomation> {
+        self.backup_policies().filter_map(|policy| {
+            let (owner, scope) = (policy.hook_owner.as_ref()?, &policy.scope);
+            Some(OwnedAutomation {
+                resource: Noun::Volumes,
+                id: scope.key(),
+                pause: crate::BackupCommand::PauseHook(scope.clone()).into(),
+                namespace: scope.namespace(),
+                name: format!("backup hook of {scope}"),
+                owner: owner.name.to_string(),
+                tokens: vec![owner.token],
+                paused: policy.hook_paused,
+            })
+        })
     }
 
     fn webhook_tokens(&self, hook: &WebhookRecord) -> Vec<TokenId> {

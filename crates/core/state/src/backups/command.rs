@@ -28,6 +28,8 @@ pub enum BackupCommand {
     RepositoryListed(Name, TimeMs),
     /// Adds or replaces a policy.
     PutPolicy(Box<BackupPolicy>),
+    /// Keeps a policy's hook from running.
+    PauseHook(BackupScope),
     /// Removes a policy. Its backups are kept.
     RemovePolicy(BackupScope),
     /// Adds backups that were found in a repository.
@@ -56,7 +58,7 @@ impl AreaCommand for BackupCommand {
     fn audit_subject(&self, state: &State) -> AuditSubject {
         let namespace = match self {
             Self::PutPolicy(policy) => policy.scope.namespace(),
-            Self::RemovePolicy(scope) => scope.namespace(),
+            Self::RemovePolicy(scope) | Self::PauseHook(scope) => scope.namespace(),
             Self::Request(_, request) => request.subjects.first().and_then(|it| it.namespace()),
             Self::DeleteBackup(key) => key.subject.namespace(),
             Self::Cancel(id) => state.operation(*id).and_then(|it| it.namespace()),

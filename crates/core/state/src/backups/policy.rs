@@ -28,7 +28,7 @@ impl BackupScope {
         }
     }
 
-    pub(super) fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         match self {
             Self::Subject(subject) => subject.key(),
             Self::Stack(namespace, name) => format!("stack.{namespace}.{name}"),
@@ -108,6 +108,12 @@ pub struct BackupPolicy {
     /// The rights of the policy's author, which limit the workloads that the hook may run in.
     #[serde(default)]
     pub hook_rights: prism_types::Rights,
+    /// The token that set the hook.
+    #[serde(default)]
+    pub hook_owner: Option<crate::OwnerRecord>,
+    /// Whether the hook may not run, which fails the backups until the policy is set again.
+    #[serde(default)]
+    pub hook_paused: bool,
     /// Whether the policy's author may delete backups, and so shorten the terms of existing ones.
     #[serde(default)]
     pub is_set_by_operator: bool,

@@ -53,6 +53,8 @@ fn schedule(edit: impl FnOnce(&mut BackupPolicy)) -> BackupCommand {
             monthly: 0,
         },
         hook: None,
+        hook_owner: None,
+        hook_paused: false,
         hook_rights: prism_types::Rights::ALL,
         is_set_by_operator: false,
         recover_after: None,
@@ -137,4 +139,15 @@ fn fail_backup(w: &mut World) {
     let id = start_backup(w);
     w.ok(failure(id));
     w.check();
+}
+
+#[test]
+fn a_hook_stays_paused_until_its_schedule_is_set_again() {
+    let mut w = world();
+    let set = || schedule(|it| it.hook = Some("sync".into()));
+    w.ok(set());
+    w.ok(BackupCommand::PauseHook(BackupScope::Subject(db())));
+    assert!(w.reloaded().backup_policy_for(&db()).unwrap().hook_paused);
+    w.ok(set());
+    assert!(!w.state.backup_policy_for(&db()).unwrap().hook_paused);
 }

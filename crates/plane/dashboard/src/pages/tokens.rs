@@ -174,7 +174,7 @@ async fn orphans(cx: PageContext) -> PageResult {
             vec![
                 Cell::text(&item.name).note(if item.paused { "paused" } else { "" }),
                 Cell::text(item.resource),
-                Cell::text(&item.namespace),
+                Cell::optional(item.namespace.as_ref()),
                 Cell::text(&item.owner),
                 Cell::action(pause),
             ],

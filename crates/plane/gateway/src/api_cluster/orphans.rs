@@ -13,9 +13,16 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
 
+fn can_see(request: &ApiRequest, item: &OwnedAutomation) -> bool {
+    match &item.namespace {
+        Some(namespace) => request.can_see(namespace),
+        None => request.visibility().allowed.is_none(),
+    }
+}
+
 fn permits(request: &ApiRequest, item: &OwnedAutomation, verb: Verb) -> bool {
     let caller = request.caller.as_ref();
-    request.can_see(&item.namespace) && caller.is_none_or(|it| it.scope.allows(item.resource, verb))
+    can_see(request, item) && caller.is_none_or(|it| it.scope.allows(item.resource, verb))
 }
 
 async fn visible(app: &App, request: &ApiRequest) -> Vec<OwnedAutomation> {
@@ -31,7 +38,7 @@ async fn visible(app: &App, request: &ApiRequest) -> Vec<OwnedAutomation> {
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let view = |item: OwnedAutomation| OrphanView {
-        id: item.id.to_string(),
+        id: item.id,
         resource: item.resource,
         namespace: item.namespace,
         name: item.name,
@@ -74,9 +81,7 @@ pub(super) async fn pause_owned(
     }
     let owned = |s: &State| -> Vec<OwnedAutomation> {
         s.automation()
-            .filter(|it| {
-                request.can_see(&it.namespace) && it.tokens.iter().any(|id| tokens.contains(id))
-            })
+            .filter(|it| can_see(request, it) && it.tokens.iter().any(|id| tokens.contains(id)))
             .collect()
     };
     pause_all(app, request, app.control.read(owned).await).await
@@ -85,7 +90,7 @@ pub(super) async fn pause_owned(
 async fn pause_all(app: &App, request: &ApiRequest, items: Vec<OwnedAutomation>) -> ApiResult<()> {
     for item in items {
         if !item.paused
-            && let Err(error) = app.propose_step(request, item.pause_command()).await
+            && let Err(error) = app.propose_step(request, item.pause).await
         {
             // It may have finished or been removed in the meantime.
             let remains = |s: &State| s.automation().any(|it| it.id == item.id);

@@ -24,6 +24,7 @@ pub(super) fn decide(
         } => settings::put_repository(d, name, location, sealed)?,
         BackupCommand::RemoveRepository(name) => settings::remove_repository(d, name)?,
         BackupCommand::RepositoryListed(name, updated) => settings::mark_listed(d, name, *updated),
+        BackupCommand::PauseHook(scope) => settings::pause_hook(d, scope),
         BackupCommand::PutPolicy(policy) => settings::put_policy(d, policy)?,
         BackupCommand::RemovePolicy(scope) => settings::remove_policy(d, scope)?,
         BackupCommand::AddBackups(backups) => catalog::add_listed(d, backups),

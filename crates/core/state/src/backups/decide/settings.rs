@@ -169,7 +169,9 @@ pub(super) fn put_policy(
         BackupScope::Stack(namespace, name) => state.stack(namespace, name).is_some(),
         BackupScope::Cluster => true,
     };
+    let hook_owner = d.actor.clone().filter(|_| policy.hook.is_some());
     let at = |updated: TimeMs| BackupPolicy {
+        hook_owner: hook_owner.clone(),
         updated,
         ..policy.clone()
     };
@@ -190,6 +192,15 @@ pub(super) fn put_policy(
     );
     event(d, "backup.scheduled", scope.namespace(), message);
     Ok(())
+}
+
+pub(super) fn pause_hook(d: &mut ChangeBuilder<'_>, scope: &BackupScope) {
+    if let Some(old) = d.state.backup_policy(scope).filter(|it| it.hook.is_some()) {
+        d.push(BackupChange::Policy(Box::new(BackupPolicy {
+            hook_paused: true,
+            ..old.clone()
+        })));
+    }
 }
 
 pub(super) fn remove_policy(

@@ -136,6 +136,8 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             recover_after: duration("recover_after", body.recover_after.as_deref())?,
             repository: s.find_repository(body.repository.as_deref())?.name.clone(),
             hook: body.hook.clone(),
+            hook_owner: None,
+            hook_paused: false,
             hook_rights: request.rights(s),
             is_set_by_operator: request.may_call(Op::VolumeBackupDelete),
             updated: now,

@@ -35,7 +35,9 @@ pub(super) async fn run(
         table.row([
             it.resource.to_string(),
             it.name,
-            it.namespace.to_string(),
+            it.namespace
+                .map(|name| name.to_string())
+                .unwrap_or_default(),
             it.owner,
             paused.to_owned(),
         ]);
@@ -67,12 +69,7 @@ pub(super) async fn report(revoked: &[&TokenView], server: &Server, out: &CliOut
             .iter()
             .filter(was_revoked)
             .filter(|it| it.paused == paused)
-            .map(|it| {
-                format!(
-                    "{}/{} in {} (owner {})",
-                    it.resource, it.name, it.namespace, it.owner
-                )
-            })
+            .map(|it| format!("{}/{} (owner {})", it.resource, it.name, it.owner))
             .collect();
         if let Some(names) = super::revoke::names(lines.iter().map(String::as_str)) {
             out.note(&format!("{heading}: {names}"));

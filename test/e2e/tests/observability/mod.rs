@@ -1,6 +1,7 @@
 //! Tests metrics, traces and history with the third-party programs that read them.
 
 mod history;
+mod metering;
 mod metrics;
 mod postgres;
 mod traces;

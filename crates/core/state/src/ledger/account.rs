@@ -113,7 +113,8 @@ impl State {
                     removed.extend(self.instances_of(*id))
                 }
                 Change::Access(AccessChange::Token(new)) if !self.tokens.contains_key(&new.id) => {
-                    if let Some(account) = actor.and_then(|it| self.inherited_account(it)) {
+                    let of_agent = new.agent.map(|agent| self.account_of(agent.0));
+                    if let Some(account) = of_agent.or_else(|| self.inherited_account(actor?)) {
                         out.push(Change::Ledger(LedgerChange::Account(new.id, Some(account))));
                     }
                 }

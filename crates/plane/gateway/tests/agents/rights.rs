@@ -119,6 +119,6 @@ async fn only_a_spec_without_rights_warns_about_host_access() {
             json!({"agent": "b", "external": true, "rights": {}}),
         )
         .await;
-    assert!(inherits.ok().header(WARN).is_some());
-    assert!(declares.ok().header(WARN).is_none());
+    assert!(inherits.ok().header(prism_api::WARNING_HEADER).is_some());
+    assert!(declares.ok().header(prism_api::WARNING_HEADER).is_none());
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod agents;
+mod allowances;
 mod autoscaling;
 mod cluster;
 mod data_impact;

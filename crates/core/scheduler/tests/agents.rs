@@ -42,6 +42,15 @@ fn the_agent_with_the_lower_priority_waits_for_quota() {
 }
 
 #[test]
+fn an_agent_waits_for_the_allowance() {
+    let (mut w, v) = cluster_of(1);
+    w.ok(crate::allowances::cpu_hours(crate::allowances::team(), 0.0));
+    let run = start(&mut w, 1, "");
+    assert!(plan_is_empty(&w, &v));
+    assert_explains(&w, &v, run, "monthly allowance");
+}
+
+#[test]
 fn agents_leave_other_namespaces_their_share() {
     let (mut w, v) = (cluster_of(1).0, views(1, 0));
     let job = w.submit(1, tasks_of("default", 0, 1_000));

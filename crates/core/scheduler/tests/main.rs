@@ -8,6 +8,7 @@ mod rounds;
 mod workloads;
 
 mod agents;
+mod allowances;
 mod borrowed;
 mod colocation;
 mod instances;

@@ -1,7 +1,7 @@
 //! Tests the admission and placement of VMs by their disks.
 
 use prism_spec::{DiskFormat, ImageDigest, InstanceSpec, KindSpec, VmSpec, parse_workload_file};
-use prism_state::{ClusterCommand, Command, Quota};
+use prism_state::{AllowanceCommand, ClusterCommand, Command, Quota};
 use prism_types::{Bytes, DiskOrigin, PoolSpace, StoredDisk};
 
 use crate::common::{World, apply_workload, name, namespace, node_id, registration, workload_id};
@@ -160,4 +160,24 @@ fn the_image_and_format_can_change_only_until_the_disk_is_created() {
         report_pool(&mut w, 0, 50, Some(10));
         w.ok(apply_workload(1, 1, spec));
     }
+}
+
+#[test]
+fn snapshots_use_disk_quota_until_they_are_removed() {
+    let mut w = with_vm(1);
+    w.ok(namespace(
+        "default",
+        Quota {
+            disk: Some(Bytes(25 << 30)),
+            ..Quota::default()
+        },
+    ));
+    report_pool(&mut w, 0, 50, Some(10));
+    let slot = (workload_id(1), 0);
+    w.ok(AllowanceCommand::ReserveSnapshot(slot));
+    let message = w.err(AllowanceCommand::ReserveSnapshot(slot)).message;
+    prism_test_kit::assert_contains!(message, "20Gi of 25Gi");
+    w.err(apply_workload(2, 1, vm("fast", 10)));
+    w.ok(AllowanceCommand::CountSnapshots(slot, 0));
+    w.ok(apply_workload(2, 1, vm("fast", 10)));
 }

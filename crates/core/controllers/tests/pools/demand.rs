@@ -140,3 +140,11 @@ fn secrets_reach_a_borrowed_node_only_when_exported() {
     job.attached.0.offload.export_secrets = true;
     assert_eq!(infeasible_reason(record, &job), None);
 }
+
+#[test]
+fn work_beyond_its_allowance_starts_no_machine() {
+    let mut cluster = with_pool("max: 9");
+    cluster.run(crate::allowances::cpu_hours(0.0));
+    cluster.submit("pools: p\narray: 50");
+    assert_eq!(cluster.phases().len(), 0);
+}

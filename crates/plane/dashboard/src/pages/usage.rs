@@ -46,8 +46,12 @@ async fn totals(cx: PageContext) -> PageResult {
             tabs.choice(&cx, label, "by", value)
         });
     // The form must stay on the page while a date is incomplete.
-    let (rows, next, empty) = match request.query("by", by).call(&cx).await {
-        Ok(page) => (page.items, page.next, "No usage in this period.".to_owned()),
+    let (rows, next, subtitle) = match request.query("by", by).call(&cx).await {
+        Ok(page) => (
+            page.items,
+            page.next,
+            "Totals for the current month in UTC, unless you enter dates.".to_owned(),
+        ),
         Err(error) if matches!(error.status.as_u16(), 400 | 422) => {
             (Vec::new(), None, error.message)
         }
@@ -62,7 +66,7 @@ async fn totals(cx: PageContext) -> PageResult {
         .chain(AMOUNTS.map(Column::number));
     let mut table = Table::new(&cx, "Usage", columns.collect())
         .filters(filters)
-        .empty(empty)
+        .empty("No usage in this period.")
         .next(next);
     for row in &rows {
         let name = row.group(by).unwrap_or("(other)");
@@ -71,7 +75,7 @@ async fn totals(cx: PageContext) -> PageResult {
         table.row(name, [Cell::text(name)].into_iter().chain(hours).collect());
     }
     Layout::new("Usage")
-        .subtitle("Totals for the current month in UTC, unless you enter dates.")
+        .subtitle(subtitle)
         .link("Allowances", cx.url("/ui/usage/allowances"))
         .render(&cx, &table)
 }

@@ -79,12 +79,18 @@ fn find_holder(state: &State, text: &str) -> ApiResult<AllowanceHolder> {
     let known = accounts
         .map(AllowanceHolder::Account)
         .chain(state.allowances().map(|it| it.holder.clone()));
-    let mut matches = known.filter(|it| {
+    let matches = known.filter(|it| {
         [state.holder_name(it), it.to_string()]
             .iter()
             .any(|name| name == text)
     });
-    matches.next().ok_or_else(|| {
+    let mut matches: BTreeSet<_> = matches.collect();
+    if matches.len() > 1 {
+        let message =
+            format!("several users match {text:?}; use user:ID, with an ID from prismctl user ls");
+        return Err(ApiError::invalid(message).detail("field", "holder"));
+    }
+    matches.pop_first().ok_or_else(|| {
         let message = format!("no work is charged to {text:?}; use namespace:NAME, or a user:NAME or token:NAME as in prismctl usage --by user");
         ApiError::new(Reason::NotFound, message).detail("field", "holder")
     })

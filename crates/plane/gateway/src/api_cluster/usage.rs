@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::UsageRow;
-use prism_state::{AllowanceHolder, State, UsageAmount, UsageDate, usage_hours};
+use prism_state::{AllowanceHolder, State, UsageAmount, UsageDate, UsageKey, usage_hours};
 
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -70,6 +70,21 @@ fn requested_dates(request: &ApiRequest, today: UsageDate) -> ApiResult<RangeInc
     }
 }
 
+/// A token for some namespaces does not see the past of an earlier namespace with the same name.
+fn is_visible(state: &State, request: &ApiRequest, key: &UsageKey) -> bool {
+    let created = || {
+        state
+            .namespace(&key.namespace)
+            .map(|it| UsageDate::of(it.created))
+    };
+    request
+        .caller
+        .as_ref()
+        .is_none_or(|it| it.scope.allows_all_namespaces())
+        || (request.can_see(&key.namespace)
+            && created().is_some_and(|day| key.date >= day || key.date == day.month()))
+}
+
 fn totals(
     state: &State,
     request: &ApiRequest,
@@ -87,7 +102,7 @@ fn totals(
         .usage_rows()
         .skip_while(|(key, _)| key.date < dates.start().month());
     for (key, amount) in rows.take_while(|(key, _)| key.date <= *dates.end()) {
-        if !request.can_see(&key.namespace)
+        if !is_visible(state, request, key)
             || namespace.is_some_and(|it| it != key.namespace.as_str())
         {
             continue;

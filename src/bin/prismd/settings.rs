@@ -120,7 +120,7 @@ impl Settings {
             labels,
             cors_origins: origins(&args.cors_origins.unwrap_or(file.cors_origins))?,
             public_url: public_url(args.public_url.or(file.public_url))?,
-            rights: node_rights(&args.allow.unwrap_or(file.allow))?,
+            rights: values::node_rights(&args.allow.unwrap_or(file.allow))?,
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
             drivers: crate::drivers::read(args.drivers, file.drivers)?,

@@ -178,7 +178,7 @@ fn host_volumes_on_a_server_require_allow_plain() {
         .ctl(&["job", "submit", "--queue", &file])
         .expect(0);
     let explanation = server.place.ctl(&["explain", "look"]).expect(0).stdout;
-    assert!(explanation.contains("--allow-plain"), "{explanation}");
+    assert!(explanation.contains("--allow host-paths"), "{explanation}");
 }
 
 #[test]

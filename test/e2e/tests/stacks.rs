@@ -181,3 +181,8 @@ fn a_push_to_gitea_deploys_with_either_content_type() {
     // Gitea refuses to run as root.
     run_as(AS_USER, &format!("gitea={GITEA}\n{setup}{lines}"));
 }
+
+#[test]
+fn a_team_serves_the_example_with_https_and_no_rights() {
+    run_as(AS_ROOT, include_str!("stacks/team.sh"));
+}

@@ -4,6 +4,7 @@ mod changes;
 mod nodes;
 mod placement;
 mod random;
+mod rights;
 mod rollouts;
 mod services;
 mod support;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use prism_daemon::{ExpectConfig, JoinConfig, TlsFiles};
-use prism_types::{Labels, nearest};
+use prism_types::{Labels, Rights, nearest};
 
 use super::Mode;
 
@@ -39,6 +39,18 @@ pub(super) fn public_url(given: Option<String>) -> Result<Option<prism_server::P
     given
         .map(|text| text.parse().map_err(|why| format!("--public-url: {why}")))
         .transpose()
+}
+
+pub(super) fn node_rights(names: &[String]) -> Result<Rights, String> {
+    let parse = |name: &String| {
+        let right = Rights::NODE.iter().find(|right| right.as_str() == name);
+        right.ok_or_else(|| format!("--allow: expected any of {}, found {name:?}", Rights::NODE))
+    };
+    names
+        .iter()
+        .filter(|name| !name.is_empty())
+        .map(parse)
+        .collect()
 }
 
 pub(super) fn origins(given: &[String]) -> Result<Vec<prism_daemon::CorsOrigin>, String> {

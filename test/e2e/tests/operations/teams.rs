@@ -20,13 +20,13 @@ fn unsandboxed_tasks_and_host_volumes_need_an_explicit_grant() {
     run_with_tokens(
         r#"first --allow-plain; give boss --role admin; give trusted --allow-plain
 for reach in --isolation=none --volume=/etc:/host:ro; do
-    fails 'token create --allow-plain' as boss job submit "${small[@]}" $reach -- true
+    fails 'token create --allow (unsandboxed|host-paths)' as boss job submit "${small[@]}" $reach -- true
     ends 1 as trusted job submit "${small[@]}" $reach --name own --wait -- false
-    fails 'token create --allow-plain' as boss job retry own
+    fails 'token create --allow (unsandboxed|host-paths)' as boss job retry own
 done
 fails 'cannot grant' as boss token create more --allow-plain
 halt s1; serve s1 --allow-plain; as trusted job submit "${small[@]}" --isolation=none --wait -- true
-says 'caution +--allow-plain on s1.*can run such tasks, as can trusted$' on s1 info
+says 'caution +host access on s1.*can run such tasks, as can trusted$' on s1 info
 says 'never expire: boss, trusted' on s1 doctor -o json; lacks caution as trusted info"#,
     );
 }
@@ -264,5 +264,16 @@ fn a_retry_is_checked_against_the_quota_with_its_new_limits() {
 ends 1 as ada job submit --cpu 50m --memory 128Mi --name big --wait -- false; on s1 namespace set team --memory 64Mi
 fails 'needs 128Mi' as ada job retry big; fails 'needs 96Mi' as ada job retry big --memory 96Mi
 as ada job retry big --memory 32Mi"#,
+    );
+}
+
+#[test]
+fn a_node_and_a_token_allow_only_the_rights_that_they_list() {
+    run_with_tokens(
+        r#"first --allow host-paths; healthy s1 s1; soon give files --allow host-paths
+mkdir shared; chmod 755 shared
+as files job submit "${small[@]}" --volume="$PWD/shared:/host:ro" --wait -- test -d /host
+fails 'token create --allow unsandboxed' as files job submit "${small[@]}" --isolation=none -- true
+fails 'prismd --allow unsandboxed' on s1 job submit "${small[@]}" --isolation=none -- true"#,
     );
 }

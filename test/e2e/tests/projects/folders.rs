@@ -68,7 +68,7 @@ fn an_unschedulable_job_is_rejected_immediately() {
     bash(
         r#"server
 fails resources prismctl job submit --memory 900Ti -- true
-fails allow-plain prismctl job submit --isolation none -- true
+fails 'allow unsandboxed' prismctl job submit --isolation none -- true
 fails resources prismctl job submit --gpu 60 -- true
 fails 'lacks the device' prismctl job submit --device scope -- true
 same "$(prismctl job ls -o json | jq '.items | length')" 0

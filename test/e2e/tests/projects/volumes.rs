@@ -11,7 +11,7 @@ same "$(job 'array: 6' 'volumes: [{name: datasets, at: data}]' 'command: cat dat
 fails Read-only job 'volumes: [{name: datasets}]' 'command: touch datasets/b'
 fails 'lacks the volume other' job 'volumes: [{name: other}]' 'command: ls'
 fails volumes job 'volumes: [{name: datasets/..}]' 'command: ls'
-fails allow-plain job 'volumes: [sets]' 'command: ls'"#,
+fails 'allow host-paths' job 'volumes: [sets]' 'command: ls'"#,
     );
 }
 

@@ -83,7 +83,7 @@ fn fetch_unredacted(request: &GitRequest, parent: &Path) -> Result<GitCheckout> 
         .is_some_and(|(scheme, _)| command::ANONYMOUS_SCHEMES.contains(&scheme));
     if !is_anonymous && !request.host_access {
         return Err(FailureKind::Forbidden.error(
-            "SSH and local repositories need access to the host's keys and files; use an HTTPS URL",
+            "SSH and local repositories need access to the host's keys and files; use an HTTPS URL, or a token with --allow git,host-paths",
         ));
     }
     let wanted = request

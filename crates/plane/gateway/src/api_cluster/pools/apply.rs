@@ -6,10 +6,9 @@ use axum::http::Response;
 use prism_api::Op;
 use prism_spec::{PoolSpec, parse_pool_request};
 use prism_state::{Command, PoolCommand, State};
-use prism_types::Reason;
+use prism_types::{Reason, Right};
 
 use crate::GatewayConfig;
-use crate::api_instances::workloads;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -67,12 +66,12 @@ fn check_permissions(state: &State, request: &ApiRequest, spec: &PoolSpec) -> Ap
     if !spec.provider.secrets().is_empty() && !request.may_call(Op::SecretSet) {
         return forbid("manage secrets");
     }
-    if spec.provider.runs_programs() && !request.may_access_host(state) {
+    if spec.provider.runs_programs() && !request.rights(state).contains(Right::Unsandboxed) {
         let why = format!(
             "the {} provider runs programs on the server",
             spec.provider.name()
         );
-        return Err(workloads::host_access_denied(&why));
+        return Err(prism_state::missing_right(Right::Unsandboxed, &why).into());
     }
     Ok(())
 }

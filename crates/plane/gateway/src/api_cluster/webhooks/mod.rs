@@ -173,10 +173,17 @@ async fn authorize_destination(app: &App, request: &ApiRequest, url: &str) -> Ap
         ));
     }
     let allow_private = caller.role >= Role::Operator && caller.scope.allows_all_namespaces()
-        || app.control.read(|s| request.may_access_host(s)).await;
+        || app
+            .control
+            .read(|s| {
+                request
+                    .rights(s)
+                    .contains(prism_types::Right::PrivateNetwork)
+            })
+            .await;
     if !allow_private && let Err(why) = message::destination(url, false).await {
         let why = format!(
-            "url: {why}; this destination requires an operator's token for all namespaces, or a token created with --allow-plain"
+            "url: {why}; this destination requires an operator's token for all namespaces, or a token created with --allow private-network"
         );
         return Err(ApiError::new(Reason::Forbidden, why).detail("field", "url"));
     }

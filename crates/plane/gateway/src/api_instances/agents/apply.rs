@@ -8,7 +8,7 @@ use axum::http::Response;
 use prism_agents::{AgentCommand, CommandReply, Payload};
 use prism_api::agent::{AgentApplied, Json};
 use prism_spec::{AgentSpec, ImageRef, IsolationSpec, WorkloadSpec, parse_agent_request};
-use prism_state::{AgentStateCommand, Command, Proposal, State, instance_reaches_node};
+use prism_state::{AccessNeeds, AgentStateCommand, Command, Proposal, State};
 use prism_types::{AgentId, Name, Reason};
 
 use super::{agent_reply, check_owner, find, path_text, read, stored_reply, unexpected};
@@ -173,12 +173,9 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
     }
     let submitted = spec.program.instance.clone();
     let (namespace, trees) = (&submitted.namespace, submitted.tree_digests());
-    // A spec that gives access to the node itself needs a token with `--allow-plain`.
-    if let Some(why) = instance_reaches_node(&submitted)
-        && !app.control.read(|s| request.may_access_host(s)).await
-    {
-        return Err(workloads::host_access_denied(&why));
-    }
+    app.control
+        .read(|s| AccessNeeds::of_instance(&submitted).check(s, request.rights(s)))
+        .await?;
     let instance = Arc::make_mut(&mut spec.program.instance);
     instance.resolved.secret_versions = app
         .control
@@ -264,7 +261,7 @@ async fn admit(
         instance: Some(&instance),
         volume_node: None,
         resources: instance.charged(),
-        may_access_host: app.control.read(|s| request.may_access_host(s)).await,
+        rights: app.control.read(|s| request.rights(s)).await,
     };
     Ok(!work
         .run(app, request.query.optional_flag("fit"), mode)

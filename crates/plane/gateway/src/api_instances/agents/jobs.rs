@@ -9,11 +9,10 @@ use prism_agents::AgentName;
 use prism_api::agent::{Json, parse_body};
 use prism_api::{Op, Route};
 use prism_spec::{ImageRef, InstanceSpec, WireKind};
-use prism_state::{State, Submission, reaches_node};
-use prism_types::{Name, Reason, Rejection};
+use prism_state::{AccessNeeds, State, Submission};
+use prism_types::{Name, Reason, Rejection, Rights};
 
 use crate::api_data::{admission, contents};
-use crate::api_instances::workloads;
 use crate::api_jobs::submit;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -48,7 +47,7 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
         WireKind::Job => Op::JobSubmit,
         WireKind::Sweep => Op::SweepSubmit,
     });
-    let may_run_plain = check_rights(app, request, route).await?;
+    let rights = check_rights(app, request, route).await?;
     pipeline::check_disk_space(app, route)?;
     submit::check_memory(app).await?;
     let prism_spec::Submission {
@@ -62,17 +61,15 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
         );
         return Err(ApiError::new(Reason::Forbidden, message));
     }
-    if let Some(why) =
-        reaches_node(spec.isolation, &spec.volumes, &spec.attached).filter(|_| !may_run_plain)
-    {
-        return Err(workloads::host_access_denied(&why));
-    }
+    app.control
+        .read(|s| AccessNeeds::of_job(&spec).check(s, rights))
+        .await?;
     app.control
         .read(|s| s.check_agent_job(agent, &spec))
         .await?;
     // A step has no response headers, so its warnings only reach the log.
     let effect = crate::handler::effect::EffectTracker::default();
-    submit::admit_job(app, &effect, request.id, &mut spec, may_run_plain, None).await?;
+    submit::admit_job(app, &effect, request.id, &mut spec, rights, None).await?;
     Ok(Submission {
         id: request.id,
         spec: Arc::new(spec),
@@ -81,8 +78,8 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
     })
 }
 
-/// Checks the owner's token and an outside caller's. Returns whether both have `--allow-plain`.
-async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> ApiResult<bool> {
+/// Checks the owner's token and an outside caller's. Returns the rights that both have.
+async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> ApiResult<Rights> {
     let agent = &request.agent;
     let forbidden = |why: &str| {
         ApiError::new(
@@ -100,20 +97,15 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
     };
     let owner = app.control.read(valid_owner).await;
     let owner = owner.ok_or_else(|| forbidden("its owner's token was revoked or has expired; take it over with `prismctl agent upgrade`"))?;
-    let mut may_run_plain = true;
+    let mut rights = Rights::ALL;
     for token in std::iter::once(owner).chain(request.token) {
         auth::reauthorize(&app.control, token, None, route)
             .await
             .map_err(|why| forbidden(&why.rejection.message))?;
-        may_run_plain &= app
-            .control
-            .read(|s| {
-                s.token(token)
-                    .is_some_and(|token| s.may_run_unsandboxed(token))
-            })
-            .await;
+        let held = |s: &State| s.token(token).map_or(Rights::NONE, |token| s.rights(token));
+        rights = rights.intersection(app.control.read(held).await);
     }
-    Ok(may_run_plain)
+    Ok(rights)
 }
 
 /// A job without `image` runs in the agent's environment: its image, files, variables and read-only paths.

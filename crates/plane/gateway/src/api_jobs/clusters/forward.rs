@@ -25,9 +25,9 @@ pub(super) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         let cluster = state.find_cluster(name)?.name.clone();
         Ok::<_, ApiError>((cluster, request.rights(state).is_all()))
     };
-    let (cluster, may_run_plain) = app.control.read(read).await?;
+    let (cluster, has_all_rights) = app.control.read(read).await?;
     // The body is not inspected, and the stored token may have this right.
-    if inner.is_mutating() && !may_run_plain {
+    if inner.is_mutating() && !has_all_rights {
         let why = "changes on another cluster need an administrator token with --allow-plain";
         return Err(ApiError::new(Reason::Forbidden, why));
     }

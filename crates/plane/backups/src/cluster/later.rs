@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_api::{ClusterDataItem, ClusterDataReport};
 use prism_protocol::data_tasks::RepositoryAccess;
-use prism_state::{BackupRecord, RepositoryLocation, RepositoryRecord, RestorePoint, State};
+use prism_state::{
+    BackupCommand, BackupRecord, RepositoryLocation, RepositoryRecord, RestorePoint, State,
+};
 use prism_types::{Name, Reason, Rejection};
 
 use super::volumes::later_backups;
@@ -140,6 +142,33 @@ async fn locate(
         *node = service.control.read(find).await?;
     }
     Ok(location)
+}
+
+/// Records the new location of each repository that [`locate`] finds on this server. The caller
+/// reports those that stay unreadable.
+pub(super) async fn adopt_moved_repositories(service: &Backups) -> Result<(), Rejection> {
+    for (record, sealed) in service.control.read(repositories).await {
+        let location = locate(service, record.location.clone()).await?;
+        if location == record.location {
+            continue;
+        }
+        let name = record.name;
+        let open = Box::pin(async {
+            let credentials = service.unseal(&name, &sealed).await?;
+            let locked = service.passphrase_access(&location, &credentials).await?;
+            service.open(locked, false).await
+        });
+        if open.await.is_ok() {
+            service
+                .propose(BackupCommand::PutRepository {
+                    name,
+                    location,
+                    sealed,
+                })
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 /// These namespaces are not created, because no backup has their quotas and other settings.

@@ -82,6 +82,7 @@ pub(super) async fn recover(
     report: &mut ClusterDataReport,
 ) -> Result<(), Rejection> {
     let control = &service.control;
+    Box::pin(super::later::adopt_moved_repositories(service)).await?;
     let names = |s: &State| Vec::from_iter(s.repositories().map(|it| it.name.clone()));
     for name in control.read(names).await {
         if let Err(error) = crate::catalog::read_all(service, &name).await {

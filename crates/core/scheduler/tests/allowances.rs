@@ -45,8 +45,14 @@ fn used_up() -> (World, Views, JobId) {
         cpu_us: 3_600_000_000,
         ..Default::default()
     };
-    w.state
-        .apply(&[LedgerChange::Row(Box::new(key), Some(amount)).into()]);
+    let changes = [prism_state::Change::Ledger(LedgerChange::Row(
+        Box::new(key),
+        Some(amount),
+    ))];
+    w.state.apply(&changes);
+    for (key, value) in prism_state::encode_batch(&changes, w.state.data_format()) {
+        w.store.insert(key, value.unwrap());
+    }
     let job = w.submit(1, tasks_of("team", 9, 100));
     (w, v, job)
 }

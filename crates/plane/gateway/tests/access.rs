@@ -438,3 +438,21 @@ async fn new_work_goes_to_the_tokens_only_namespace() {
         assert_eq!(team.ok(method, path, body).await["namespace"], "team");
     }
 }
+
+#[tokio::test]
+async fn usage_refuses_invalid_periods() {
+    let server = server().await;
+    let viewer = server.token(Role::Viewer).await;
+    let a = ApiClient(&server, &viewer);
+    a.ok("GET", "/usage?from=2024-02-29&to=2024-03", Value::Null)
+        .await;
+    for query in [
+        "month=2026-13",
+        "to=2026-02-29",
+        "from=2026-02&to=2026-01",
+        "month=2026-01&to=2026-02",
+    ] {
+        a.rejected(400, "GET", &format!("/usage?{query}"), Value::Null)
+            .await;
+    }
+}

@@ -277,3 +277,19 @@ fails 'token create --allow unsandboxed' as files job submit "${small[@]}" --iso
 fails 'prismd --allow unsandboxed' on s1 job submit "${small[@]}" --isolation=none -- true"#,
     );
 }
+
+#[test]
+fn a_token_sees_its_usage_and_waits_beyond_its_allowance() {
+    run_with_tokens(
+        r#"first; on s1 namespace create lab; give ci --namespace lab; submit s1 --wait -- true
+as ci job submit "${small[@]}" --wait -- sleep 0.05
+says 'lab +token:ci +s1 +task' as ci usage --by namespace,user,node,kind
+says default on s1 usage -o csv; lacks default as ci usage -o csv; lacks lab on s1 usage --month 2020-01
+fails 'no work is charged' on s1 allowance set token:typo --gpu 1
+fails 'expected a number' on s1 allowance set token:ci --cpu-hours NaN
+on s1 allowance set token:ci --cpu-hours 0; says 'used up' as ci allowance ls
+held=$(as ci job submit "${small[@]}" -- true); says 'allowance of token:ci' as ci explain "$held"
+on s1 allowance rm token:ci; as ci job wait "$held"
+"#,
+    );
+}

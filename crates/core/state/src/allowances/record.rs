@@ -128,6 +128,11 @@ impl State {
 
     /// A holder as people know it, such as `namespace:team`, `token:ci` or `user:ada@example.com`.
     pub fn holder_name(&self, holder: &AllowanceHolder) -> String {
+        if let AllowanceHolder::Account(UsageAccount::User(id)) = holder
+            && let Some(user) = self.user(*id)
+        {
+            return format!("user:{}", user.name);
+        }
         holder.to_string()
     }
 }

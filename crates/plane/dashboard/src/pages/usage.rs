@@ -52,9 +52,7 @@ async fn totals(cx: PageContext) -> PageResult {
             page.next,
             "Totals for the current month in UTC, unless you enter dates.".to_owned(),
         ),
-        Err(error) if matches!(error.status.as_u16(), 400 | 422) => {
-            (Vec::new(), None, error.message)
-        }
+        Err(error) if error.status.as_u16() == 400 => (Vec::new(), None, error.message),
         Err(error) => return Err(error),
     };
     let filters = Filters::new(&cx)

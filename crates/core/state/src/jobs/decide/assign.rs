@@ -10,8 +10,8 @@ use prism_types::{InstanceId, InstanceState, JobState, NodeId, TaskState};
 use super::job_draft::JobDraft;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Action, DataFormat, InstanceRecord, Node, NodeAffinity, Placement, Plan, Reply, Subject,
-    infeasible_reason, instance_mismatch,
+    Action, AllowanceCheck, DataFormat, InstanceRecord, Node, NodeAffinity, Placement, Plan, Reply,
+    Subject, infeasible_reason, instance_mismatch,
 };
 
 /// Maximum number of tasks assigned to one node.
@@ -164,7 +164,8 @@ fn place_instance(d: &mut ChangeBuilder<'_>, id: InstanceId, node: NodeId, note:
     };
     let needs_other =
         matches!(instance.affinity, Some(NodeAffinity::Required(required)) if required != node);
-    !needs_other && start_instance(d, instance, node, note).is_ok()
+    let is_held = AllowanceCheck::new(d.state).holds_instance(instance);
+    !needs_other && !is_held && start_instance(d, instance, node, note).is_ok()
 }
 
 /// Starts an instance on a node, or returns why the node cannot run it.

@@ -87,6 +87,13 @@ fn set(
     Ok(())
 }
 
+pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
+    let first = d.state.allowances.timers.first();
+    if first.is_some_and(|(at, _)| *at <= d.now) {
+        renew(d);
+    }
+}
+
 /// Moves every allowance to the current month.
 pub(crate) fn renew(d: &mut ChangeBuilder<'_>) {
     let (state, renews) = (d.state, next_month(d.now));

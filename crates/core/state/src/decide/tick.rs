@@ -61,14 +61,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     if d.state.agents.next_timer().is_some_and(|at| at <= now) {
         crate::agents::decide::notify(d, &prism_agents::AgentCommand::Tick);
     }
-    if d.state
-        .allowances
-        .timers
-        .first()
-        .is_some_and(|(at, _)| *at <= now)
-    {
-        crate::allowances::command::renew(d);
-    }
+    crate::allowances::command::tick(d);
     drain::tick(d);
     finish_sweep::tick(d);
     let timers = index.access.join_token_timer.iter();

@@ -48,6 +48,7 @@ mod table;
 mod template;
 mod transport;
 mod usage;
+mod user;
 mod volume_backups;
 mod volume_operations;
 mod webhook;
@@ -126,6 +127,11 @@ pub use table::{ROUTES, routes};
 pub use template::{TemplateBody, TemplateView};
 pub use transport::{ApiTransport, JsonResponse, ResponseFuture};
 pub use usage::{AllowanceUpdate, AllowanceView, LimitedAmount, USAGE_GROUPS, UsageRow};
+pub use user::{
+    DEVICE_LOGIN_PATH, DeviceLoginRequest, DeviceLoginStatus, DeviceLoginView, GroupMapping,
+    LoginOptions, OIDC_CALLBACK_PATH, OidcCallback, OidcRedirect, OidcSettings, OidcStart,
+    OidcToken, OidcUpdate, UserView,
+};
 pub use volume_backups::{
     BUCKET_VARIABLES, BackupHealth, BackupScheduleBody, BackupScheduleView, BackupView,
     RepositoryBody, RepositoryView,

@@ -24,6 +24,12 @@ wire! {
         pub verbs: Option<Vec<Verb>>,
         /// Expiry time; `null` if the token never expires.
         pub expires: Option<TimeMs>,
+        /// Granted rights.
+        pub allow: Option<Vec<prism_types::Right>>,
+        /// ID of the user for whom the token acts.
+        pub user: Option<TokenId>,
+        /// Whether a login created the token.
+        pub from_login: Option<bool>,
     }
 
     /// A link that logs one browser in to the dashboard.

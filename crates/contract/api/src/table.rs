@@ -27,6 +27,7 @@ mod stacks;
 mod sweeps;
 mod templates;
 mod usage;
+mod users;
 mod volume_backups;
 mod webhooks;
 mod workload_instances;
@@ -63,6 +64,7 @@ parts! {
     access,
     usage,
     logins,
+    users,
     logs,
     events,
     data,

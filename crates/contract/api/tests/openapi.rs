@@ -111,10 +111,18 @@ fn every_schema_reference_resolves() {
 }
 
 #[test]
-fn only_health_metrics_the_document_and_push_webhooks_are_open() {
+fn only_health_metrics_the_document_logins_and_push_webhooks_are_open() {
     for route in ROUTES {
         let expected = !route.path.starts_with("/api/")
-            || matches!(route.op, Op::OpenApiVersioned | Op::StackPush);
+            || matches!(
+                route.op,
+                Op::OpenApiVersioned
+                    | Op::StackPush
+                    | Op::LoginOptionsGet
+                    | Op::OidcLoginStart
+                    | Op::OidcLoginFinish
+                    | Op::DeviceLoginPoll
+            );
         assert_eq!(
             matches!(route.access, Access::Open),
             expected,

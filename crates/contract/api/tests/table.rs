@@ -75,6 +75,9 @@ const EXPECTED_PERMISSIONS: &[(Op, Noun, Verb, Role, RouteScope)] = &[
     (Op::NodeRemove, Noun::Nodes, Verb::Delete, Role::Admin, RouteScope::Cluster),
     (Op::TokenCreate, Noun::Tokens, Verb::Create, Role::Admin, RouteScope::Namespaced),
     (Op::TokenRevoke, Noun::Tokens, Verb::Delete, Role::Admin, RouteScope::Namespaced),
+    (Op::OidcSet, Noun::Tokens, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::OidcGroupSet, Noun::Tokens, Verb::Change, Role::Admin, RouteScope::Cluster),
+    (Op::UserList, Noun::Tokens, Verb::Read, Role::Admin, RouteScope::Cluster),
     (Op::CaGet, Noun::Members, Verb::Read, Role::Admin, RouteScope::Cluster),
     (Op::CaDeny, Noun::Members, Verb::Change, Role::Admin, RouteScope::Cluster),
     (Op::CaIssue, Noun::Tokens, Verb::Create, Role::Admin, RouteScope::Namespaced),
@@ -114,7 +117,11 @@ fn routes_have_the_expected_permissions() {
             "Metrics",
             "OpenApi",
             "OpenApiVersioned",
-            "StackPush"
+            "StackPush",
+            "LoginOptionsGet",
+            "OidcLoginStart",
+            "OidcLoginFinish",
+            "DeviceLoginPoll"
         ]
     );
     // A token limited to some namespaces must not be able to change nodes or the cluster.

@@ -6,6 +6,7 @@
 mod client;
 mod connection;
 mod frontend;
+pub mod identity;
 pub mod interpreter;
 mod output;
 mod sandbox_credential;

@@ -86,6 +86,7 @@ impl LegacyRecord for TokenRecord {
             created: old.created,
             expires: old.expires,
             logins: Vec::new(),
+            from_login: None,
             rights: prism_types::Rights::NONE,
             user: None,
             agent: None,

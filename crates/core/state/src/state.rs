@@ -30,6 +30,7 @@ pub struct State {
     pub(crate) agent_programs: BTreeMap<prism_agents::Digest, crate::agents::index::StoredProgram>,
     pub(crate) agent_job_usage: BTreeMap<JobId, prism_agents::Usage>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
+    pub(crate) users: crate::access::users::UserTable,
     pub(crate) namespaces: Namespaces,
     pub(crate) join_tokens: BTreeMap<TokenId, JoinTokenRecord>,
     pub(crate) members: BTreeMap<NodeId, MemberRecord>,

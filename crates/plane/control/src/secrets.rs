@@ -52,6 +52,7 @@ impl Control {
                     .map(|secret| &secret.sealed)
                     .chain(s.all_templates().map(|template| &template.sealed))
                     .chain(s.webhooks().map(|hook| &hook.sealed))
+                    .chain(s.users().map(|user| &user.sealed))
                     .filter_map(|sealed| key_id(sealed))
                     .collect()
             })

@@ -174,6 +174,9 @@ impl PageContext {
         Self(Arc::new(RequestState {
             connection: None,
             caller: CallerView {
+                allow: None,
+                user: None,
+                from_login: None,
                 role: prism_api::Role::Admin,
                 namespaces: None,
                 resources: None,

@@ -67,6 +67,10 @@ pub(crate) struct GatewayShared {
     pub(crate) spooled: MemoryBudget,
     /// The backup being uploaded.
     pub(crate) incoming_backup: backups::IncomingBackup,
+    pub(crate) pending_devices:
+        parking_lot::Mutex<crate::api_cluster::users::pending::PendingDevices>,
+    /// Slots for anonymous requests that call the identity provider.
+    pub(crate) provider_calls: Arc<tokio::sync::Semaphore>,
     pub(crate) address: String,
     pub(crate) started: TimeMs,
 }
@@ -161,6 +165,8 @@ impl GatewayShared {
             image_lookups: Default::default(),
             stack_loads: Default::default(),
             pushes: Default::default(),
+            pending_devices: Default::default(),
+            provider_calls: Arc::new(tokio::sync::Semaphore::new(32)),
             removed_workloads: Default::default(),
             config,
             address,

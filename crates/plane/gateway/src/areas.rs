@@ -11,6 +11,7 @@ fn handlers() -> impl Iterator<Item = (Op, &'static Handler)> {
         api_jobs::HANDLERS,
         api_instances::HANDLERS,
         api_cluster::HANDLERS,
+        api_cluster::users::HANDLERS,
         api_cluster::volume_data::HANDLERS,
     ];
     let handlers = areas.into_iter().flatten();
@@ -30,6 +31,7 @@ pub(crate) fn all() -> Areas {
         tasks: vec![
             |router| Box::pin(api_cluster::webhooks::deliver(router)),
             |router| Box::pin(api_cluster::conditions::monitor_while_leading(router)),
+            |router| Box::pin(api_cluster::users::renewal::renew_while_leading(router)),
             |router| Box::pin(api_data::vault_secrets::refresh_while_leading(router)),
         ],
     }

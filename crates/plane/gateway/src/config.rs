@@ -129,6 +129,10 @@ pub struct GatewayConfig {
     pub federation: Option<crate::remote::RemoteClustersFactory>,
     /// Creates the service for backups and volume operations. `None` refuses them.
     pub backups: Option<crate::backups::BackupServiceFactory>,
+    /// The OpenID Connect client. `None` refuses logins through a provider.
+    pub identity: Option<&'static dyn prism_frontend::identity::IdentityClient>,
+    /// How often the identity provider is asked about each logged-in user.
+    pub login_renewal: Duration,
     /// Total disk space for spooled request bodies, in bytes.
     pub spool_max: usize,
     /// Maximum time without data while a request body is read.
@@ -197,6 +201,8 @@ impl GatewayConfig {
             frontends: Vec::new(),
             federation: None,
             backups: None,
+            identity: None,
+            login_renewal: Duration::from_secs(600),
             spool_max: 1 << 30,
             body_timeout: Duration::from_secs(60),
             write_timeout: Duration::from_secs(60),

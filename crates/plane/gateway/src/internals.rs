@@ -2,6 +2,7 @@
 
 pub use crate::api_cluster::gossip_keys::{lagging_servers, parse, require_all, view};
 pub use crate::api_cluster::tokens::check_storable;
+pub use crate::api_cluster::users::pending::PendingDevices;
 pub use crate::api_data::images::load_error;
 pub use crate::api_instances::snapshot_settings::inherit;
 pub use crate::api_instances::stacks::push::delivery::{is_authentic, reason_to_ignore};

@@ -104,6 +104,7 @@ impl NodeExtension for ServerExtension {
             prism_dashboard::frontend(self.public_url.clone()),
             prism_mcp::frontend(names.into_iter().flatten()),
         ]);
+        gateway.identity = Some(&prism_oidc::OidcClient);
         gateway.backups = Some(prism_backups::backup_service);
         gateway.federation = Some(prism_federation::remote_clusters);
         gateway.secret_reader = vault_secrets::reader(config)?;

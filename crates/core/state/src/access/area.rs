@@ -24,6 +24,8 @@ impl Access {
         Prefix::backed_up("owners/"),
         Prefix::backed_up("secrets/"),
         Prefix::backed_up("webhooks/"),
+        Prefix::backed_up("users/"),
+        Prefix::backed_up("oidc/"),
     ];
 }
 
@@ -37,6 +39,8 @@ impl Area for Access {
                 "owners" => AccessChange::Owner(record.id()?, record.decode(unpack)?),
                 "secrets" => AccessChange::Secret(record.decode(unpack)?),
                 "webhooks" => AccessChange::Webhook(record.decode(unpack)?),
+                "users" => AccessChange::User(record.decode(unpack)?),
+                "oidc" => AccessChange::IdentityProvider(Some(record.decode(unpack)?)),
                 _ => return Err(record.unknown()),
             };
             change.apply(state);
@@ -91,6 +95,14 @@ impl Area for Access {
     }
 
     fn check_namespace_unused(&self, d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+        for (group, grant) in d.state.identity_provider().iter().flat_map(|it| &it.groups) {
+            if grant.scope.namespaces.iter().any(|all| all.contains(name)) {
+                let message = format!(
+                    "group {group:?} is mapped to namespace {name}; change that first (see prismctl oidc get)"
+                );
+                return Err(Rejection::new(Reason::WrongState, message));
+            }
+        }
         let scoped = d.state.tokens().filter(|t| is_scoped_to(t, name));
         let tokens = scoped
             .filter(|t| t.expires.is_none_or(|at| at > d.now))
@@ -168,7 +180,7 @@ fn configured_namespaces(state: &State) -> impl Iterator<Item = &NamespaceRecord
     all.filter(|it| **it != NamespaceRecord::unconfigured(it.name.clone()))
 }
 
-/// The tokens, secrets and owners, which a cluster keeps when it restores a backup.
+/// The tokens, secrets, owners and users, which a cluster keeps when it restores a backup.
 fn credentials(state: &State) -> impl Iterator<Item = Change> {
     let tokens = state.tokens().cloned().map(AccessChange::Token);
     let joins = state.join_tokens().cloned().map(AccessChange::JoinToken);
@@ -176,5 +188,8 @@ fn credentials(state: &State) -> impl Iterator<Item = Change> {
     let owners = state.owners.iter();
     let owners = owners.map(|(id, owner)| AccessChange::Owner(*id, owner.clone()));
     let all = tokens.chain(joins).chain(owners).chain(secrets);
-    all.map(Change::Access)
+    let users = state.users().cloned().map(Box::new).map(AccessChange::User);
+    let provider = state.identity_provider().cloned().map(Box::new);
+    let provider = provider.map(|it| AccessChange::IdentityProvider(Some(it)));
+    all.chain(users).chain(provider).map(Change::Access)
 }

@@ -5,7 +5,7 @@ use prism_types::{Id, Name, TokenId};
 use super::codec::{pack_namespace, pack_token};
 use super::key;
 use crate::area::AreaChange;
-use crate::codec::format::DataFormat;
+use crate::codec::format::{DataFormat, encode_named};
 use crate::codec::{delete, pack, put};
 use crate::{JoinTokenRecord, KeyValue, NamespaceRecord, State, TokenRecord};
 
@@ -36,11 +36,17 @@ pub enum AccessChange {
     Owner(Id, crate::OwnerRecord),
     /// `owners/ID` removed.
     OwnerRemoved(Id),
+    /// `users/ID`.
+    User(Box<crate::UserRecord>),
+    /// `oidc/provider`, set or removed.
+    IdentityProvider(Option<Box<crate::IdentityProviderRecord>>),
 }
 
 impl AreaChange for AccessChange {
     fn apply(&self, state: &mut State) {
         match self {
+            Self::User(r) => drop(state.users.by_id.insert(r.id, (**r).clone())),
+            Self::IdentityProvider(r) => state.users.provider = r.as_deref().cloned(),
             Self::Token(record) => state.put_token(record),
             Self::TokenRemoved(id) => state.take_token(*id),
             Self::Namespace(record) => {
@@ -89,6 +95,9 @@ impl AreaChange for AccessChange {
 
     fn encode(&self, format: DataFormat) -> Vec<KeyValue> {
         match self {
+            Self::User(r) => put(key::user(r.id), encode_named(r)),
+            Self::IdentityProvider(Some(r)) => put(key::identity_provider(), encode_named(r)),
+            Self::IdentityProvider(None) => delete(key::identity_provider()),
             Self::Token(r) => put(key::token(r.id), format.encode(r, pack_token)),
             Self::TokenRemoved(id) => delete(key::token(*id)),
             Self::Namespace(r) => put(key::namespace(&r.name), format.encode(r, pack_namespace)),

@@ -12,6 +12,8 @@ use crate::{JoinTokenRecord, Quota, Reply, Role, State, Subject, TokenRecord};
 /// A command on namespaces, tokens, secrets and webhooks.
 #[derive(Clone, Debug)]
 pub enum AccessCommand {
+    /// A command on users and their identity provider.
+    User(Box<crate::UserCommand>),
     /// Sets a secret.
     SetSecret(crate::SecretRecord),
     /// Records the result of reading a secret from Vault again.
@@ -130,6 +132,7 @@ impl AreaCommand for AccessCommand {
             Self::SetSnapshotBytes { name, bytes } => {
                 Ok(namespace::set_snapshot_bytes(d, name, *bytes))
             }
+            Self::User(command) => command.decide(d),
             Self::EmptyNamespace { name } => namespace::empty(d, name),
             Self::RevokeTokenTree { id } => token::revoke_tree(d, *id),
             Self::PauseWebhook(_, id) => webhook::pause(d, *id),
@@ -159,6 +162,7 @@ impl AreaCommand for AccessCommand {
                     created: d.now,
                     expires: *expires,
                     logins: Vec::new(),
+                    from_login: None,
                     rights: if rights.is_all() {
                         Rights::NONE
                     } else {
@@ -197,6 +201,7 @@ impl AreaCommand for AccessCommand {
             | Self::PauseWebhook(name, _)
             | Self::EmptyNamespace { name }
             | Self::RemoveNamespace { name } => namespace_subject(name),
+            Self::User(command) => (command.subject(), None),
             Self::SetSecret(new) => namespace_subject(&new.namespace),
             Self::SetWebhook(new) => namespace_subject(&new.namespace),
             Self::RecordAudit { subject, .. } => with_namespace(state, subject.clone()),

@@ -25,3 +25,11 @@ pub(crate) fn webhook(namespace: &Name, name: &Name) -> String {
 pub(crate) fn owner(id: Id) -> String {
     format!("owners/{id}")
 }
+
+pub(crate) fn user(id: prism_types::UserId) -> String {
+    format!("users/{id}")
+}
+
+pub(crate) fn identity_provider() -> String {
+    "oidc/provider".to_owned()
+}

@@ -17,6 +17,7 @@ pub(crate) mod needs;
 pub(crate) mod owner;
 pub(crate) mod record;
 pub(crate) mod secret;
+pub(crate) mod users;
 mod view;
 pub(crate) mod visibility;
 pub(crate) mod webhook;

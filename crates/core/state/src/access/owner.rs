@@ -71,11 +71,16 @@ impl State {
     ) -> BTreeSet<TokenId> {
         let mut all: Vec<TokenId> = self.tokens.keys().copied().collect();
         all.extend(self.join_tokens.keys());
+        // A user's tokens outlive the logins that created them.
+        let is_for_user = |by: &OwnerRecord| by.user == Some(UserId(creator.0));
         let mut found = BTreeSet::from([creator]);
         loop {
             let before = found.len();
             for id in all.iter().filter(|id| Some(**id) != excluded) {
-                if self.owner(id.0).is_some_and(|by| found.contains(&by.token)) {
+                if self
+                    .owner(id.0)
+                    .is_some_and(|by| found.contains(&by.token) || is_for_user(by))
+                {
                     found.insert(*id);
                 }
             }

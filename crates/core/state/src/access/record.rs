@@ -40,6 +40,9 @@ pub struct TokenRecord {
     /// Dashboard sessions and login links, oldest first.
     #[serde(default, with = "prism_types::named::only")]
     pub logins: Vec<crate::LoginRecord>,
+    /// Set if a login created the token.
+    #[serde(default, with = "prism_types::named::only")]
+    pub from_login: Option<crate::TokenLogin>,
     /// The rights of a token without `plain`; see [`crate::State::rights`].
     #[serde(default, with = "prism_types::named::only")]
     pub rights: prism_types::Rights,

@@ -43,7 +43,7 @@ fn decide_for(
     let mut draft = ChangeBuilder::new(state, now);
     draft.caller_name = origin.map(Origin::actor_name);
     if let Some(crate::Actor::Token { id, name }) = origin.map(|origin| &origin.actor) {
-        let (token, name) = (*id, Arc::clone(name));
+        let (token, name) = (state.acting_token(*id, command), Arc::clone(name));
         let user = state.token(token).and_then(|token| token.user);
         draft.actor = Some(crate::OwnerRecord {
             token,

@@ -21,6 +21,7 @@ pub(crate) mod peers;
 pub(crate) mod pools;
 pub(crate) mod tokens;
 pub(crate) mod usage;
+pub(crate) mod users;
 pub(crate) mod volume_data;
 pub(crate) mod warnings;
 pub(crate) mod webhooks;
@@ -49,7 +50,7 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     JoinTokenCreate => join_tokens::create(app, request),
     JoinTokenList => join_tokens::list(app, &request),
     JoinTokenRevoke => join_tokens::revoke(app, request),
-    CallerGet => ready(logins::get_caller(&request)),
+    CallerGet => logins::get_caller(app, &request),
     LoginLinkCreate => logins::create_link(app, &request),
     SessionCreate => logins::create_session(app, &request),
     SessionDelete => logins::end_sessions(app, &request),

@@ -14,7 +14,7 @@ use crate::api_data::secrets;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
-use crate::listener::leader_router::{LeaderRouter, RouteTarget};
+use crate::listener::leader_router::LeaderRouter;
 
 const CONCURRENT_READS: usize = 8;
 
@@ -80,17 +80,9 @@ pub(crate) async fn link(app: &App, request: &ApiRequest) -> ApiResult<Response<
 }
 
 pub(crate) async fn refresh_while_leading(router: Arc<LeaderRouter>) {
-    let mut seats = router.deps.leader_watch.clone();
-    loop {
-        if matches!(seats.observe(), prism_control::LeaderState::Local(_))
-            && let Ok(RouteTarget::Local(app)) = router.target().await
-        {
-            app.stop
-                .run_until_cancelled(refresh_periodically(&app))
-                .await;
-        }
-        seats.changed().await;
-    }
+    router
+        .while_leading(|app| Box::pin(refresh_periodically(app)))
+        .await;
 }
 
 async fn refresh_periodically(app: &App) {

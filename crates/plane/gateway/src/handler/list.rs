@@ -289,7 +289,13 @@ impl Filter {
     /// Whether the owner of the object `id` matches the owner filter.
     pub(crate) fn matches_owner(&self, state: &State, id: Id) -> bool {
         let wanted = self.owner.as_deref();
-        wanted.is_none_or(|text| state.owner(id).is_some_and(|owner| owner.matches(text)))
+        wanted.is_none_or(|text| {
+            state.owner(id).is_some_and(|owner| {
+                let user = owner.user.and_then(|user| state.user(user));
+                owner.matches(text)
+                    || user.is_some_and(|it| it.name == text || text.parse() == Ok(it.id))
+            })
+        })
     }
 
     /// Whether a node's labels match, including its offer labels.

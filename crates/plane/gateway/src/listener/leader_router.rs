@@ -199,6 +199,22 @@ impl LeaderRouter {
         matches!(self.deps.leader_watch.current(), LeaderState::Local(_))
     }
 
+    /// Runs `task` during each of this server's terms as leader.
+    pub(crate) async fn while_leading(
+        self: Arc<Self>,
+        task: fn(&App) -> futures::future::BoxFuture<'_, ()>,
+    ) {
+        let mut leader = self.deps.leader_watch.clone();
+        loop {
+            if matches!(leader.observe(), LeaderState::Local(_))
+                && let Ok(RouteTarget::Local(app)) = self.target().await
+            {
+                app.stop.run_until_cancelled(task(&app)).await;
+            }
+            leader.changed().await;
+        }
+    }
+
     /// Returns handler state backed by this server's possibly stale copy of the cluster state.
     pub(crate) async fn stale_app(&self) -> ApiResult<Arc<App>> {
         let mut stale = self.stale.lock().await;

@@ -15,6 +15,10 @@ use crate::listener::client::Client;
 
 /// Creates a token with a random secret.
 pub(crate) fn random_token(id: TokenId) -> ApiResult<NewToken> {
+    Ok(new_token(id, random_secret()?))
+}
+
+pub(crate) fn random_secret() -> ApiResult<[u8; 32]> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|e| {
         ApiError::new(
@@ -22,7 +26,7 @@ pub(crate) fn random_token(id: TokenId) -> ApiResult<NewToken> {
             format!("cannot get random bytes from the operating system: {e}"),
         )
     })?;
-    Ok(new_token(id, secret))
+    Ok(secret)
 }
 
 /// The authenticated caller.
@@ -99,7 +103,7 @@ pub(crate) async fn check(
     match record {
         Some(record) if constant_time_eq(&stored, &hash) => authorize(&record, route, now),
         _ => Err(unauthenticated(
-            "the token is not known to this cluster, or was revoked; get a new one with `prismctl token create`",
+            "the token is not known to this cluster, or was revoked; get a new one with `prismctl token create` or `prismctl login`",
         )),
     }
 }
@@ -125,7 +129,7 @@ pub(crate) async fn reauthorize(
 fn authorize(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Caller> {
     if record.expires.is_some_and(|at| at <= now) {
         return Err(unauthenticated(
-            "the token has expired; get a new one with `prismctl token create`",
+            "the token has expired; get a new one with `prismctl token create` or `prismctl login`",
         ));
     }
     let role = wire_role(record.role);

@@ -32,6 +32,12 @@ pub(crate) fn create(
         d.state
             .find_namespace(name.as_str(), &Visibility::everything())?;
     }
+    remove_expired(d);
+    insert(d, new)
+}
+
+/// Stores a new token whose permissions have been checked.
+pub(crate) fn insert(d: &mut ChangeBuilder<'_>, new: TokenRecord) -> Result<Reply, Rejection> {
     let taken = d.state.tokens.contains_key(&new.id);
     if taken || d.state.index.access.token_by_hash.contains_key(&new.hash) {
         return Err(Rejection::new(
@@ -39,7 +45,6 @@ pub(crate) fn create(
             "this token already exists",
         ));
     }
-    remove_expired(d);
     let is_valid = |t: &&TokenRecord| t.agent.is_none() && t.expires.is_none_or(|at| at > d.now);
     let valid_count = d.state.tokens.values().filter(is_valid).count();
     if valid_count >= TOKENS_MAX {

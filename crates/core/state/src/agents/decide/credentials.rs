@@ -63,6 +63,7 @@ pub(crate) fn create_token(
         created: now,
         expires: new.expires.into_iter().chain(creator.expires).min(),
         logins: Vec::new(),
+        from_login: None,
         rights: Rights::NONE,
         agent: Some(agent.id),
         plain: false,

@@ -14,8 +14,13 @@ use crate::handler::response;
 use crate::middleware::auth::Caller;
 use crate::middleware::login_credential::LoginSecret;
 
-pub(crate) fn get_caller(request: &ApiRequest) -> ApiResult<Response<Body>> {
+pub(crate) async fn get_caller(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let caller = caller(request)?;
+    let read = |s: &prism_state::State| {
+        s.token(caller.token)
+            .map(|it| (s.rights(it), it.user, it.from_login))
+    };
+    let (rights, user, login) = app.control.read(read).await.unwrap_or_default();
     response::json(&CallerView {
         token: caller.token,
         name: caller.name.clone(),
@@ -24,6 +29,9 @@ pub(crate) fn get_caller(request: &ApiRequest) -> ApiResult<Response<Body>> {
         resources: to_list(caller.scope.nouns.as_ref()),
         verbs: to_list(caller.scope.verbs.as_ref()),
         expires: caller.expires,
+        allow: Some(rights.iter().collect()),
+        user: user.map(|id| prism_types::TokenId(id.0)),
+        from_login: Some(login.is_some()),
     })
 }
 
@@ -75,7 +83,7 @@ async fn create(app: &App, request: &ApiRequest, kind: LoginKind) -> ApiResult<(
     Ok((secret.text, expires))
 }
 
-fn caller(request: &ApiRequest) -> ApiResult<&Caller> {
+pub(super) fn caller(request: &ApiRequest) -> ApiResult<&Caller> {
     let missing = || ApiError::new(Reason::Unauthenticated, "this request needs a token");
     request.caller.as_ref().ok_or_else(missing)
 }

@@ -71,7 +71,7 @@ impl PreparedStack {
                     binds: None,
                     ..body.clone()
                 },
-                author: caller.token,
+                author: app.control.read(|s| s.principal(caller.token)).await,
                 certificate,
                 followed_ref,
             };

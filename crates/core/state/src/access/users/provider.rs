@@ -1,0 +1,79 @@
+//! The identity provider's settings, and the permissions that its groups give.
+
+use prism_types::{Millis, Name, Rights, Scope};
+use serde::{Deserialize, Serialize};
+
+use crate::Role;
+
+/// The OpenID Connect provider, stored under `oidc/provider`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdentityProviderRecord {
+    /// Issuer URL.
+    pub issuer: String,
+    /// Prism's client ID.
+    pub client_id: String,
+    /// Additional trusted certificates, as PEM.
+    pub ca: Option<String>,
+    /// Additional scopes.
+    pub scopes: Vec<String>,
+    /// The claim that lists a user's groups.
+    pub groups_claim: String,
+    /// How long tokens work after the provider last confirmed their user.
+    pub token_lifetime: Millis,
+    /// The groups that have access, in the order in which they were added.
+    pub groups: Vec<(String, GroupGrant)>,
+}
+
+/// The permissions of a group's members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupGrant {
+    /// Granted role.
+    pub role: Role,
+    /// Where the role and rights apply.
+    pub scope: Scope,
+    /// Granted rights.
+    pub rights: Rights,
+}
+
+impl GroupGrant {
+    fn is_as_strong_as(&self, other: &Self) -> bool {
+        self.role >= other.role && self.rights.covers(other.rights)
+    }
+
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.is_as_strong_as(other) && self.scope.covers(&other.scope)
+    }
+}
+
+impl IdentityProviderRecord {
+    /// Namespace and name of the internal secret that holds the client secret.
+    pub fn client_secret() -> (Name, &'static str) {
+        (crate::access::namespace::default_name(), ".oidc")
+    }
+
+    /// The permissions of a member of `groups`, if they have any.
+    ///
+    /// A token has one role and one set of rights. The strongest group decides them, and another
+    /// group adds its namespaces only if it gives at least as much there.
+    pub fn grant(&self, groups: &[String]) -> Option<GroupGrant> {
+        let matching = self.groups.iter().filter(|(name, _)| groups.contains(name));
+        let grants: Vec<&GroupGrant> = matching.map(|(_, grant)| grant).collect();
+        let strongest = grants.iter().copied().reduce(|best, next| {
+            if next.role > best.role || next.covers(best) {
+                next
+            } else {
+                best
+            }
+        })?;
+        let mut result = strongest.clone();
+        for other in grants.iter().filter(|it| it.is_as_strong_as(strongest)) {
+            let both = result
+                .scope
+                .namespaces
+                .as_ref()
+                .zip(other.scope.namespaces.as_ref());
+            result.scope.namespaces = both.map(|(ours, theirs)| ours | theirs);
+        }
+        Some(result)
+    }
+}

@@ -1,0 +1,110 @@
+//! Logs a browser in through the identity provider. The state, nonce and PKCE verifier derive from
+//! a secret that the browser keeps, so servers store nothing until the login succeeds.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{
+    LoginOptions, OIDC_CALLBACK_PATH, OidcCallback, OidcRedirect, OidcStart, OidcToken,
+};
+use prism_frontend::identity::LoginAttempt;
+use prism_state::{Actor, Origin, UserCommand, UserRecord};
+use prism_types::{Reason, TokenId};
+use sha2::{Digest, Sha256};
+use url::Url;
+
+use super::provider;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::{ApiRequest, snake_case};
+use crate::handler::response;
+use crate::middleware::auth;
+
+pub(super) async fn options(app: &App) -> ApiResult<Response<Body>> {
+    let issuer = app
+        .control
+        .read(|s| Url::parse(&s.identity_provider()?.issuer).ok())
+        .await;
+    let provider = issuer.and_then(|url| url.host_str().map(str::to_owned));
+    response::json(&LoginOptions { provider })
+}
+
+fn attempt(app: &App, secret: &str, redirect_uri: String) -> ApiResult<LoginAttempt> {
+    let public = app.config.frontends.iter().find_map(|it| it.public_url());
+    let public = public.and_then(|base| Url::parse(&format!("{base}/")).ok());
+    let is_callback = Url::parse(&redirect_uri).is_ok_and(|url| {
+        // Other ports of the dashboard's host may belong to workloads.
+        let is_other_port =
+            public.is_some_and(|it| it.host() == url.host() && it.origin() != url.origin());
+        url.path().ends_with(OIDC_CALLBACK_PATH) && !is_other_port
+    });
+    if !is_callback || redirect_uri.len() > 2048 {
+        return Err(ApiError::invalid(format!(
+            "redirect_uri must be the dashboard's public URL with the path {OIDC_CALLBACK_PATH}"
+        )));
+    }
+    let derive = |purpose: &str| hex::encode(Sha256::digest(format!("{purpose} {secret}")));
+    Ok(LoginAttempt {
+        redirect_uri,
+        state: derive("state"),
+        nonce: derive("nonce"),
+        verifier: derive("verifier"),
+    })
+}
+
+pub(super) async fn start(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let body: OidcStart = request.json()?;
+    let secret = hex::encode(auth::random_secret()?);
+    let attempt = attempt(app, &secret, body.redirect_uri)?;
+    let settings = provider::with_secret(&provider::record(app).await?, String::new());
+    let url =
+        provider::call_limited(app, move |client| client.login_url(&settings, attempt)).await?;
+    response::json(&OidcRedirect { url, secret })
+}
+
+pub(super) async fn finish(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let body: OidcCallback = request.json()?;
+    let attempt = attempt(app, &body.secret, body.redirect_uri)?;
+    if body.secret.len() != 64 || attempt.state != body.state {
+        let message = "this login was started in another browser or has expired; log in again";
+        return Err(ApiError::new(Reason::Unauthenticated, message));
+    }
+    let settings = provider::settings(app).await?;
+    let (issuer, code) = (settings.issuer.clone(), body.code);
+    let (identity, refresh_token) =
+        provider::call_limited(app, move |client| client.redeem(&settings, attempt, code)).await?;
+    let (id, now) = (
+        UserRecord::id_of(&issuer, &identity.subject),
+        app.control.now(),
+    );
+    let sealed = match refresh_token {
+        Some(token) => provider::seal_refresh_token(app, id, &token).await?,
+        None => Vec::new(),
+    };
+    let user = UserRecord {
+        id,
+        issuer,
+        subject: identity.subject,
+        name: identity.name,
+        groups: identity.groups,
+        sealed,
+        last_login: now,
+        confirmed: now,
+    };
+    let origin = Origin {
+        actor: Actor::Token {
+            id: user.principal(),
+            name: user.name.as_str().into(),
+        },
+        op: snake_case(request.route.op.name()).into(),
+        from: request.from.as_str().into(),
+        request_id: request.request_id.as_str().into(),
+    };
+    let (ms, entropy) = app.control.new_id_parts();
+    let token_id = TokenId::new(ms, entropy);
+    let token = auth::random_token(token_id)?;
+    let command = UserCommand::LogIn(user, token_id, token.hash).into();
+    request
+        .effect
+        .record(app.control.propose_for(command, None, Some(origin)).await)?;
+    response::json(&OidcToken { token: token.text })
+}

@@ -1,0 +1,86 @@
+//! Users: the identity provider, logins from browsers and devices, and their renewal.
+
+mod browser;
+mod device;
+pub(crate) mod pending;
+mod provider;
+pub(crate) mod renewal;
+mod settings;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::UserView;
+use prism_state::{AccessCommand, Command, State, UserRecord};
+use prism_types::{Reason, TimeMs, TokenId};
+
+use crate::api_cluster::logins::caller;
+use crate::api_cluster::tokens::to_list;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::list::{cursor, limit, page};
+use crate::handler::registry::{Handler, handlers};
+use crate::handler::response;
+use crate::middleware::auth;
+
+pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
+    OidcGet => settings::get(app),
+    OidcSet | OidcRemove | OidcGroupSet | OidcGroupRemove => settings::change(app, &request),
+    LoginOptionsGet => browser::options(app),
+    OidcLoginStart => browser::start(app, &request),
+    OidcLoginFinish => browser::finish(app, &request),
+    DeviceLoginPoll => device::poll(app, &request),
+    DeviceLoginGet | DeviceLoginApprove | DeviceLoginDeny => device::review(app, &request),
+    UserList => list(app, &request),
+    Logout => log_out(app, &request),
+};
+
+fn view(state: &State, user: &UserRecord, now: TimeMs) -> UserView {
+    let principal = state.token(user.principal());
+    let valid = principal.filter(|token| token.expires > Some(now));
+    UserView {
+        id: user.principal(),
+        name: user.name.clone(),
+        issuer: user.issuer.clone(),
+        subject: user.subject.clone(),
+        groups: user.groups.clone(),
+        role: valid.map(|token| auth::wire_role(token.role)),
+        namespaces: valid.map_or(Some(Vec::new()), |token| {
+            to_list(token.scope.namespaces.as_ref())
+        }),
+        last_login: user.last_login,
+        expires: valid.and_then(|token| token.expires),
+        renews: principal.is_some() && !user.sealed.is_empty(),
+    }
+}
+
+async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (limit, now) = (limit(request)?, app.control.now());
+    let after: Option<TokenId> = cursor(request, "k")?;
+    let read = |s: &State| {
+        let users = s.users().filter(|user| Some(user.principal()) > after);
+        Vec::from_iter(users.take(limit + 1).map(|user| view(s, user, now)))
+    };
+    let items = app.control.read(read).await;
+    response::json(&page(items, limit, "k", |user: &UserView| {
+        user.id.to_string()
+    }))
+}
+
+async fn log_out(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let id = caller(request)?.token;
+    if app
+        .control
+        .read(|s| s.token(id)?.from_login)
+        .await
+        .is_none()
+    {
+        let message = format!(
+            "this token does not come from a login, and others may use it; to revoke it, run `prismctl token revoke {id}`"
+        );
+        return Err(ApiError::new(Reason::WrongState, message));
+    }
+    app.propose(request, Command::Access(AccessCommand::RevokeToken { id }))
+        .await?;
+    Ok(response::no_content())
+}

@@ -1,0 +1,92 @@
+//! Asks the identity provider about every logged-in user, and extends or revokes their tokens.
+//! Secrets stay the same, so no client takes part.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use prism_frontend::identity::ProviderError;
+use prism_state::{State, UserCommand, UserRecord};
+use prism_types::TimeMs;
+
+use super::provider;
+use crate::app::App;
+use crate::handler::api_error::ApiResult;
+use crate::listener::leader_router::LeaderRouter;
+
+const CONCURRENT_RENEWALS: usize = 8;
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) async fn renew_while_leading(router: Arc<LeaderRouter>) {
+    router
+        .while_leading(|app| Box::pin(renew_periodically(app)))
+        .await;
+}
+
+async fn renew_periodically(app: &App) {
+    let (interval, mut pause) = (app.config.login_renewal, POLL_INTERVAL);
+    loop {
+        tokio::time::sleep(pause.min(interval)).await;
+        let now = app.control.now();
+        let users = app.control.read(|s| due(s, interval, now)).await;
+        let mut errors = Vec::new();
+        for batch in users.chunks(CONCURRENT_RENEWALS) {
+            let renewals: Vec<_> = batch.iter().map(|user| renew(app, user)).collect();
+            let results = join_all(renewals).await;
+            errors.extend(results.into_iter().filter_map(Result::err));
+        }
+        pause = POLL_INTERVAL;
+        if let Some(error) = errors.first() {
+            let (users, why) = (errors.len(), &error.rejection.message);
+            tracing::warn!(users, %why, "cannot renew logins; their tokens work until they expire");
+            pause = RETRY_INTERVAL;
+        }
+    }
+}
+
+fn due(state: &State, interval: Duration, now: TimeMs) -> Vec<UserRecord> {
+    let Some(provider) = state.identity_provider() else {
+        return Vec::new();
+    };
+    let interval = interval.min(Duration::from_millis(provider.token_lifetime.0 / 4));
+    let is_due = |user: &&UserRecord| {
+        // The clock may have been set back.
+        let age = Duration::from_millis(now.0.abs_diff(user.confirmed.0));
+        age >= interval && !user.sealed.is_empty() && state.token(user.principal()).is_some()
+    };
+    state.users().filter(is_due).cloned().collect()
+}
+
+async fn renew(app: &App, seen: &UserRecord) -> ApiResult<()> {
+    let settings = provider::settings(app).await?;
+    if settings.issuer != seen.issuer {
+        return Ok(());
+    }
+    let old_token = provider::refresh_token(app, seen).await?;
+    let (mut token, subject) = (old_token.clone(), seen.subject.clone());
+    let (result, token) = provider::call(app, move |client| {
+        (client.renew(&settings, &subject, &mut token), token)
+    })
+    .await?;
+    let mut user = seen.clone();
+    if token != old_token {
+        user.sealed = provider::seal_refresh_token(app, user.id, &token).await?;
+    }
+    let (new, outcome) = match result {
+        Ok(identity) => {
+            (user.name, user.groups) = (identity.name, identity.groups);
+            user.confirmed = app.control.now();
+            (Some(user), Ok(()))
+        }
+        Err(ProviderError::Refused) => (None, Ok(())),
+        Err(error) => (Some(user), Err(error)),
+    };
+    if new.as_ref() != Some(seen) {
+        let seen = Box::new(seen.clone());
+        app.control
+            .propose_for(UserCommand::Renew { seen, new }.into(), None, None)
+            .await?;
+    }
+    Ok(outcome?)
+}

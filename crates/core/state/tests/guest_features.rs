@@ -62,3 +62,18 @@ fn a_microvm_job_needs_shares_for_the_host_image_or_a_writable_path() {
         assert_eq!(infeasible_reason(&node, &spec).is_none(), fits);
     }
 }
+
+#[test]
+fn an_unfiltered_default_network_needs_the_private_network_right() {
+    for (networks, fits) in [("", false), ("networks: [{network: lan}]", true)] {
+        let text = format!("workload: a\nkind: vm\ndisks: [{{path: /a.raw}}]\n{networks}");
+        let mut workload = parse_workload_file("a.yaml", text.as_bytes()).unwrap();
+        let spec = std::sync::Arc::make_mut(&mut workload.instance);
+        spec.resolved.public_only = true;
+        assert!(instance_mismatch(&node("vm", &[]), spec).is_none());
+        assert_eq!(
+            instance_mismatch(&node("vm", &[NETWORK_RULES]), spec).is_none(),
+            fits
+        );
+    }
+}

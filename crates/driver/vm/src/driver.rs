@@ -13,6 +13,7 @@ use prism_driver::{
 use prism_spec::{ImageRef, InstanceSpec, VmSpec};
 use prism_types::{InstanceId, Millis};
 
+use crate::images::ImageRequester;
 use crate::prepare::vm_of;
 use crate::{VmDriver, VmHost, check_tools};
 
@@ -109,12 +110,15 @@ impl Driver for VmDriver {
             let Some(image) = vm_of(spec)?.image.clone() else {
                 return Ok(());
             };
+            let spec = Box::new(spec.clone());
             // Dropping this future cancels the download.
             let caller = Arc::new(());
             let waiting = Arc::downgrade(&caller);
             self.blocking(move |host| {
                 host.images
-                    .fetch(&image, &|| waiting.strong_count() > 0)
+                    .fetch(&image, ImageRequester::of(&spec), &|| {
+                        waiting.strong_count() > 0
+                    })
                     .map(drop)
             })
             .await

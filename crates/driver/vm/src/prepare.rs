@@ -12,6 +12,7 @@ use crate::disks::DiskPlan;
 use crate::disks::snapshots::SnapshotStore;
 use crate::files::{self, PathContext};
 use crate::identity::VmIdentity;
+use crate::images::ImageRequester;
 use crate::record::VmRecord;
 use crate::seed::{self, GuestAttachments};
 use crate::{VmHost, firmware};
@@ -53,7 +54,7 @@ impl VmHost {
         let base = vm
             .image
             .as_ref()
-            .map(|image| self.images.fetch(image, &|| true))
+            .map(|image| self.images.fetch(image, ImageRequester::of(spec), &|| true))
             .transpose()?;
         let mut disks = Vec::new();
         for disk in &vm.disks {

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address_policy;
 mod connector;
 mod no_proxy;
 mod post;
@@ -23,6 +24,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::{Agent, Body};
 
+pub use address_policy::AddressPolicy;
 pub use connector::{Connector, RequestSender, Socket, Stream, TlsRequired, authority, is_local};
 pub use no_proxy::NoProxy;
 pub use post::{Destination, PostResponse};

@@ -1,23 +1,20 @@
-//! POSTs to a user-supplied URL. Resolves the host once and connects only to the checked addresses,
-//! which prevents DNS rebinding.
+//! POSTs to a user-supplied URL.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use ureq::config::Config;
 use ureq::http::Uri;
-use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::NextTimeout;
 use url::Url;
+
+use crate::AddressPolicy;
 
 /// Time limit from connecting until the response headers arrive.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A permitted URL with its host's resolved addresses, which are empty if the lookup failed.
+/// A permitted URL.
 #[derive(Debug)]
 pub struct Destination {
     url: Url,
-    addresses: Vec<SocketAddr>,
+    policy: AddressPolicy,
 }
 
 /// The receiver's response.
@@ -29,25 +26,19 @@ pub struct PostResponse {
     pub retry_after: Option<String>,
 }
 
-fn is_internal(address: IpAddr) -> bool {
-    // Only an address of this machine can be bound.
-    prism_types::is_private(address) || UdpSocket::bind((address, 0)).is_ok()
-}
-
 impl Destination {
     /// Resolves the URL's host. Blocking.
     ///
     /// # Errors
     /// Fails if any address is private or local, unless `allow_private` is set.
     pub fn lookup(url: Url, allow_private: bool) -> Result<Self, String> {
-        let addresses = url.socket_addrs(|| None).unwrap_or_default();
-        let mut ips = addresses.iter().map(|address| address.ip().to_canonical());
-        match !allow_private && ips.any(is_internal) {
-            true => {
-                Err("the host resolves to a private address or to the server itself".to_owned())
-            }
-            false => Ok(Self { url, addresses }),
-        }
+        let policy = if allow_private {
+            AddressPolicy::Any
+        } else {
+            AddressPolicy::PublicOnly
+        };
+        policy.check(&url).map_err(|e| e.to_string())?;
+        Ok(Self { url, policy })
     }
 
     /// Sends the POST request. Blocking.
@@ -63,10 +54,7 @@ impl Destination {
         let config = crate::settings(&self.url, Vec::new())
             .timeout_global(Some(TIMEOUT))
             .build();
-        let agent = match config.proxy().is_some() {
-            true => crate::tls::agent(config, DefaultResolver::default()),
-            false => crate::tls::agent(config, self),
-        };
+        let agent = self.policy.agent_with(config);
         let request = headers
             .iter()
             .fold(agent.post(uri), |request, (name, value)| {
@@ -77,25 +65,6 @@ impl Destination {
             status: response.status().as_u16(),
             retry_after: crate::header(&response, "retry-after").map(str::to_owned),
         })
-    }
-}
-
-impl Resolver for Destination {
-    fn resolve(
-        &self,
-        _: &Uri,
-        _: &Config,
-        _: NextTimeout,
-    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let mut found = self.empty();
-        // `ResolvedSocketAddrs` holds at most 16 addresses.
-        self.addresses
-            .iter()
-            .take(16)
-            .for_each(|address| found.push(*address));
-        (!found.is_empty())
-            .then_some(found)
-            .ok_or(ureq::Error::HostNotFound)
     }
 }
 

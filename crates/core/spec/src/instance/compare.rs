@@ -111,6 +111,9 @@ impl InstanceSpec {
                 format!("{}{origin}", wire::image(image)),
             );
         }
+        if spec.resolved.public_only {
+            fields.insert("private-network".to_owned(), "denied".to_owned());
+        }
         for (name, updated) in &spec.resolved.secret_versions {
             fields.insert(format!("secrets.{name}"), format!("version {}", updated.0));
         }

@@ -24,6 +24,9 @@ pub struct ResolvedInputs {
     /// When each secret was last updated, by name.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_versions: BTreeMap<String, TimeMs>,
+    /// Set for a VM whose author may not reach private addresses. Needs data format 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub public_only: bool,
 }
 
 impl InstanceSpec {

@@ -128,6 +128,15 @@ impl InstanceSpec {
         }
     }
 
+    /// Whether this VM joins the `default` network, but may not reach private addresses through it.
+    pub fn needs_filtered_network(&self) -> bool {
+        let is_default_network = |nic: &VmNetwork| nic.network == VmNetwork::DEFAULT;
+        self.resolved.public_only
+            && self.vm().is_some_and(|vm| {
+                vm.networks.is_empty() || vm.networks.iter().any(is_default_network)
+            })
+    }
+
     /// Whether the instance has its own kernel.
     pub fn is_guest(&self) -> bool {
         self.kind.is_guest()

@@ -42,6 +42,11 @@ pub(crate) fn guest_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<N
             "`network` rules",
         ),
         (!attached.services.is_empty(), NETWORK_RULES, "`services`"),
+        (
+            spec.needs_filtered_network(),
+            NETWORK_RULES,
+            "VMs applied without the private-network right",
+        ),
         (has_ports, SERVICE_NETWORK, "`ports`, `publish` or `routes`"),
         (has_named_network, NAMED_NETWORKS, "libvirt `networks`"),
         (

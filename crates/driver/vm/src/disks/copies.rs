@@ -15,6 +15,7 @@ use crate::VmHost;
 use crate::files::{self, PathContext, open_regular};
 use crate::firmware::VARS_FILE;
 use crate::identity::{IDENTITY_FILE, VmIdentity};
+use crate::images::ImageRequester;
 use crate::images::header::{DiskHeader, SECTOR, clear_backing_name};
 
 const IMAGE_FILE: &str = "image";
@@ -65,7 +66,9 @@ impl DiskCopyFacet for VmHost {
                     link(&live.join(name), &dir.join(name))?;
                 }
             }
-            if let Some(image) = image_under(copy, disk).and_then(|it| self.images.find(&it.digest))
+            let (requester, file) = (ImageRequester::of(copy.spec), live.join(DISK_FILE));
+            if let Some(image) = image_under(copy, disk)
+                .and_then(|it| self.images.find(&it.digest, requester, &file))
             {
                 link(&image, &dir.join(IMAGE_FILE))?;
             }
@@ -106,7 +109,7 @@ impl VmHost {
                 image.url = format!("file://{}", dir.join(IMAGE_FILE).display());
             }
             self.images
-                .fetch(&image, &|| true)?
+                .fetch(&image, ImageRequester::of(copy.spec), &|| true)?
                 .add_user(&live.join(DISK_FILE))?;
         }
         if fs::read_to_string(dir.join(REPLICA_FILE)).ok() != Some(replica_name(copy, disk)) {

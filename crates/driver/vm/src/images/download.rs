@@ -2,11 +2,11 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::net::IpAddr;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use prism_driver::{DriverError, DriverResult};
+use prism_http::AddressPolicy;
 use prism_spec::{ImageDigest, VmImage};
 use prism_types::Bytes;
 use sha2::digest::DynDigest;
@@ -21,20 +21,24 @@ const SHOWN_DIGITS: usize = 8;
 
 pub(super) struct ImageDownload<'a> {
     pub image: &'a VmImage,
+    pub public_only: bool,
     pub max_size: Bytes,
     pub is_wanted: &'a dyn Fn() -> bool,
 }
 
 impl ImageDownload<'_> {
     pub(super) fn write_to(&self, target: &File) -> DriverResult<()> {
-        let copied = match self.image.file_path().map(Path::new) {
-            Some(path) => open_regular(path, false)
-                .and_then(|source| self.copy(source, target))
-                .context("copy", path),
-            // The message omits the URL, which may hold a token.
-            None => prism_http::retrying(|| self.copy(get(&self.image.url)?, target))
+        let copied =
+            match self.image.file_path().map(Path::new) {
+                Some(path) => open_regular(path, false)
+                    .and_then(|source| self.copy(source, target))
+                    .context("copy", path),
+                // The message omits the URL, which may hold a token.
+                None => prism_http::retrying(|| {
+                    self.copy(get(&self.image.url, self.public_only)?, target)
+                })
                 .map_err(|e| DriverError::Unavailable(format!("cannot download the image: {e}"))),
-        };
+            };
         let found = copied.map_err(|e| DriverError::Unavailable(format!("image.url: {e}")))?;
         let expected = &self.image.digest;
         if found == expected.hex() {
@@ -86,14 +90,15 @@ fn permanent(problem: impl ToString) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, problem.to_string())
 }
 
-fn get(url: &str) -> io::Result<impl Read + use<>> {
-    let mut url = checked_target(&Url::parse(url).map_err(permanent)?, url)?;
+fn get(url: &str, public_only: bool) -> io::Result<impl Read + use<>> {
+    let mut next = checked_target(&Url::parse(url).map_err(permanent)?, url, public_only)?;
     for _ in 0..=MAX_REDIRECTS {
-        let request = prism_http::agent(&url, Vec::new()).get(url.as_str());
+        let (url, policy) = next;
+        let request = policy.agent(&url, Vec::new()).get(url.as_str());
         let response = request.call().map_err(|e| e.into_io())?;
         match prism_http::header(&response, "location") {
             Some(location) if response.status().is_redirection() => {
-                url = checked_target(&url, location)?
+                next = checked_target(&url, location, public_only)?;
             }
             _ => return Ok(prism_http::success(response)?.into_body().into_reader()),
         }
@@ -104,20 +109,24 @@ fn get(url: &str) -> io::Result<impl Read + use<>> {
 }
 
 /// Mirrors may use plain HTTP, because the digest protects the content.
-fn checked_target(from: &Url, location: &str) -> io::Result<Url> {
+fn checked_target(
+    from: &Url,
+    location: &str,
+    public_only: bool,
+) -> io::Result<(Url, AddressPolicy)> {
     let to = from.join(location).map_err(permanent)?;
-    let is_unroutable = prism_http::address_of(&to).is_some_and(|address| match address {
-        _ if address.is_unspecified() => true,
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address.is_unicast_link_local(),
-    });
-    let enters_node = prism_http::is_loopback(&to) && !prism_http::is_loopback(from);
-    if !matches!(to.scheme(), "http" | "https") || is_unroutable || enters_node {
+    if !matches!(to.scheme(), "http" | "https") {
         return Err(permanent(
-            "the URL leads to a local address or file; use the image server's own address",
+            "the server redirected to a URL that is not HTTP or HTTPS",
         ));
     }
-    Ok(to)
+    let policy = if public_only {
+        AddressPolicy::PublicOnly
+    } else {
+        AddressPolicy::RedirectFrom(from.clone())
+    };
+    policy.check(&to)?;
+    Ok((to, policy))
 }
 
 #[cfg(test)]
@@ -125,10 +134,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_redirect_to_a_private_address_needs_the_right() {
+        let from = Url::parse("https://images.example/a").unwrap();
+        assert!(checked_target(&from, "http://10.0.0.1/a", false).is_ok());
+        assert!(checked_target(&from, "http://10.0.0.1/a", true).is_err());
+    }
+
+    #[test]
     fn a_redirect_may_lead_to_a_mirror_but_not_to_the_node() {
         let from = Url::parse("https://images.example/a").unwrap();
-        assert!(checked_target(&from, "http://mirror.example/a").is_ok());
-        assert!(checked_target(&from, "file:///image").is_err());
-        assert!(checked_target(&from, "http://localhost/a").is_err());
+        assert!(checked_target(&from, "http://mirror.example/a", false).is_ok());
+        assert!(checked_target(&from, "file:///image", false).is_err());
+        assert!(checked_target(&from, "http://localhost/a", false).is_err());
     }
 }

@@ -4,6 +4,7 @@
 //! last known use. The directory `ALGORITHM-HEX.users` lists the disks based on it. Entries may be
 //! stale, because the worker deletes disks without notifying the cache.
 
+mod access;
 mod download;
 pub(crate) mod header;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use prism_types::Bytes;
 use crate::files::{self, PathContext};
 use crate::locks::KeyedLocks;
 use crate::roots::StorageRoots;
+pub(crate) use access::ImageRequester;
 use download::ImageDownload;
 use header::DiskHeader;
 
@@ -54,39 +56,60 @@ impl ImageCache {
         }
     }
 
-    /// Returns the image, downloading it unless it is cached. The download is cancelled when
-    /// `is_wanted` returns false.
+    /// Returns the image, downloading it unless it is cached for the requester's namespace. The
+    /// download is cancelled when `is_wanted` returns false.
     pub(crate) fn fetch(
         &self,
         image: &VmImage,
+        requester: ImageRequester<'_>,
         is_wanted: &dyn Fn() -> bool,
     ) -> DriverResult<BaseImage> {
         let name = file_name(&image.digest);
         let objects = self.objects();
         let path = objects.path(&name);
+        let use_cached = || -> DriverResult<BaseImage> {
+            requester.grant(&path)?;
+            self.mark_used(&name);
+            inspect(&path, image, &self.roots)
+        };
+        let _namespace_guard = self.locks.lock(requester.grant_file(&path));
+        let guard = self.locks.lock(path.clone());
+        if path.exists() && requester.may_use(&path) {
+            return use_cached();
+        }
+        // A slow download must not delay other namespaces.
+        drop(guard);
+        fs::create_dir_all(&self.dir).context("create", &self.dir)?;
+        let (new, file) = objects.stage().context("create", &path)?;
+        ImageDownload {
+            image,
+            public_only: requester.public_only,
+            max_size: self.max_size,
+            is_wanted,
+        }
+        .write_to(&file)?;
+        inspect(&new.0, image, &self.roots)?;
         let _guard = self.locks.lock(path.clone());
         if !path.exists() {
-            fs::create_dir_all(&self.dir).context("create", &self.dir)?;
-            let (new, file) = objects.stage().context("create", &path)?;
-            ImageDownload {
-                image,
-                max_size: self.max_size,
-                is_wanted,
-            }
-            .write_to(&file)?;
-            inspect(&new.0, image, &self.roots)?;
+            access::start_tracking(&path)?;
             file.set_permissions(Permissions::from_mode(0o444))
                 .and_then(|()| objects.publish(&[(name.as_str(), new.0.as_path())]))
                 .and_then(|()| objects.sync())
                 .context("create", &path)?;
         }
-        self.mark_used(&name);
-        inspect(&path, image, &self.roots)
+        use_cached()
     }
 
-    /// The file of an image, if it is cached.
-    pub(crate) fn find(&self, digest: &ImageDigest) -> Option<PathBuf> {
-        Some(self.objects().path(&file_name(digest))).filter(|path| path.exists())
+    /// The file of a cached image, if the requester may use it or `disk` is already based on it.
+    pub(crate) fn find(
+        &self,
+        digest: &ImageDigest,
+        requester: ImageRequester<'_>,
+        disk: &Path,
+    ) -> Option<PathBuf> {
+        let path = self.objects().path(&file_name(digest));
+        let is_user = users_dir(&path).join(files::name_for(disk)).exists();
+        (path.exists() && (is_user || requester.may_use(&path))).then_some(path)
     }
 
     fn objects(&self) -> ObjectDir {
@@ -122,7 +145,10 @@ impl ImageCache {
                 continue;
             }
             match self.objects().remove_if_idle(&name, retention) {
-                Ok(true) => files::discard(&users_dir(&path)),
+                Ok(true) => {
+                    files::discard(&users_dir(&path));
+                    files::discard(&access::grants_dir(&path));
+                }
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%name, %error, "could not remove an unused image"),
             }

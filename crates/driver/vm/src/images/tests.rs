@@ -8,6 +8,19 @@ use tempfile::TempDir;
 
 use super::*;
 
+const OWNER: ImageRequester<'static> = ImageRequester {
+    namespace: "a",
+    public_only: false,
+};
+const NEIGHBOUR: ImageRequester<'static> = ImageRequester {
+    namespace: "b",
+    public_only: false,
+};
+const RESTRICTED: ImageRequester<'static> = ImageRequester {
+    namespace: "c",
+    public_only: true,
+};
+
 fn raw_disk() -> Vec<u8> {
     let mut content = vec![0; 256 << 10];
     content[510..512].copy_from_slice(&[0x55, 0xaa]);
@@ -39,7 +52,7 @@ fn setup(content: &[u8]) -> (TempDir, ImageCache, VmImage) {
 
 #[track_caller]
 fn assert_refused(cache: &ImageCache, image: &VmImage, reason: &str) {
-    let error = cache.fetch(image, &|| true).unwrap_err().to_string();
+    let error = cache.fetch(image, OWNER, &|| true).unwrap_err().to_string();
     assert!(
         error.starts_with("image") && error.contains(reason),
         "{error}"
@@ -78,7 +91,7 @@ fn the_digest_and_format_must_match() {
 #[test]
 fn a_cancelled_download_leaves_nothing() {
     let (_dir, cache, image) = setup(&raw_disk());
-    assert!(cache.fetch(&image, &|| false).is_err());
+    assert!(cache.fetch(&image, OWNER, &|| false).is_err());
     assert_eq!(entries(&cache.dir).count(), 0);
 }
 
@@ -106,7 +119,7 @@ fn a_download_survives_a_broken_connection_and_a_redirect() {
             client.write_all(&response).unwrap();
         }
     });
-    let base = cache.fetch(&image, &|| true).unwrap();
+    let base = cache.fetch(&image, OWNER, &|| true).unwrap();
     assert!(fs::read(base.path).unwrap() == content);
 }
 
@@ -116,13 +129,13 @@ fn an_image_outlasts_its_source_until_its_last_disk_is_deleted() {
     let disk = dir.path().join("disk");
     fs::write(&disk, "").unwrap();
     cache
-        .fetch(&image, &|| true)
+        .fetch(&image, OWNER, &|| true)
         .unwrap()
         .add_user(&disk)
         .unwrap();
     fs::write(dir.path().join("source"), "changed").unwrap();
     cache.clean(Duration::ZERO);
-    let base = cache.fetch(&image, &|| true).unwrap();
+    let base = cache.fetch(&image, OWNER, &|| true).unwrap();
     fs::remove_file(disk).unwrap();
     cache.clean(Duration::from_secs(3600));
     assert!(base.path.exists());
@@ -135,10 +148,42 @@ fn an_image_stays_with_its_disk_after_the_data_directory_moves() {
     let (old, cache, image) = setup(&raw_disk());
     let (disk, new) = (old.path().join("disk"), tempfile::tempdir().unwrap());
     fs::write(&disk, "").unwrap();
-    let base = cache.fetch(&image, &|| true).unwrap();
+    let base = cache.fetch(&image, OWNER, &|| true).unwrap();
     base.add_user(&disk).unwrap();
     fs::rename(old.path(), new.path()).unwrap();
     let moved = cache_in(new.path());
     moved.clean(Duration::ZERO);
-    assert!(moved.fetch(&image, &|| false).is_ok());
+    assert!(moved.fetch(&image, OWNER, &|| false).is_ok());
+}
+
+#[test]
+fn another_namespace_must_obtain_a_cached_image_itself() {
+    let (dir, cache, image) = setup(&raw_disk());
+    let (source, disk) = (dir.path().join("source"), dir.path().join("disk"));
+    let base = cache.fetch(&image, OWNER, &|| true).unwrap();
+    fs::remove_file(&source).unwrap();
+    assert!(cache.fetch(&image, NEIGHBOUR, &|| true).is_err());
+    assert_eq!(cache.find(&image.digest, NEIGHBOUR, &disk), None);
+    fs::write(source, raw_disk()).unwrap();
+    cache.fetch(&image, NEIGHBOUR, &|| true).unwrap();
+    assert_eq!(cache.find(&image.digest, NEIGHBOUR, &disk), Some(base.path));
+}
+
+#[test]
+fn an_image_from_an_earlier_release_serves_only_unrestricted_vms() {
+    let (_dir, cache, image) = setup(&raw_disk());
+    let base = cache.fetch(&image, OWNER, &|| true).unwrap();
+    fs::remove_dir_all(access::grants_dir(&base.path)).unwrap();
+    assert!(cache.fetch(&image, OWNER, &|| false).is_ok());
+    assert!(cache.fetch(&image, NEIGHBOUR, &|| false).is_ok());
+    assert!(cache.fetch(&image, RESTRICTED, &|| false).is_err());
+}
+
+#[test]
+fn a_restricted_vm_cannot_download_from_the_node() {
+    let (_dir, cache, mut image) = setup(&raw_disk());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    image.url = format!("http://{}/a", listener.local_addr().unwrap());
+    let error = cache.fetch(&image, RESTRICTED, &|| true).unwrap_err();
+    assert!(error.to_string().contains("private-network"), "{error}");
 }

@@ -130,6 +130,10 @@ pub(super) fn check_spec(spec: &InstanceSpec) -> DriverResult<()> {
             "network",
             "can reach all that its libvirt network allows, and Prism cannot enforce rules on it",
         )
+    } else if spec.needs_filtered_network() {
+        Err(DriverError::Unsupported(
+            "networks: libvirt's default network needs the private-network right".to_owned(),
+        ))
     } else if !spec.attached.services.is_empty() {
         refuse("services", "cannot reach other workloads by name")
     } else if !spec.service.links.is_empty() || !spec.service.networks.is_empty() {

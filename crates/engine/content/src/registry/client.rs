@@ -12,7 +12,7 @@ use url::{Origin, Url};
 use super::docker_config::{self, TOKEN_USER};
 use crate::error::invalid;
 use crate::images::DOCUMENT_MAX;
-use prism_http::{self as http, Response, header};
+use prism_http::{self as http, AddressPolicy, Response, header};
 
 const ACCEPT: &str = "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
                       application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json, */*";
@@ -65,11 +65,14 @@ impl Repository {
     fn session(&self, url: &Url) -> Session {
         let open = || {
             let mut roots = docker_config::roots(&self.host);
-            if url.origin() != self.base.origin() {
+            let policy = if url.origin() == self.base.origin() {
+                AddressPolicy::Any
+            } else {
                 roots.extend(docker_config::roots(host_and_port(url)));
-            }
+                AddressPolicy::RedirectFrom(self.base.clone())
+            };
             Session {
-                agent: http::agent(url, roots),
+                agent: policy.agent(url, roots),
                 authorization: None,
             }
         };
@@ -198,11 +201,9 @@ impl Repository {
         let url = from
             .join(to)
             .map_err(|_| invalid("the registry redirected to an invalid URL"))?;
-        let is_forbidden = http::is_loopback(&url) && !http::is_loopback(&self.base)
-            || http::address_of(&url).is_some_and(|address| match address {
-                std::net::IpAddr::V4(v4) => v4.is_link_local() || v4.is_unspecified(),
-                std::net::IpAddr::V6(v6) => v6.is_unicast_link_local() || v6.is_unspecified(),
-            });
+        let is_forbidden = AddressPolicy::RedirectFrom(self.base.clone())
+            .check(&url)
+            .is_err();
         match is_forbidden || !["https", self.base.scheme()].contains(&url.scheme()) {
             true => Err(invalid(format!(
                 "the registry redirected to {}://{}, which is not allowed",

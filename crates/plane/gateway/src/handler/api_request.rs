@@ -58,6 +58,16 @@ impl ApiRequest {
             .is_some_and(|caller| Route::of(op).authorize(caller.role, &caller.scope).is_ok())
     }
 
+    /// Whether Prism may connect to private addresses for the caller.
+    pub(crate) fn may_reach_private(&self, state: &prism_state::State) -> bool {
+        let is_global_operator =
+            |caller: &Caller| caller.role >= Role::Operator && caller.scope.allows_all_namespaces();
+        self.caller.as_ref().is_some_and(is_global_operator)
+            || self
+                .rights(state)
+                .contains(prism_types::Right::PrivateNetwork)
+    }
+
     pub(crate) fn is_admin_everywhere(&self) -> bool {
         let is_global_admin =
             |caller: &Caller| caller.role == Role::Admin && caller.scope.allows_all_namespaces();

@@ -16,6 +16,7 @@ pub(crate) mod revisions;
 pub(crate) mod snapshots;
 mod status;
 mod view;
+mod vm_addresses;
 pub(crate) mod wait;
 
 use std::sync::Arc;

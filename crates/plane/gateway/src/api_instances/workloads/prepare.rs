@@ -63,7 +63,7 @@ impl PreparedApply {
         app.control
             .read(|s| prepared.check_rights(s, request))
             .await?;
-        prepared.resolve(app, new_secrets).await?;
+        prepared.resolve(app, request, new_secrets).await?;
         prepared.admit(app, request, AdmissionMode::DryRun).await?;
         Ok(prepared)
     }
@@ -78,7 +78,7 @@ impl PreparedApply {
         };
         app.control.read(check).await?;
         if prepared.skipped_at.is_none() {
-            prepared.resolve(app, &BTreeMap::new()).await?;
+            prepared.resolve(app, request, &BTreeMap::new()).await?;
             prepared.admit(app, request, AdmissionMode::DryRun).await?;
         }
         Ok(prepared)
@@ -163,6 +163,7 @@ impl PreparedApply {
     async fn resolve(
         &mut self,
         app: &App,
+        request: &ApiRequest,
         new_secrets: &BTreeMap<String, TimeMs>,
     ) -> ApiResult<()> {
         let instance = &*self.spec.instance;
@@ -197,6 +198,9 @@ impl PreparedApply {
         if let Some(image) = image {
             instance.set_resolved_image(image);
         }
+        app.control
+            .read(|s| super::vm_addresses::restrict(s, request, &mut self.spec))
+            .await?;
         let invalid = |field: &str, why: String| ApiError::invalid(why).detail("field", field);
         self.spec
             .check_update()

@@ -20,9 +20,9 @@ fn unsandboxed_tasks_and_host_volumes_need_an_explicit_grant() {
     run_with_tokens(
         r#"first --allow-plain; give boss --role admin; give trusted --allow-plain
 for reach in --isolation=none --volume=/etc:/host:ro; do
-    fails 'token create --allow (unsandboxed|host-paths)' as boss job submit "${small[@]}" $reach -- true
+    fails 'token create --allow ' as boss job submit "${small[@]}" $reach -- true
     ends 1 as trusted job submit "${small[@]}" $reach --name own --wait -- false
-    fails 'token create --allow (unsandboxed|host-paths)' as boss job retry own
+    fails 'token create --allow ' as boss job retry own
 done
 fails 'cannot grant' as boss token create more --allow-plain
 halt s1; serve s1 --allow-plain; as trusted job submit "${small[@]}" --isolation=none --wait -- true
@@ -291,5 +291,15 @@ on s1 allowance set token:ci --cpu-hours 0; says 'used up' as ci allowance ls
 held=$(as ci job submit "${small[@]}" -- true); says 'allowance of token:ci' as ci explain "$held"
 on s1 allowance rm token:ci; as ci job wait "$held"
 "#,
+    );
+}
+
+#[test]
+fn using_a_sandbox_needs_the_rights_that_created_it() {
+    run_with_tokens(
+        r#"first --allow host-paths; healthy s1 s1; give team; mkdir shared; chmod 755 shared
+on s1 sandbox create --name box --volume="$PWD/shared:/host:ro"
+fails 'allow host-paths' as team sandbox exec box -- true
+as team sandbox stop box; fails 'allow host-paths' as team sandbox start box"#,
     );
 }

@@ -27,5 +27,5 @@ mkdir private
 fails 'allow host-paths' deploy "volumes: ['$PWD/private:/host']"
 fails 'allow unsandboxed' team job submit --isolation none -- true
 fails 'granted to another namespace' deploy "$(route book.blue.test)"
-fails 'guestbook-web.* uses port 8080' prismctl namespace revoke red --port 8080
+fails 'in namespace red uses port 8080' prismctl namespace revoke red --port 8080
 says hello site

@@ -154,6 +154,7 @@ pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
         (_, Some(node)) if sandbox.is_kept() => node,
         _ => return Err(wrong_state(sandbox, "its files no longer exist")),
     };
+    crate::access::decide::token::check_instance_host_access(d, &sandbox.spec)?;
     match sandbox.is_parked() {
         true => {
             crate::access::decide::namespace::admit_instance(d.state, &sandbox.spec).map(drop)?

@@ -149,6 +149,10 @@ pub(crate) struct Args {
     #[arg(long, global = true, env = "PRISM_ALLOW_PLAIN")]
     #[arg(help_heading = help::TASKS)]
     pub(crate) allow_plain: bool,
+    /// Let administrators' `slurm` and `command` pools run programs on this server; implied by --allow-plain
+    #[arg(long, global = true, env = "PRISM_ALLOW_POOL_PROGRAMS")]
+    #[arg(help_heading = help::TASKS)]
+    pub(crate) allow_pool_programs: bool,
     /// Start no new work while more than this fraction of memory is in use, from 0 to 1 [default: 0.8]
     #[arg(
         long,

@@ -276,6 +276,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.cors_origins = settings.cors_origins.clone();
     config.allow_unsandboxed = settings.allow_plain;
     config.rights = settings.rights;
+    config.allow_pool_programs = settings.allow_pool_programs;
     config.pressure_threshold = settings.pressure_threshold;
     config.cluster_listen = settings.serf;
     config.advertise = settings.advertise.clone();

@@ -30,6 +30,8 @@ wire! {
         pub reason: String,
         /// The latest failure, with the provider's own message.
         pub error: Option<String>,
+        /// Set if submitters can read the pool's credentials and the caller may change the pool.
+        pub warning: Option<String>,
         /// Resources of one machine.
         pub machine: Resources,
         /// Maximum number of machines, including those that are starting or being removed.

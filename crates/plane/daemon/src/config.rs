@@ -61,6 +61,8 @@ pub struct NodeConfig {
     pub allow_unsandboxed: bool,
     /// The rights that it allows otherwise.
     pub rights: prism_types::Rights,
+    /// Whether pool providers may run programs on this server. `allow_unsandboxed` implies it.
+    pub allow_pool_programs: bool,
     /// The web origins allowed to call the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// The volumes, devices, image registries and storage bucket available to work on this node.
@@ -134,6 +136,7 @@ impl NodeConfig {
             sandboxes_in_memory: false,
             allow_unsandboxed: false,
             rights: prism_types::Rights::NONE,
+            allow_pool_programs: false,
             cors_origins: Vec::new(),
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),

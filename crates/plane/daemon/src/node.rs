@@ -352,7 +352,7 @@ fn base_gateway_config(
     gateway.peers = Some(store.peers(leader_watch));
     gateway.store = store.health_source();
     gateway.spool = config.data_dir.clone();
-    gateway.allow_unsandboxed = config.allow_unsandboxed;
+    gateway.allow_pool_programs = config.allow_pool_programs || config.allow_unsandboxed;
     gateway.docker_host = config.drivers.docker_host.clone();
     gateway.checkout_dir = config.data_dir.join("stack-sources");
     // A killed server leaves its checkouts and image archives behind.

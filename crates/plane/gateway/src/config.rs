@@ -174,7 +174,7 @@ pub struct GatewayConfig {
     /// The Docker engine that builds the images of stacks from Git. `None` disables builds.
     pub docker_host: Option<String>,
     /// Whether pool providers may run programs on this server.
-    pub allow_unsandboxed: bool,
+    pub allow_pool_programs: bool,
     /// This server's memory. New jobs are rejected while existing ones use half of it.
     pub memory: Option<prism_types::Bytes>,
     /// How long open requests may continue after shutdown starts.
@@ -224,7 +224,7 @@ impl GatewayConfig {
             spool: std::env::temp_dir(),
             checkout_dir: std::env::temp_dir(),
             docker_host: None,
-            allow_unsandboxed: false,
+            allow_pool_programs: false,
             drain_timeout: Duration::from_secs(3),
             secret_reader: None,
             secret_refresh: Duration::from_secs(60),

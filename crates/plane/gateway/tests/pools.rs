@@ -25,7 +25,7 @@ pub fn config() -> GatewayConfig {
     };
     GatewayConfig {
         join_endpoint: Some(joining),
-        allow_unsandboxed: true,
+        allow_pool_programs: true,
         ..harness::config()
     }
 }
@@ -131,9 +131,9 @@ async fn a_server_that_nodes_cannot_join_refuses_pools() {
 }
 
 #[tokio::test]
-async fn a_command_provider_requires_unsandboxed_execution() {
+async fn a_command_provider_requires_the_servers_permission() {
     let f = Fixture::new(GatewayConfig {
-        allow_unsandboxed: false,
+        allow_pool_programs: false,
         ..config()
     })
     .await;
@@ -293,4 +293,50 @@ async fn the_preview_of_a_removal_leaves_out_nodes_outside_the_pool() {
     let preview = f.request("GET", &path("burst")).await.ok().json();
     assert_eq!(preview["data_impact"], json!([]));
     f.request("GET", &path("other")).await.error(404);
+}
+
+const OWN_SECRET: &str = "/api/v1/secrets/cloud?pool=burst";
+const SHARED_SECRET: &str = "/api/v1/secrets/cloud";
+
+async fn pool_with_secrets(paths: &[&str]) -> Fixture {
+    let f = Fixture::new(config()).await;
+    for &path in paths {
+        f.server
+            .send(Request::put(path, "value").token(&f.admin))
+            .await
+            .ok();
+    }
+    let mut spec = spec();
+    spec["command"]["secrets"] = json!({"TOKEN": "cloud"});
+    f.apply(spec).await.ok();
+    f
+}
+
+#[tokio::test]
+async fn a_submitter_cannot_use_or_replace_a_pools_own_secret() {
+    let f = pool_with_secrets(&[OWN_SECRET]).await;
+    let token = f.server.token(Role::Submitter).await;
+    for name in ["cloud", ".pool.burst.cloud"] {
+        let job = json!({"job": "a", "command": ["x"], "secrets": [name]});
+        let request = Request::post("/api/v1/jobs", job.to_string());
+        f.server.send(request.token(&token)).await.error(400);
+    }
+    let request = Request::put(OWN_SECRET, "other");
+    f.server.send(request.token(&token)).await.error(403);
+}
+
+#[tokio::test]
+async fn a_pools_own_secret_is_removed_only_with_the_pool() {
+    let f = pool_with_secrets(&[OWN_SECRET]).await;
+    f.request("DELETE", OWN_SECRET).await.error(409);
+    f.request("DELETE", PATH).await.ok();
+    f.request("GET", OWN_SECRET).await.error(404);
+}
+
+#[tokio::test]
+async fn a_pool_warns_until_the_readable_secret_is_removed() {
+    let f = pool_with_secrets(&[SHARED_SECRET, OWN_SECRET]).await;
+    assert!(f.request("GET", PATH).await.ok().json()["warning"].is_string());
+    f.request("DELETE", SHARED_SECRET).await.ok();
+    assert!(f.request("GET", PATH).await.ok().json()["warning"].is_null());
 }

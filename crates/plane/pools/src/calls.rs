@@ -164,9 +164,9 @@ impl ProviderCaller {
         let (pool, cluster) = (state.pool(name).zip(state.cluster()))
             .ok_or_else(|| refused(format!("there is no pool {name}")))?;
         let provider = &pool.spec.provider;
-        if provider.runs_programs() && !self.settings.allow_plain {
+        if provider.runs_programs() && !self.settings.allow_programs {
             return Err(refused(format!(
-                "the provider {} runs programs on the leader; start every server with --allow-plain",
+                "the provider {} runs programs on the leader; start every server with --allow-pool-programs",
                 provider.name()
             )));
         }
@@ -178,16 +178,19 @@ impl ProviderCaller {
     }
 
     async fn secrets(&self, spec: &PoolSpec) -> ProviderResult<PoolSecrets> {
-        let namespace = &spec.secret_namespace;
+        let pool = &spec.name;
         let mut secrets = PoolSecrets::new();
         for name in spec.provider.secrets() {
-            let find = |s: &State| s.secret(namespace, name).map(|s| s.sealed.clone());
-            let sealed = self.control.read(find).await.ok_or_else(|| {
+            let find = |s: &State| s.pool_secret(spec, name).cloned();
+            let secret = self.control.read(find).await.ok_or_else(|| {
                 refused(format!(
-                    "there is no secret {name}; create it with: prismctl secret set {name} --namespace {namespace}"
+                    "there is no secret {name}; create it with: prismctl secret set {name} --pool {pool}"
                 ))
             })?;
-            let value = self.control.try_unseal(namespace, name, &sealed).await;
+            let value = self
+                .control
+                .try_unseal(&secret.namespace, &secret.name, &secret.sealed)
+                .await;
             let value = value.map_err(ProviderError::later)?.ok_or_else(|| {
                 refused(format!(
                     "no server has the key of secret {name}; set the secret again"

@@ -4,8 +4,8 @@ use prism_pki::Pin;
 
 /// Settings of the pool service.
 pub struct PoolSettings {
-    /// Whether pool providers may run unsandboxed programs on this server (`--allow-plain`).
-    pub allow_plain: bool,
+    /// Whether pool providers may run unsandboxed programs on this server (`--allow-pool-programs`).
+    pub allow_programs: bool,
     /// The address at which nodes join this server, if they can.
     pub address: Option<String>,
     /// Returns the pinned fingerprint of the cluster's root certificate. It is a callback because
@@ -13,4 +13,4 @@ pub struct PoolSettings {
     pub pin: Box<dyn Fn() -> Option<Pin> + Send + Sync>,
 }
 
-prism_types::opaque_debug!(PoolSettings, allow_plain, address);
+prism_types::opaque_debug!(PoolSettings, allow_programs, address);

@@ -130,7 +130,7 @@ impl NodeExtension for ServerExtension {
 /// Creates the service that calls the node pool providers while this server is the leader.
 fn pool_service(gateway: GatewayConfig, leaders: &LeaderWatch) -> ServiceTask {
     let settings = prism_pools::PoolSettings {
-        allow_plain: gateway.allow_unsandboxed,
+        allow_programs: gateway.allow_pool_programs,
         address: gateway
             .join_endpoint
             .as_ref()

@@ -38,6 +38,7 @@ pub(super) struct File {
     pub(super) public_url: Option<String>,
     pub(super) allow: Vec<String>,
     pub(super) allow_plain: Option<bool>,
+    pub(super) allow_pool_programs: bool,
     pub(super) pressure_threshold: Option<f64>,
     pub(super) log_level: Option<String>,
     pub(super) log_format: Option<String>,
@@ -69,7 +70,7 @@ pub(super) struct File {
     pub(super) unknown: BTreeMap<String, toml::Value>,
 }
 
-const FILE_KEYS: [&str; 25] = [
+const FILE_KEYS: [&str; 26] = [
     "cors_origins",
     "public_url",
     "bootstrap",
@@ -93,6 +94,7 @@ const FILE_KEYS: [&str; 25] = [
     "labels",
     "allow",
     "allow_plain",
+    "allow_pool_programs",
     "pressure_threshold",
     "log_level",
     "log_format",

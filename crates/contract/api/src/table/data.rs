@@ -16,6 +16,12 @@ const COPY: Param = param(
     "Selects the copy on this node, by name or ID. Required for a replaced copy",
 );
 
+const POOL: Param = param(
+    "pool",
+    ParamKind::Text,
+    "Use this pool's secrets, which no work can read; administrators only",
+);
+
 declare_routes! {
     /// Load an image from a node's file system
     ImageLoad(ImageLoad) -> ImageView = post("/api/v1/images", Noun::Images)
@@ -57,24 +63,28 @@ declare_routes! {
 
     /// List secrets without their values
     SecretList() -> Page<SecretView> = get("/api/v1/secrets", Noun::Secrets)
-        .query(&[LIMIT, CURSOR, NAMESPACE]);
+        .query(&[LIMIT, CURSOR, NAMESPACE, POOL]);
 
     /// Get a secret's metadata
     SecretGet() -> SecretView = get("/api/v1/secrets/{name}", Noun::Secrets)
+        .query(&[POOL])
         .etag();
 
     /// Set a secret to the request body
     SecretSet(Untyped) -> SecretView = put("/api/v1/secrets/{name}", Noun::Secrets)
+        .query(&[POOL])
         .replay(Replay::Cached)
         .etag();
 
     /// Copy a secret from Vault with the server's identity, and keep it up to date
     SecretLink(VaultSecretBody) -> SecretView = put("/api/v1/secrets/{name}/vault", Noun::Secrets)
+        .query(&[POOL])
         .role(Role::Admin)
         .everywhere();
 
     /// Delete a secret
     SecretRemove() = delete("/api/v1/secrets/{name}", Noun::Secrets)
+        .query(&[POOL])
         .etag();
 
     /// List managed volumes and the directories that nodes offer

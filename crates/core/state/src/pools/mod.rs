@@ -7,6 +7,7 @@ mod command;
 pub(crate) mod decide;
 mod fit;
 mod record;
+mod secrets;
 
 use std::collections::BTreeMap;
 
@@ -107,8 +108,12 @@ impl State {
         matches: impl Fn(&str) -> bool,
     ) -> Option<&PoolRecord> {
         self.pools().find(|pool| {
-            pool.spec.secret_namespace == *namespace
-                && pool.spec.provider.secrets().into_iter().any(&matches)
+            pool.spec.provider.secrets().into_iter().any(|name| {
+                match self.pool_secret(&pool.spec, name) {
+                    Some(secret) => secret.namespace == *namespace && matches(&secret.name),
+                    None => pool.spec.secret_namespace == *namespace && matches(name),
+                }
+            })
         })
     }
 }

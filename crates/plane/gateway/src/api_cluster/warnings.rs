@@ -75,6 +75,7 @@ pub(crate) fn collect(state: &State, is_on_network: bool, now: TimeMs) -> Vec<St
     let warnings = [
         not_uploaded,
         unsandboxed,
+        exposed_pools(state),
         non_expiring,
         unscoped,
         unlimited,
@@ -82,4 +83,14 @@ pub(crate) fn collect(state: &State, is_on_network: bool, now: TimeMs) -> Vec<St
         upgraded,
     ];
     warnings.into_iter().flatten().collect()
+}
+
+fn exposed_pools(state: &State) -> Option<String> {
+    let exposed = state
+        .pools()
+        .filter(|pool| !state.exposed_pool_secrets(&pool.spec).is_empty());
+    let names = name_list(exposed.map(|pool| pool.spec.name.as_str()))?;
+    Some(format!(
+        "pools whose credentials submitters can read: {names}; see prismctl pool get NAME"
+    ))
 }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SecretView;
 use prism_spec::{Attachments, SecretUse, limits};
-use prism_state::{AccessCommand, Command, SecretRecord, State};
+use prism_state::{AccessCommand, Command, PoolRecord, SecretRecord, State};
 use prism_types::{Name, Reason, TimeMs};
 
 use crate::api_data::in_use::secret_user;
@@ -18,7 +18,10 @@ use crate::middleware::idempotency;
 
 fn view(secret: &SecretRecord) -> SecretView {
     SecretView {
-        name: secret.name.clone(),
+        name: secret
+            .pool_and_name()
+            .map_or(secret.name.as_str(), |(_, name)| name)
+            .to_owned(),
         namespace: secret.namespace.to_string(),
         updated: secret.updated,
         vault: secret.vault.as_ref().map(|source| source.reference.clone()),
@@ -48,17 +51,38 @@ pub(crate) fn versions(
     Ok(versions)
 }
 
+/// The `pool` parameter. The pool need not exist, because its secrets are set first.
+fn requested_pool(request: &ApiRequest) -> ApiResult<Option<Name>> {
+    let Some(text) = request.query.text("pool") else {
+        return Ok(None);
+    };
+    if !request.may_call(prism_api::Op::PoolApply) {
+        let message = "only a token that may apply pools can manage their secrets";
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
+    text.parse::<Name>()
+        .map(Some)
+        .map_err(|e| ApiError::invalid(format!("pool: {e}")))
+}
+
 pub(crate) async fn namespace_and_name(
     app: &App,
     request: &ApiRequest,
 ) -> ApiResult<(Name, String)> {
     let name = request.param("name")?;
     SecretUse::check_name(name).map_err(ApiError::invalid)?;
+    if let Some(pool) = requested_pool(request)? {
+        return Ok(PoolRecord::secret_key(&pool, name));
+    }
     Ok((app.namespace(request).await?, name.to_owned()))
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let pool = requested_pool(request)?;
     let is_listed = |secret: &&SecretRecord| {
+        if let Some(pool) = &pool {
+            return secret.belongs_to_pool(pool);
+        }
         request.can_see(&secret.namespace)
             && !prism_control::is_internal_secret(&secret.name)
             && request

@@ -29,6 +29,9 @@ pub struct SecretArgs {
     /// Manage the secrets of local runs, even if a server is configured
     #[arg(long, global = true)]
     pub local: bool,
+    /// Manage this pool's credentials, which no work can read (admins only)
+    #[arg(long, global = true, conflicts_with = "local")]
+    pool: Option<String>,
 }
 
 #[derive(Subcommand, Debug)]
@@ -80,20 +83,24 @@ pub(super) fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
 
 /// Runs a `secret` subcommand on the server, or on the local secret store if `server` is `None`.
 pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
+    let pool = args.pool.as_deref();
+    if pool.is_some() && server.is_none() {
+        return Err(Failure::usage("--pool needs a server"));
+    }
     let (name, file) = match args.command {
         SecretCommand::Set {
             name,
             vault: Some(vault),
             ..
-        } => return link(&name, vault, server, out).await,
+        } => return link(&name, vault, pool, server, out).await,
         SecretCommand::Set { name, file, .. } => (name, Some(file)),
         SecretCommand::Rm { name } => (name, None),
         SecretCommand::Ls(watch) => {
             let render = async || {
                 let list = match server {
                     Some(server) => {
-                        crate::listing::fetch_json(server, &routes::SecretList.untyped(), u32::MAX)
-                            .await?
+                        let request = routes::SecretList.untyped().maybe("pool", pool);
+                        crate::listing::fetch_json(server, &request, u32::MAX).await?
                     }
                     None => {
                         json!({"items": Secrets::for_current_user().map(|all| all.list()).unwrap_or_default(), "next": null})
@@ -109,12 +116,14 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
     let value = file.map(value).transpose().map_err(failed)?;
     let action = if value.is_some() { "set" } else { "removed" };
     match (server, value) {
-        (Some(server), Some(value)) => drop(
-            server
-                .request(routes::SecretSet.at(&name).bytes(value))
-                .await?,
-        ),
-        (Some(server), None) => drop(server.request(routes::SecretRemove.at(&name)).await?),
+        (Some(server), Some(value)) => {
+            let request = routes::SecretSet.at(&name).maybe("pool", pool);
+            server.request(request.bytes(value)).await?;
+        }
+        (Some(server), None) => {
+            let request = routes::SecretRemove.at(&name).maybe("pool", pool);
+            server.request(request).await?;
+        }
         (None, Some(value)) => Secrets::for_current_user()
             .and_then(|all| all.set(&name, &value))
             .map_err(failed)?,
@@ -128,13 +137,19 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
     Ok(Exit::Ok)
 }
 
-async fn link(name: &str, vault: String, server: Option<&Server>, out: &CliOutput) -> CliResult {
+async fn link(
+    name: &str,
+    vault: String,
+    pool: Option<&str>,
+    server: Option<&Server>,
+    out: &CliOutput,
+) -> CliResult {
     SecretUse::check_name(name).map_err(Failure::usage)?;
     let server = server.ok_or_else(|| {
         Failure::usage("--vault needs a server; local runs cannot read from Vault")
     })?;
     let body = VaultSecretBody { vault };
-    let request = routes::SecretLink.at(name).json(&body);
+    let request = routes::SecretLink.at(name).maybe("pool", pool).json(&body);
     server
         .request(request.extra_timeout(std::time::Duration::from_secs(30)))
         .await?;

@@ -12,6 +12,9 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &SecretRecord) -> Result<Reply
     let SecretRecord {
         namespace, name, ..
     } = new;
+    if new.pool_and_name().is_some() {
+        d.state.require_format_4("a pool's own secrets")?;
+    }
     if new.vault.is_some() {
         d.state.require_named_format("secrets from Vault")?;
     }

@@ -268,6 +268,12 @@ fn delete(d: &mut ChangeBuilder<'_>, pool: &PoolRecord, force: bool) {
         );
         event(d, "pool.machine_forgotten", message);
     }
+    for secret in state.secrets().filter(|it| it.belongs_to_pool(name)) {
+        d.push(crate::AccessChange::SecretRemoved(
+            secret.namespace.clone(),
+            secret.name.clone(),
+        ));
+    }
     event(d, "pool.removed", format!("pool {name} removed"));
     d.push(PoolChange::PoolRemoved(name.clone()));
 }

@@ -29,6 +29,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
             .text("Shape", machine_resources(&pool))
             .text("Labels", cells::labels(&pool.labels))
             .cell("Created", Cell::time(&cx, pool.created))
+            .text("Warning", pool.warning.as_deref().unwrap_or_default())
             .text("Last error", pool.error.as_deref().unwrap_or_default()),
         machines: machines_table(&cx, &pool.machines),
         spec: pool.spec.as_ref().map(|spec| format!("{spec:#}")),

@@ -41,9 +41,9 @@ fn check_server(config: &GatewayConfig, spec: &PoolSpec) -> ApiResult<()> {
             "a pool's machines could not join this server because it was started without --serf";
         return Err(ApiError::new(Reason::Unsupported, message));
     }
-    if spec.provider.runs_programs() && !config.allow_unsandboxed {
+    if spec.provider.runs_programs() && !config.allow_pool_programs {
         let message = format!(
-            "the {} provider runs programs as the server's user account, which server {} does not allow; start every server with --allow-plain",
+            "the {} provider runs programs as the server's user account, which server {} does not allow; start every server with --allow-pool-programs",
             spec.provider.name(),
             config.server
         );
@@ -77,13 +77,13 @@ fn check_permissions(state: &State, request: &ApiRequest, spec: &PoolSpec) -> Ap
 }
 
 fn check_references(state: &State, spec: &PoolSpec) -> ApiResult<()> {
-    let (namespace, section) = (&spec.secret_namespace, spec.provider.name());
+    let (pool, section) = (&spec.name, spec.provider.name());
     let is_missing = |name: &&str| {
-        prism_control::is_internal_secret(name) || state.secret(namespace, name).is_none()
+        prism_control::is_internal_secret(name) || state.pool_secret(spec, name).is_none()
     };
     if let Some(name) = spec.provider.secrets().into_iter().find(is_missing) {
         let message = format!(
-            "{section}: namespace {namespace} has no secret {name}; create it with: prismctl secret set {name} --namespace {namespace}"
+            "{section}: pool {pool} has no secret {name}; create it with: prismctl secret set {name} --pool {pool}"
         );
         return Err(ApiError::invalid(message).detail("field", section));
     }

@@ -21,6 +21,7 @@ pub(super) fn pool(
         state: pool_state(pool, now),
         reason: explanation.message,
         error: latest_error(state, pool),
+        warning: secrets_warning(state, pool).filter(|_| request.may_call(Op::PoolApply)),
         machine: spec.machine,
         max: spec.max,
         labels: spec.labels.clone(),
@@ -28,6 +29,16 @@ pub(super) fn pool(
         created: pool.created,
         spec: request.may_call(Op::PoolApply).then(|| spec.to_wire()),
     }
+}
+
+fn secrets_warning(state: &State, pool: &PoolRecord) -> Option<String> {
+    let exposed = state.exposed_pool_secrets(&pool.spec).join(", ");
+    let (name, namespace) = (&pool.spec.name, &pool.spec.secret_namespace);
+    (!exposed.is_empty()).then(|| {
+        format!(
+            "submitters in namespace {namespace} can read {exposed}; for each secret, run `prismctl secret set NAME --pool {name}`, then `prismctl secret rm NAME --namespace {namespace}`"
+        )
+    })
 }
 
 fn pool_state(pool: &PoolRecord, now: TimeMs) -> PoolState {

@@ -101,10 +101,13 @@ pub async fn run(command: PoolCommand, server: &Server, out: &CliOutput) -> CliR
 }
 
 fn report(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
+    let pool: PoolView = typed(answer)?;
+    if let Some(warning) = &pool.warning {
+        out.note(&format!("warning: {}", text::escape(warning)));
+    }
     if out.format != Format::Table {
         return out.doc(answer, Table::fields);
     }
-    let pool: PoolView = typed(answer)?;
     out.print(&format!(
         "pool {} is {}; {}\n",
         pool.name,

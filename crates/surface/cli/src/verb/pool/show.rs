@@ -70,6 +70,7 @@ fn fields(pool: &PoolView) -> Table {
         ("provider", pool.provider.clone()),
         ("state", state(pool)),
         ("why", pool.reason.clone()),
+        ("warning", pool.warning.clone().unwrap_or_default()),
         ("last error", pool.error.clone().unwrap_or_default()),
         (
             "machines",

@@ -51,6 +51,8 @@ impl State {
 
     /// Whether a token has run an external agent of this agent's tree.
     pub fn is_agent_runner(&self, agent: &AgentRecord, token: TokenId) -> bool {
+        // One login can approve another, so they count as one credential.
+        let token = self.principal(token);
         self.agent_lineage(agent).any(|member| {
             member
                 .runners

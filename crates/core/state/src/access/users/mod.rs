@@ -91,6 +91,7 @@ impl State {
             Command::Access(
                 AccessCommand::CreateToken { .. } | AccessCommand::CreateJoinToken(_),
             ) => token,
+            crate::Command::Agent(crate::AgentStateCommand::CreateToken(_)) => token,
             _ => self.principal(token),
         }
     }

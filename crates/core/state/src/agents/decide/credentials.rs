@@ -112,7 +112,7 @@ pub(crate) fn add_runner(
     let root = state.agent_lineage(agent).last().unwrap_or(agent);
     let mut runners: BTreeSet<TokenId> = root.runners.as_deref().cloned().unwrap_or_default();
     runners.retain(|runner| state.token(*runner).is_some());
-    runners.insert(token);
+    runners.insert(state.principal(token));
     super::run(d, &AgentCommand::SetRunners(root.id, Arc::new(runners))).map(Reply::Agent)
 }
 

@@ -5,6 +5,7 @@ mod instances;
 mod revisions;
 pub mod stacks;
 mod storage;
+mod vm_addresses;
 
 use std::sync::Arc;
 

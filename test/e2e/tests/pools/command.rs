@@ -37,7 +37,11 @@ fn a_large_job_grows_the_pool_which_then_shrinks_to_zero() {
 #[test]
 fn wrong_credentials_pause_the_pool_with_the_providers_message() {
     let server = start_server();
-    set_secret(&server, "cloud-key", "old-key");
+    // A secret of the pool's `secret_namespace` also reaches the provider.
+    server
+        .place
+        .ctl_with(b"old-key", &["secret", "set", "cloud-key"])
+        .expect(0);
     apply(&server, &spec(&server));
     submit_large_job(&server);
     let message = pause_message(&server);

@@ -24,7 +24,7 @@ fn machine_cpus() -> usize {
 }
 
 fn start_server() -> Server {
-    cluster::bootstrap_server("home", &["--serf=127.0.0.1:0", "--allow-plain"])
+    cluster::bootstrap_server("home", &["--serf=127.0.0.1:0", "--allow-pool-programs"])
 }
 
 /// Runs a test in a network namespace that has only a loopback device.
@@ -63,7 +63,7 @@ fn apply(server: &Server, spec: &Value) {
 }
 
 fn set_secret(server: &Server, name: &str, value: &str) {
-    let args = ["secret", "set", name];
+    let args = ["secret", "set", name, "--pool=burst"];
     server.place.ctl_with(value.as_bytes(), &args).expect(0);
 }
 

@@ -6,7 +6,7 @@ mod message;
 use axum::body::Body;
 use axum::http::Response;
 pub(crate) use delivery::deliver;
-use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
+use prism_api::{EventView, WebhookBody, WebhookTested, WebhookView};
 use prism_state::{AccessCommand, Command, Subject, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
 
@@ -160,7 +160,7 @@ async fn authorize_destination(app: &App, request: &ApiRequest, url: &str) -> Ap
             .all(|noun| by.scope.allows(*noun, Verb::Read))
     };
     let caller = request.caller.as_ref().filter(can_read);
-    let caller = caller.ok_or_else(|| {
+    caller.ok_or_else(|| {
         ApiError::new(
             Reason::Forbidden,
             "webhooks send event and job data, which this token may not read",
@@ -172,18 +172,10 @@ async fn authorize_destination(app: &App, request: &ApiRequest, url: &str) -> Ap
             "expected a URL that starts with https:// or http://",
         ));
     }
-    let allow_private = caller.role >= Role::Operator && caller.scope.allows_all_namespaces()
-        || app
-            .control
-            .read(|s| {
-                request
-                    .rights(s)
-                    .contains(prism_types::Right::PrivateNetwork)
-            })
-            .await;
+    let allow_private = app.control.read(|s| request.may_reach_private(s)).await;
     if !allow_private && let Err(why) = message::destination(url, false).await {
         let why = format!(
-            "url: {why}; this destination requires an operator's token for all namespaces, or a token created with --allow private-network"
+            "url: {why}; use an operator's token for all namespaces, or a token created with --allow private-network"
         );
         return Err(ApiError::new(Reason::Forbidden, why).detail("field", "url"));
     }

@@ -51,34 +51,20 @@ pub(crate) fn versions(
     Ok(versions)
 }
 
-/// The `pool` parameter. The pool need not exist, because its secrets are set first.
-fn requested_pool(request: &ApiRequest) -> ApiResult<Option<Name>> {
-    let Some(text) = request.query.text("pool") else {
-        return Ok(None);
-    };
-    if !request.may_call(prism_api::Op::PoolApply) {
-        let message = "only a token that may apply pools can manage their secrets";
-        return Err(ApiError::new(Reason::Forbidden, message));
-    }
-    text.parse::<Name>()
-        .map(Some)
-        .map_err(|e| ApiError::invalid(format!("pool: {e}")))
-}
-
 pub(crate) async fn namespace_and_name(
     app: &App,
     request: &ApiRequest,
 ) -> ApiResult<(Name, String)> {
     let name = request.param("name")?;
     SecretUse::check_name(name).map_err(ApiError::invalid)?;
-    if let Some(pool) = requested_pool(request)? {
+    if let Some(pool) = request.secret_pool()? {
         return Ok(PoolRecord::secret_key(&pool, name));
     }
     Ok((app.namespace(request).await?, name.to_owned()))
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let pool = requested_pool(request)?;
+    let pool = request.secret_pool()?;
     let is_listed = |secret: &&SecretRecord| {
         if let Some(pool) = &pool {
             return secret.belongs_to_pool(pool);

@@ -68,6 +68,20 @@ impl ApiRequest {
                 .contains(prism_types::Right::PrivateNetwork)
     }
 
+    /// The `pool` parameter of the secret routes. The pool need not exist, because its secrets are set first.
+    pub(crate) fn secret_pool(&self) -> ApiResult<Option<Name>> {
+        let Some(text) = self.query.text("pool") else {
+            return Ok(None);
+        };
+        if !self.may_call(prism_api::Op::PoolApply) {
+            let message = "only a token that may apply pools can manage their secrets";
+            return Err(ApiError::new(Reason::Forbidden, message));
+        }
+        text.parse::<Name>()
+            .map(Some)
+            .map_err(|e| ApiError::invalid(format!("pool: {e}")))
+    }
+
     pub(crate) fn is_admin_everywhere(&self) -> bool {
         let is_global_admin =
             |caller: &Caller| caller.role == Role::Admin && caller.scope.allows_all_namespaces();

@@ -33,6 +33,13 @@ enum Resource {
 impl Resource {
     async fn of(app: &App, request: &ApiRequest) -> ApiResult<Self> {
         let noun = request.route.resource_type;
+        if noun == Noun::Secrets
+            && let Some(pool) = request.secret_pool()?
+        {
+            let (namespace, name) =
+                prism_state::PoolRecord::secret_key(&pool, request.param("name")?);
+            return Ok(Self::Record(noun, Some(namespace), name));
+        }
         Ok(match noun {
             Noun::Sandboxes => {
                 let (sandbox, path) = (app.areas.locate_file)(app, request).await?;

@@ -151,6 +151,18 @@ pub enum Command {
     /// Create, list and revoke access tokens
     #[command(subcommand)]
     Token(verb::token::TokenCommand),
+    /// Log in by approving a code in the dashboard
+    Login(verb::login::LoginArgs),
+    /// Revoke the token from `login`
+    Logout,
+    /// Show your identity and permissions
+    Whoami,
+    /// List users and revoke their access
+    #[command(subcommand)]
+    User(verb::user::UserCommand),
+    /// Configure login through an OpenID Connect provider
+    #[command(subcommand)]
+    Oidc(verb::oidc::OidcCommand),
     /// Manage namespaces, their quotas and retention
     #[command(subcommand)]
     Namespace(verb::namespace::NamespaceCommand),
@@ -217,6 +229,9 @@ impl Command {
             Self::Usage(_) => ("usage", false, (None, false)),
             Self::Allowance(c) => ("allowance", true, c.about()),
             Self::Namespace(c) => ("namespace", true, c.about()),
+            Self::User(_) | Self::Oidc(_) | Self::Login(_) | Self::Logout | Self::Whoami => {
+                ("token", false, (None, false))
+            }
             Self::Open(_) => ("login link", false, (None, false)),
             Self::Backup(_) => ("backup", false, (None, false)),
             Self::Restore(_) => ("backup", false, (None, true)),

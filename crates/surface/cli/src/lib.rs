@@ -135,6 +135,7 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
             None => with_server(Command::Explain(args), &globals, out),
         },
         Command::Doctor(args) => runtime()?.block_on(verb::doctor::run(&args, &globals, out)),
+        Command::Login(args) => runtime()?.block_on(verb::login::log_in(args, &globals, out)),
         Command::Backup(args) if args.check => verb::backup::check(&args, out),
         Command::Server(verb::server::ServerCommand::Recover(args)) => {
             run_to_completion(runtime()?, verb::recover::run(&args, out))
@@ -429,7 +430,12 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Mcp => verb::mcp::run(server).await,
         Command::Open(args) => verb::open::run(&args, server, out).await,
         Command::Token(command) => verb::token::run(command, server, out).await,
+        Command::User(command) => verb::user::run(command, server, out).await,
+        Command::Oidc(command) => verb::oidc::run(command, server, out).await,
+        Command::Logout => verb::login::log_out(server, out).await,
+        Command::Whoami => verb::login::whoami(server, out).await,
         Command::Run(_)
+        | Command::Login(_)
         | Command::Example(_)
         | Command::Doctor(_)
         | Command::Context(_)

@@ -362,7 +362,7 @@ impl Server {
                 "restart `prismd dev` to get a new token for context dev".to_owned()
             }
             Reason::Unauthenticated => {
-                "set PRISM_TOKEN to a token from an administrator (`prismctl token create NAME`); if a local server wrote this context, restart that server to renew the token".to_owned()
+                "run `prismctl login`, or set PRISM_TOKEN to a token from an administrator (`prismctl token create NAME`); if a local server wrote this context, restart that server to renew the token".to_owned()
             }
             Reason::Forbidden if context.noun == "token" => return None,
             Reason::Forbidden => {

@@ -219,7 +219,7 @@ fn make_current(all: &mut Contexts, name: &Name) -> Result<(), ContextError> {
     Ok(())
 }
 
-fn usage(e: ContextError) -> Failure {
+pub(super) fn usage(e: ContextError) -> Failure {
     Failure::new(Exit::Usage, prism_types::Fault::Contexts, e.to_string())
         .next("prismctl context ls")
 }

@@ -104,7 +104,7 @@ pub(super) async fn admit_program(
     let Some(caller) = &request.caller else {
         return Ok(None);
     };
-    let token = caller.token;
+    let token = app.control.read(|s| s.principal(caller.token)).await;
     if caller.agent.is_some() {
         let creator = app
             .control

@@ -1,7 +1,7 @@
 //! `token`: create and list API access tokens.
 
-mod orphans;
-mod revoke;
+pub(super) mod orphans;
+pub(super) mod revoke;
 
 use clap::{Subcommand, ValueEnum};
 use prism_api::{Role, TokenCreate, TokenCreated, TokenView, routes};

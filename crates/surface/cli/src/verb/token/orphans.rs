@@ -1,7 +1,7 @@
 //! `token orphans`: list or pause the automation of tokens that are no longer valid.
 
 use clap::Args;
-use prism_api::{OrphanOwner, OrphanView, TokenView, routes};
+use prism_api::{OrphanOwner, OrphanView, routes};
 
 use crate::exit::Failure;
 use crate::listing::{fetch_all, fetch_json};
@@ -46,16 +46,20 @@ pub(super) async fn run(
 }
 
 /// Reports the webhooks, schedules and agents of tokens that were just revoked.
-pub(super) async fn report(revoked: &[&TokenView], server: &Server, out: &CliOutput) {
+pub(crate) async fn report(
+    revoked: &[(prism_types::TokenId, &str)],
+    server: &Server,
+    out: &CliOutput,
+) {
     let Ok(orphans) = fetch_all(server, routes::OrphanList, u32::MAX).await else {
         return out
             .note("could not list its webhooks, schedules and agents; see prismctl token orphans");
     };
     let was_revoked = |orphan: &&OrphanView| {
-        revoked.iter().any(|token| {
+        revoked.iter().any(|&(token, name)| {
             orphan
                 .owner_token
-                .map_or(orphan.owner == token.name, |id| id == token.id)
+                .map_or(orphan.owner == name, |id| id == token)
         })
     };
     for (paused, heading) in [

@@ -16,16 +16,16 @@ const NAMES_MAX: usize = 8;
 #[derive(Args, Debug)]
 pub struct RevokeArgs {
     /// Full token ID, or the token itself
-    id: String,
+    pub(crate) id: String,
     /// What to do with tokens and join tokens created with this token [default: revoke; keep for a server's own token]
     #[arg(long, value_name = "WHAT", value_parser = ["revoke", "keep"])]
-    made: Option<String>,
+    pub(crate) made: Option<String>,
     /// Also pause the webhooks, schedules and agents of the revoked tokens
     #[arg(long)]
     pub(crate) pause: bool,
 }
 
-pub(super) async fn run(
+pub(crate) async fn run(
     args: &RevokeArgs,
     server: &Server,
     out: &CliOutput,
@@ -79,7 +79,8 @@ pub(super) async fn run(
             "newer tokens with no recorded creator are still valid: {names}"
         ));
     }
-    super::orphans::report(&revoked, server, out).await;
+    let owners = Vec::from_iter(revoked.iter().map(|t| (t.id, t.name.as_str())));
+    super::orphans::report(&owners, server, out).await;
     for token in revoked.into_iter().take(NAMES_MAX) {
         note_active_work(token, server, out).await;
     }

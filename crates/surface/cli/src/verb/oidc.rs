@@ -1,0 +1,163 @@
+//! `oidc`: configure the identity provider, and map its groups to permissions.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use prism_api::{GroupMapping, OIDC_CALLBACK_PATH, OidcSettings, OidcUpdate, routes};
+use prism_types::{Name, Right};
+
+use super::token::{RoleArg, duration_text, non_empty, words};
+use super::user::joined;
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Table};
+use crate::server::Server;
+
+/// Configure login through an OpenID Connect provider.
+#[derive(Subcommand, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl oidc set --issuer https://id.example.com --client-id prism
+  prismctl oidc map research --role submitter --namespaces lab
+  prismctl oidc get")]
+pub enum OidcCommand {
+    /// Set the provider; omitted options keep their values unless the issuer changes
+    Set(ProviderArgs),
+    /// Show the provider and its group mappings
+    Get,
+    /// Set the access of a group's members, including those who are logged in
+    Map(MappingArgs),
+    /// Remove a group's access
+    Unmap {
+        /// The group's name at the provider
+        group: String,
+    },
+    /// Remove the provider and its mappings, and revoke all users' tokens
+    Rm,
+}
+
+/// The provider's settings.
+#[derive(Args, Debug)]
+pub struct ProviderArgs {
+    /// Issuer URL; changing it removes the group mappings and logs all users out
+    #[arg(long, value_name = "URL")]
+    issuer: String,
+    /// Prism's client ID; changing it logs all users out
+    #[arg(long, value_name = "ID")]
+    client_id: String,
+    /// Read the client secret from this file [default: a public client]
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// Also trust these CA certificates (PEM) for the provider
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Request this scope besides the standard ones; may be repeated
+    #[arg(long = "scope", value_name = "SCOPE")]
+    scopes: Vec<String>,
+    /// Name or dotted path of the claim that lists groups [default: groups]
+    #[arg(long, value_name = "CLAIM")]
+    groups_claim: Option<String>,
+    /// How long tokens work after the provider last confirmed their user [default: 24h]
+    #[arg(long, value_name = "TIME", value_parser = duration_text)]
+    token_lifetime: Option<String>,
+}
+
+/// A group's permissions.
+#[derive(Args, Debug)]
+pub struct MappingArgs {
+    /// The group's name at the provider
+    #[arg(value_name = "GROUP")]
+    name: String,
+    /// Role to grant
+    #[arg(long, value_enum)]
+    role: RoleArg,
+    /// Namespaces in which the role applies, separated by commas
+    #[arg(
+        long,
+        value_name = "NAMES",
+        value_delimiter = ',',
+        required_unless_present = "all_namespaces"
+    )]
+    namespaces: Vec<Name>,
+    /// Apply the role to the whole cluster
+    #[arg(long, conflicts_with = "namespaces")]
+    all_namespaces: bool,
+    /// Rights to grant, separated by commas [default: none]
+    #[arg(long, value_name = "RIGHT", value_delimiter = ',', value_parser = words(Right::ALL))]
+    allow: Vec<Right>,
+}
+
+/// Runs an `oidc` subcommand.
+pub async fn run(command: OidcCommand, server: &Server, out: &CliOutput) -> CliResult {
+    match command {
+        OidcCommand::Get => {
+            let (settings, json) = server.fetch(routes::OidcGet).await?;
+            out.doc(&json, || fields(settings))?;
+        }
+        OidcCommand::Set(args) => {
+            let body = OidcUpdate {
+                issuer: args.issuer,
+                client_id: args.client_id,
+                client_secret: args.secret_file.map(read).transpose()?,
+                ca: args.ca.map(read).transpose()?,
+                scopes: non_empty(args.scopes),
+                groups_claim: args.groups_claim,
+                token_lifetime: args.token_lifetime,
+            };
+            server.request(routes::OidcSet.json(&body)).await?;
+            out.note(&format!("the provider is set; its redirect URI is the dashboard's address with the path {OIDC_CALLBACK_PATH}"));
+            out.note("only groups added with `prismctl oidc map` have access");
+        }
+        OidcCommand::Map(args) => {
+            let body = GroupMapping {
+                group: args.name,
+                role: args.role.into(),
+                namespaces: (!args.all_namespaces).then_some(args.namespaces),
+                allow: non_empty(args.allow),
+            };
+            server.request(routes::OidcGroupSet.json(&body)).await?;
+            out.note(&describe(body));
+        }
+        OidcCommand::Unmap { group } => {
+            server
+                .request(routes::OidcGroupRemove.query("group", &group))
+                .await?;
+            out.note(&format!("group {group} no longer gives access"));
+        }
+        OidcCommand::Rm => {
+            server.request(routes::OidcRemove).await?;
+            out.note("removed the provider and revoked all users' tokens; for their schedules, see prismctl token orphans");
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn read(path: PathBuf) -> Result<String, Failure> {
+    let text = std::fs::read_to_string(&path)
+        .map_err(|e| Failure::file(format!("cannot read {}: {e}", path.display())))?;
+    Ok(text.trim().to_owned())
+}
+
+fn describe(mapping: GroupMapping) -> String {
+    let namespaces = mapping
+        .namespaces
+        .map_or("all namespaces".to_owned(), joined);
+    let rights = joined(mapping.allow.unwrap_or_default());
+    format!(
+        "{}: {} in {namespaces}; rights: {rights}",
+        mapping.group, mapping.role
+    )
+}
+
+fn fields(settings: OidcSettings) -> Table {
+    let mut table = Table::fields();
+    table.row_uncut(["issuer", settings.issuer.as_str()]);
+    table.row_uncut(["client id", settings.client_id.as_str()]);
+    table.row(["custom ca", settings.ca.map_or("no", |_| "yes")]);
+    table.row(["extra scopes", joined(settings.scopes).as_str()]);
+    table.row(["groups claim", settings.groups_claim.as_str()]);
+    table.row(["token lifetime", settings.token_lifetime.as_str()]);
+    for mapping in settings.groups {
+        table.row_wrapped(["group", describe(mapping).as_str()]);
+    }
+    table
+}

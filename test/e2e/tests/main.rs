@@ -41,6 +41,7 @@ mod image_settings;
 mod ipv6;
 mod jobs;
 mod lan;
+mod login;
 mod members;
 mod memory;
 mod observability;

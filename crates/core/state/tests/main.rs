@@ -37,6 +37,7 @@ mod single;
 mod sweeps;
 mod templates;
 mod unit;
+mod users;
 mod verification;
 mod volumes;
 mod workloads;

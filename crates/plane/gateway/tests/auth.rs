@@ -21,6 +21,7 @@ async fn a_server_without_tokens_rejects_requests_with_a_setup_hint() {
             .await;
         match route.access {
             Access::Open if route.op == prism_api::Op::StackPush => drop(response.error(401)),
+            Access::Open if route.is_mutating() => drop(response.error(400)),
             Access::Open => assert!(response.status < 300, "{}", route.path),
             Access::Token(_) => {
                 let error = response.error(503);

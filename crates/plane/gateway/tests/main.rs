@@ -22,6 +22,7 @@ mod schedules;
 mod slow;
 mod tls;
 mod unit;
+mod users;
 mod vault_secrets;
 mod volume_data;
 mod workloads;

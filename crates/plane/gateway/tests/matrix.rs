@@ -197,7 +197,7 @@ async fn authorisation_matches_the_route_table_for_every_role_and_namespace() {
             let response = w.server.send(request(route, "x")).await;
             assert_eq!(
                 response.status < 300,
-                route.op != Op::StackPush,
+                !route.is_mutating(),
                 "{}",
                 route.path
             );
@@ -393,7 +393,12 @@ async fn lists_and_events_leave_other_namespaces_out() {
     let mut seen = BTreeSet::new();
     for route in ROUTES {
         let lists = route.method == Method::Get && route.path_params().next().is_none();
-        let not_lists = [Op::EventVerify, Op::SandboxKeyGet, Op::DataImpactGet];
+        let not_lists = [
+            Op::OidcGet,
+            Op::EventVerify,
+            Op::SandboxKeyGet,
+            Op::DataImpactGet,
+        ];
         if route.access == Access::Open || !lists || not_lists.contains(&route.op) {
             continue;
         }

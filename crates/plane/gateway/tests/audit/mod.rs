@@ -7,6 +7,7 @@ mod data;
 mod fakes;
 mod instances;
 mod jobs;
+mod users;
 mod volume_data;
 
 use std::panic::AssertUnwindSafe;
@@ -34,6 +35,7 @@ async fn every_writing_route_is_audited_as_designed() {
         instances::workloads().boxed_local(),
         jobs::jobs_and_sweeps().boxed_local(),
         jobs::schedules().boxed_local(),
+        users::logins().boxed_local(),
         volume_data::operations().boxed_local(),
         volume_data::schedules().boxed_local(),
     ];

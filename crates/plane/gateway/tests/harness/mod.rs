@@ -46,6 +46,7 @@ pub fn config() -> GatewayConfig {
         keep_alive: Duration::from_millis(50),
         drain_timeout: Duration::from_millis(200),
         backups: Some(prism_backups::backup_service),
+        identity: Some(&prism_oidc::OidcClient),
         federation: Some(prism_federation::remote_clusters),
         ..GatewayConfig::new("n1", "1.2.3")
     }

@@ -1,0 +1,165 @@
+//! Tests group mappings and the tokens of users.
+
+use prism_state::Role::{Admin, Submitter, Viewer};
+use prism_state::{
+    AccessCommand, ClusterCommand, GroupGrant, IdentityProviderRecord, Role, UserCommand,
+    UserRecord,
+};
+use prism_types::{Millis, Reason, Rights, Scope, TokenId};
+
+use crate::common::World;
+
+const ISSUER: &str = "https://id.example.com";
+
+fn grant(role: Role, namespaces: &str, rights: Rights) -> GroupGrant {
+    let namespaces = Some(
+        namespaces
+            .split(' ')
+            .map(|name| name.parse().unwrap())
+            .collect(),
+    );
+    GroupGrant {
+        role,
+        scope: Scope {
+            namespaces,
+            ..Scope::default()
+        },
+        rights,
+    }
+}
+
+fn provider(grants: &[GroupGrant]) -> IdentityProviderRecord {
+    IdentityProviderRecord {
+        issuer: ISSUER.into(),
+        client_id: "prism".into(),
+        ca: None,
+        scopes: Vec::new(),
+        groups_claim: "groups".into(),
+        token_lifetime: Millis::DAY,
+        groups: groups().into_iter().zip(grants.iter().cloned()).collect(),
+    }
+}
+
+fn groups() -> Vec<String> {
+    vec!["lab".into(), "staff".into()]
+}
+
+fn map(role: Role) -> UserCommand {
+    UserCommand::SetProvider(provider(&[grant(role, "default", Rights::NONE)]), None)
+}
+
+fn token(n: u8) -> TokenId {
+    TokenId::new(1, n.into())
+}
+
+fn approve(w: &mut World, by: u8, n: u8) {
+    w.ok(UserCommand::ApproveDevice {
+        by: token(by),
+        id: token(n),
+        hash: [n; 32],
+    });
+}
+
+/// An administrator with a browser (token 1) and a device (token 2).
+fn logged_in() -> (World, UserRecord) {
+    let mut w = World::new(0, 0);
+    w.ok(ClusterCommand::UpgradeFormat);
+    w.ok(map(Admin));
+    let user = UserRecord {
+        id: UserRecord::id_of(ISSUER, "1"),
+        issuer: ISSUER.into(),
+        subject: "1".into(),
+        name: "ada".into(),
+        groups: groups(),
+        sealed: vec![1],
+        last_login: w.now,
+        confirmed: w.now,
+    };
+    w.ok(UserCommand::LogIn(user.clone(), token(1), [1; 32]));
+    approve(&mut w, 1, 2);
+    (w, user)
+}
+
+fn renew(w: &mut World, user: &UserRecord) {
+    let new = Some(UserRecord {
+        confirmed: w.now,
+        ..user.clone()
+    });
+    w.ok(UserCommand::Renew {
+        seen: Box::new(user.clone()),
+        new,
+    });
+}
+
+#[test]
+fn groups_never_combine_into_more_than_they_give_separately() {
+    let strong = grant(Submitter, "a", Rights::ALL);
+    let with = |other| provider(&[strong.clone(), other]).grant(&groups()).unwrap();
+    assert_eq!(with(grant(Viewer, "b", Rights::ALL)), strong);
+    assert_eq!(with(grant(Submitter, "b", Rights::NONE)), strong);
+    assert_eq!(
+        with(grant(Admin, "b", Rights::NONE)),
+        grant(Admin, "b", Rights::NONE)
+    );
+    assert_eq!(
+        with(grant(Submitter, "b", Rights::ALL)),
+        grant(Submitter, "a b", Rights::ALL)
+    );
+    assert_eq!(provider(&[strong]).grant(&["sales".into()]), None);
+}
+
+#[test]
+fn older_data_formats_refuse_a_provider() {
+    assert_eq!(World::new(0, 0).err(map(Viewer)).reason, Reason::WrongState);
+}
+
+#[test]
+fn a_changed_mapping_applies_to_existing_logins() {
+    let (mut w, _) = logged_in();
+    w.ok(map(Viewer));
+    assert_eq!(
+        Vec::from_iter(w.reloaded().tokens().map(|it| it.role)),
+        [Viewer; 3]
+    );
+    w.ok(UserCommand::SetProvider(provider(&[]), None));
+    assert_eq!(w.reloaded().tokens().count(), 0);
+}
+
+#[test]
+fn logins_end_30_days_after_authentication_but_the_principal_continues() {
+    let (mut w, user) = logged_in();
+    let end = w.now.after(Millis(30 * Millis::DAY.0));
+    w.now = end.stepped(-1_000);
+    renew(&mut w, &user);
+    approve(&mut w, 2, 3);
+    let state = w.reloaded();
+    let expiry = |id| state.token(id).unwrap().expires.unwrap();
+    assert_eq!([token(2), token(3)].map(expiry), [end; 2]);
+    assert!(expiry(user.principal()) > end);
+}
+
+#[test]
+fn revoking_a_user_ends_every_login_despite_a_renewal_in_flight() {
+    let (mut w, user) = logged_in();
+    w.ok(AccessCommand::RevokeToken { id: token(1) });
+    w.ok(AccessCommand::RevokeTokenTree {
+        id: user.principal(),
+    });
+    renew(&mut w, &user);
+    assert_eq!(w.reloaded().tokens().count(), 0);
+}
+
+#[test]
+fn a_user_has_at_most_32_logins() {
+    let (mut w, _) = logged_in();
+    for n in 3..40 {
+        approve(&mut w, n - 1, n);
+    }
+    assert_eq!(
+        w.reloaded()
+            .tokens()
+            .filter(|it| it.from_login.is_some())
+            .count(),
+        32
+    );
+}

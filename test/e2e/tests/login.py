@@ -1,0 +1,97 @@
+"""The scenarios of login.rs, with a mock provider whose authorization code is the nonce."""
+
+import base64
+import hmac
+import json
+import subprocess
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from urllib.parse import parse_qsl
+from urllib.request import ProxyHandler, Request, build_opener
+
+
+def ctl(command, succeeds=True):
+    done = subprocess.run(["prismctl", *command.split()], capture_output=True, text=True, timeout=60)
+    assert (done.returncode == 0) == succeeds, done
+    return done
+
+
+ADMIN = json.loads(ctl("context ls -o json").stdout)[0]
+
+
+def post(path, body, token=""):
+    headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
+    request = Request(f"{ADMIN['api']}/api/v1/{path}", json.dumps(body).encode(), headers)
+    return json.loads(build_opener(ProxyHandler({})).open(request, timeout=60).read() or "null")
+
+
+def log_in(approver):
+    login = subprocess.Popen(["prismctl", "login", "laptop"], stderr=subprocess.PIPE, text=True)
+    try:
+        code = next(line for line in login.stderr if "the code" in line).split()[-1]
+        post(f"device-logins/{code}/approve", {}, approver)
+        assert login.wait(60) == 0, login.stderr.read()
+    finally:
+        login.kill()
+    return json.loads(ctl("whoami -o json").stdout)
+
+
+def encode(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=")
+
+
+class MockProvider(BaseHTTPRequestHandler):
+    def reply(self, **fields):
+        self.send_response(200)
+        self.send_header("content-type", "application/json")
+        self.end_headers()
+        self.wfile.write(json.dumps(fields).encode())
+
+    def do_GET(self):
+        self.reply(
+            **dict.fromkeys(["issuer", "authorization_endpoint", "token_endpoint", "jwks_uri"], self.server.url),
+            response_types_supported=["code"],
+            subject_types_supported=["public"],
+            id_token_signing_alg_values_supported=["HS256"],
+            keys=[],
+        )
+
+    def do_POST(self):
+        form = dict(parse_qsl(self.rfile.read(int(self.headers["content-length"])).decode()))
+        claims = dict(iss=self.server.url, aud="prism", sub="ada", iat=1, exp=2**32, nonce=form["code"], groups="lab")
+        signed = b".".join(encode(json.dumps(part).encode()) for part in [{"alg": "HS256"}, claims])
+        id_token = signed + b"." + encode(hmac.digest(b"s" * 32, signed, "sha256"))
+        self.reply(token_type="Bearer", access_token="access", id_token=id_token.decode())
+
+
+def token_login():
+    # Neither command may destroy the administrator's own token.
+    ctl("login", succeeds=False)
+    ctl("logout", succeeds=False)
+    caller = log_in(ctl("token create eyes --role viewer").stdout.strip())
+    assert (caller["name"], caller["role"]) == ("eyes", "viewer"), caller
+    ctl("logout")
+    ctl("whoami", succeeds=False)
+    tokens = json.loads(ctl(f"--context {ADMIN['name']} token ls -o json").stdout)
+    assert caller["token"] not in str(tokens), tokens
+
+
+def user_login():
+    provider = HTTPServer(("127.0.0.1", 0), MockProvider)
+    provider.url = f"http://127.0.0.1:{provider.server_port}"
+    threading.Thread(target=provider.serve_forever, daemon=True).start()
+    Path("secret").write_text("s" * 32 + "\n")
+    ctl(f"oidc set --issuer {provider.url} --client-id prism --secret-file secret")
+    ctl("oidc map lab --role submitter --namespaces default")
+    callback = {"redirect_uri": ADMIN["api"] + "/ui/login/callback"}
+    redirect = post("oidc/start", callback)
+    query = dict(parse_qsl(redirect["url"].split("?")[1]))
+    callback.update(secret=redirect["secret"], state=query["state"], code=query["nonce"])
+    assert log_in(post("oidc/finish", callback)["token"])["name"] == "ada"
+    Path("job.yaml").write_text('job: nightly\ncommand: [date]\nschedule: {cron: "@yearly"}\n')
+    ctl("job submit job.yaml")
+    assert "ada" in ctl(f"--context {ADMIN['name']} user ls").stdout
+    for flag in ["", "--pause"]:
+        assert "nightly" in ctl(f"--context {ADMIN['name']} user revoke ada {flag}").stderr
+    ctl("whoami", succeeds=False)

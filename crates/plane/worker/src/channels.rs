@@ -30,8 +30,9 @@ const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum watches per sandbox. Each uses an inotify instance, of which an account has 128 by default.
 const WATCH_MAX: usize = 32;
 const WATCH: Endpoint = Endpoint::Files(SessionKind::Watch);
-/// Maximum number of open channels per sandbox.
+/// Maximum number of open channels per sandbox, not counting connections to other ports.
 const OPEN_MAX: usize = 256;
+const TOTAL_MAX: usize = 2 * OPEN_MAX;
 const READ_MAX: usize = 256 << 10;
 /// Smaller than `READ_MAX`, because a stalled client holds several chunks on the server.
 const STREAM_CHUNK: u32 = 64 << 10;
@@ -155,8 +156,15 @@ impl Channels {
             .is_some_and(Channel::may_change_files)
     }
 
-    fn is_full(&self, sandbox: InstanceId) -> bool {
-        self.lock().get(&sandbox).map_or(0, BTreeMap::len) >= OPEN_MAX
+    /// Visitors of a public port must leave room for file transfers and other ports.
+    fn is_full(&self, sandbox: InstanceId, target: Option<&Endpoint>) -> bool {
+        let counts = |channel: &&Channel| {
+            !matches!(channel.endpoint, Some(Endpoint::Connect(_)))
+                || channel.endpoint.as_ref() == target
+        };
+        self.lock().get(&sandbox).is_some_and(|open| {
+            open.len() >= TOTAL_MAX || open.values().filter(counts).count() >= OPEN_MAX
+        })
     }
 
     fn watches(&self, sandbox: InstanceId) -> usize {
@@ -261,7 +269,7 @@ pub(crate) async fn call(
                 )?)
             });
             match timeout(CALL_TIMEOUT, next).await {
-                Ok(socket) if !channels.is_full(sandbox) => channels.add(
+                Ok(socket) if !channels.is_full(sandbox, None) => channels.add(
                     sandbox,
                     OpenedChannel {
                         socket: socket.map_err(io_error)?,
@@ -328,12 +336,16 @@ async fn send(
     write(&socket, data, eof).await.map_err(io_error)
 }
 
-fn check_limit(shared: &WorkerShared, sandbox: InstanceId) -> Result<(), NodeError> {
-    if shared.channels.is_full(sandbox) {
+fn check_limit(
+    shared: &WorkerShared,
+    sandbox: InstanceId,
+    target: Option<&Endpoint>,
+) -> Result<(), NodeError> {
+    if shared.channels.is_full(sandbox, target) {
         return Err(Rejection::retryable(
             Reason::Overloaded,
             format!(
-                "the sandbox has reached its limit of {OPEN_MAX} open connections and file transfers"
+                "the sandbox has reached its limit of {OPEN_MAX} open connections and file transfers, or {TOTAL_MAX} over all ports"
             ),
         ));
     }
@@ -342,7 +354,7 @@ fn check_limit(shared: &WorkerShared, sandbox: InstanceId) -> Result<(), NodeErr
 
 fn open_console(shared: &WorkerShared, id: InstanceId) -> Result<ChannelAnswer, NodeError> {
     let spec = running(shared, id)?.spec;
-    check_limit(shared, id)?;
+    check_limit(shared, id, None)?;
     let console = shared.drivers.console(&spec).map_err(rejection)?;
     let opened = OpenedChannel {
         socket: console.attach(id).map_err(rejection)?,
@@ -357,7 +369,7 @@ fn open(
     target: Endpoint,
 ) -> Result<ChannelAnswer, NodeError> {
     let spec = running(shared, sandbox)?.spec;
-    check_limit(shared, sandbox)?;
+    check_limit(shared, sandbox, Some(&target))?;
     let files = shared.drivers.files(&spec).map_err(rejection)?;
     if target == WATCH && shared.channels.watches(sandbox) >= WATCH_MAX {
         return Err(Rejection::new(

@@ -3,11 +3,10 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use prism_runtime::RuntimeError;
 use prism_sys::process::{self, SingleThread};
@@ -15,8 +14,8 @@ use prism_sys::{creds, filter, stdio};
 use prism_types::Endpoint;
 use prism_types::file_session::SessionKind;
 
-use super::AgentRequest;
 use super::proc_file::ProcFile;
+use super::{AgentRequest, ports};
 use crate::transfer::{self, FixedSizeReader, Target, path_error};
 use crate::{procfs, seccomp, supervisor, wire};
 
@@ -31,10 +30,14 @@ pub(crate) fn serve() -> ! {
     let run = || {
         let mut node = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let request: AgentRequest = wire::read_frame(&mut node)?;
-        let write_limit =
+        let entered =
             enter(&request).map_err(|e| io::Error::other(format!("cannot enter the sandbox: {e}")));
+        if let (Ok((init, _)), Endpoint::Connect(_)) = (&entered, &request.to) {
+            send_result(&mut node, Ok(()))?;
+            return ports::serve(node, init);
+        }
         let (socket, run_transfer) =
-            match write_limit.and_then(|write_limit| open(request.to, write_limit)) {
+            match entered.and_then(|(_, write_limit)| open(request.to, write_limit)) {
                 Ok(ready) => ready,
                 Err(e) => return send_result(&mut node, Err(e)),
             };
@@ -58,9 +61,9 @@ pub fn channel_error(e: io::Error) -> RuntimeError {
     }
 }
 
-/// Enters the sandbox with only the privileges of its root user. Returns the number of bytes that
-/// may be written there.
-fn enter(request: &AgentRequest) -> io::Result<u64> {
+/// Enters the sandbox with only the privileges of its root user. Returns a pidfd of its init
+/// process, and the number of bytes that may be written there.
+fn enter(request: &AgentRequest) -> io::Result<(OwnedFd, u64)> {
     let proof = SingleThread::prove()?;
     let init = process::pidfd(request.init)?;
     // The supervisor's user namespace owns the sandbox's mount and network namespaces.
@@ -79,7 +82,12 @@ fn enter(request: &AgentRequest) -> io::Result<u64> {
     };
     creds::set_limit(creds::Resource::Data, MEMORY_MAX)?;
     process::set_dumpable(false);
-    process::join_namespaces(proof, init.as_fd(), libc::CLONE_NEWNS | libc::CLONE_NEWNET)?;
+    let namespaces = match request.to {
+        // This helper briefly outlives the sandbox, and must not keep its mounts busy.
+        Endpoint::Connect(_) => libc::CLONE_NEWNET,
+        _ => libc::CLONE_NEWNS | libc::CLONE_NEWNET,
+    };
+    process::join_namespaces(proof, init.as_fd(), namespaces)?;
     process::join_namespaces(proof, init.as_fd(), libc::CLONE_NEWUSER)?;
     creds::become_root_inside(false)?;
     process::set_dumpable(false);
@@ -87,14 +95,17 @@ fn enter(request: &AgentRequest) -> io::Result<u64> {
     creds::no_new_privs()?;
     creds::umask(0o022);
     filter::load(&seccomp::program())?;
-    Ok(write_limit)
+    Ok((init, write_limit))
 }
 
 /// Opens an endpoint in this process. Returns its socket and the transfer to run, which may write
 /// up to `write_limit` bytes.
 pub fn open(to: Endpoint, write_limit: u64) -> io::Result<ReadyChannel> {
     match to {
-        Endpoint::Connect(port) => Ok((connect(port)?.into(), Box::new(|| Ok(())))),
+        Endpoint::Connect(port) => {
+            let socket = ports::connect(port, ports::create_socket(0)?, ports::create_socket)?;
+            Ok((socket, Box::new(|| Ok(()))))
+        }
         Endpoint::Listen(port) => match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
             Ok(listener) => Ok((listener.into(), Box::new(|| Ok(())))),
             Err(e) => Err(io::Error::other(format!(
@@ -169,22 +180,4 @@ fn with_socket_pair(
 ) -> io::Result<ReadyChannel> {
     let (node_end, helper_end) = UnixStream::pair()?;
     Ok((node_end.into(), Box::new(|| work(helper_end))))
-}
-
-/// Connects to a port in the sandbox. A server may bind `localhost` as IPv4 or IPv6, or the
-/// sandbox's host name, which is 127.0.1.1 or its service network address.
-fn connect(port: u16) -> io::Result<TcpStream> {
-    let connect_to =
-        |ip: IpAddr| TcpStream::connect_timeout(&(ip, port).into(), Duration::from_secs(20));
-    connect_to(Ipv4Addr::LOCALHOST.into())
-        .or_else(|first_error| connect_to(Ipv6Addr::LOCALHOST.into()).map_err(|_| first_error))
-        .or_else(|first_error| {
-            connect_to(Ipv4Addr::new(127, 0, 1, 1).into()).map_err(|_| first_error)
-        })
-        .or_else(|first_error| {
-            prism_runtime::member_address()
-                .and_then(|address| connect_to(address.into()).ok())
-                .ok_or(first_error)
-        })
-        .map_err(|e| io::Error::other(format!("cannot connect to port {port} in the sandbox: {e}")))
 }

@@ -1,8 +1,10 @@
 //! Byte streams between the node and a running sandbox. A short-lived helper ([`agent`]) opens each
 //! one from inside, with the sandbox's view of paths and only its root user's privileges.
+//! Connections to [`ports`] share one helper.
 
 pub(crate) mod agent;
 mod file_session;
+mod ports;
 mod proc_file;
 
 use std::io::{self, Write};
@@ -75,6 +77,14 @@ impl Drop for Agent {
     }
 }
 
+fn receive_socket(helper: &UnixStream) -> io::Result<OwnedFd> {
+    // Peek to wait for the message, because `receive_fd` does not block.
+    rustix::io::retry_on_intr(|| {
+        rustix::net::recv(helper, &mut [0], rustix::net::RecvFlags::PEEK).map(drop)
+    })?;
+    prism_sys::stdio::receive_fd(helper.as_fd())?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
 fn failed(e: io::Error) -> RuntimeError {
     RuntimeError::Unavailable(format!("the sandbox channel helper failed: {e}"))
 }
@@ -92,16 +102,17 @@ pub fn open_channel(
         .parent()
         .and_then(|dir| dir.file_name()?.to_str()?.parse().ok());
     let init = init.ok_or_else(|| failed(io::ErrorKind::InvalidInput.into()))?;
-    let needs_helper = !matches!(to, Endpoint::Connect(_) | Endpoint::Listen(_));
-    let mut agent = Agent::start(&AgentRequest { init, to, disk }).map_err(failed)?;
-    agent.read_response()?;
-    // Peek to wait for the message, because `receive_fd` does not block.
-    rustix::net::recv(&agent.control, &mut [0], rustix::net::RecvFlags::PEEK)
-        .map_err(|e| failed(e.into()))?;
-    let socket = prism_sys::stdio::receive_fd(agent.control.as_fd()).map_err(failed)?;
-    let socket = socket.ok_or_else(|| failed(io::ErrorKind::UnexpectedEof.into()))?;
+    let request = AgentRequest { init, to, disk };
+    let (socket, agent) = if let Endpoint::Connect(port) = request.to {
+        (ports::connect_from_node(&request, port)?, None)
+    } else {
+        let mut agent = Agent::start(&request).map_err(failed)?;
+        agent.read_response()?;
+        let socket = receive_socket(&agent.control).map_err(failed)?;
+        let needs_helper = !matches!(request.to, Endpoint::Listen(_));
+        (socket, needs_helper.then_some(agent))
+    };
     rustix::io::ioctl_fionbio(&socket, true).map_err(|e| failed(e.into()))?;
-    let agent = needs_helper.then_some(agent);
     Ok(OpenedChannel {
         socket,
         outcome: Box::new(|| agent.map_or(Ok(()), |mut agent| agent.read_response())),

@@ -18,6 +18,7 @@ pub const CASES: &[Case] = cases![
     stopping_a_workload_signals_its_execs,
     a_workload_has_a_root,
     a_workload_serves_channels,
+    connections_share_a_helper,
     an_unsandboxed_workload_has_no_root,
     a_relaunch_keeps_files_and_appends_logs,
     a_relaunch_does_not_inherit_timers,
@@ -122,6 +123,32 @@ fn a_workload_serves_channels() {
     socket.set_nonblocking(false).unwrap();
     assert_eq!(io::read_to_string(socket).unwrap(), "content\n");
     (opened.outcome)().unwrap();
+}
+
+fn connections_share_a_helper() {
+    let node = running(Isolation::Sandboxed, SERVICE);
+    let root = node.rt().root(&id(NAME)).unwrap();
+    let open = |to| prism_sandbox::open_channel(&root, to, (node.dir.join("scratch"), 0));
+    let _listener = open(Endpoint::Listen(8000)).unwrap();
+    let mut helpers = std::collections::BTreeSet::new();
+    for _ in 0..20 {
+        open(Endpoint::Connect(8000)).unwrap();
+        assert!(matches!(
+            open(Endpoint::Connect(8001)),
+            Err(RuntimeError::Invalid(_))
+        ));
+        // One thread waits for each helper.
+        let threads = fs::read_dir("/proc/self/task")
+            .unwrap()
+            .flatten()
+            .map(|it| it.path());
+        helpers.extend(
+            threads
+                .filter(|it| fs::read(it.join("comm")).is_ok_and(|name| name == b"port-helper\n")),
+        );
+    }
+    // A stalled machine can let a helper reach its idle timeout.
+    assert!((1..5).contains(&helpers.len()), "{helpers:?}");
 }
 
 fn an_unsandboxed_workload_has_no_root() {

@@ -191,6 +191,12 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     };
     let allow_stopped = false;
     let place = locate(app, request, allow_stopped).await?;
+    // Visitors of a public port must not be able to grow the audit log.
+    let is_anonymous = request.caller.as_ref().is_some_and(|it| it.is_anonymous);
+    if is_anonymous && matches!(endpoint, Endpoint::Connect(_)) {
+        let opened = Channel::open(&place, endpoint).await;
+        return view(Some(request.effect.record(opened)?.number));
+    }
     let channel = app
         .on_node(
             request,

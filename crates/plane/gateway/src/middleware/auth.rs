@@ -43,6 +43,8 @@ pub(crate) struct Caller {
     pub(crate) client: Option<Arc<Client>>,
     /// The hash of the session or login link that was presented instead of the token.
     pub(crate) login: Option<[u8; 32]>,
+    /// Whether this is a visitor of a public sandbox port, who borrows the owner's token.
+    pub(crate) is_anonymous: bool,
 }
 
 /// Authenticates and authorises a request by its `Authorization` header or, without one, by the
@@ -154,6 +156,7 @@ fn authorize(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Call
             agent: record.agent,
             client: None,
             login: None,
+            is_anonymous: false,
         }),
         Err(why) => Err(forbidden(record, route, role, why)),
     }

@@ -324,7 +324,8 @@ async fn authorize_stale(
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {
-    if route.policy.unlogged {
+    let is_visit = caller.is_anonymous && matches!(route.op, Op::ChannelOpen | Op::ChannelClose);
+    if route.policy.unlogged || is_visit {
         return;
     }
     let (token, role) = (caller.token, caller.role);

@@ -107,7 +107,9 @@ pub(crate) async fn check(
             "the token does not match this sandbox",
         )
     })?;
-    Ok((id, auth::reauthorize(control, token, None, route).await?))
+    let mut caller = auth::reauthorize(control, token, None, route).await?;
+    caller.is_anonymous = matches!(credential.proof, SandboxProof::Owner);
+    Ok((id, caller))
 }
 
 /// Waking a sandbox that failed during a pause needs a restart and its template's start command.

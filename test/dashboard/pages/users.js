@@ -58,6 +58,11 @@ async function createSchedule(tab, name) {
   await tab.see("h1", name);
 }
 
+async function revoke(user) {
+  const { stdout, stderr } = await server.runCtl("user", "revoke", user);
+  return stdout + stderr;
+}
+
 async function reloadWithoutSession(tab) {
   tab.expectError(/status of 401/);
   await tab.page.context().clearCookies({ name: /^prism-session/ });
@@ -96,7 +101,7 @@ userTest("a renewed session keeps its user and schedules when the email address 
   await tab.see(".account", account.email);
   const { items } = await server.api("/users");
   assert.equal(items.filter(({ subject }) => subject === provider.current).length, 1);
-  assert.match(await server.ctl("user", "revoke", account.email, "-o", "json"), /before-renaming/);
+  assert.match(await revoke(account.email), /before-renaming/);
 });
 
 userTest("renewal is refused after the user leaves the group", async (tab, account) => {
@@ -112,7 +117,7 @@ userTest("one command revokes a user's tokens and lists their schedules", async 
   await logIn(tab, "/ui/device");
   const ctl = await logInDevice(tab);
   await createSchedule(tab, "left-behind");
-  assert.match(await server.ctl("user", "revoke", email, "-o", "json"), /left-behind/);
+  assert.match(await revoke(email), /left-behind/);
   await assert.rejects(ctl("whoami"));
   await tab.see("[role=status]", "session has ended");
 });

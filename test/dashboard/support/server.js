@@ -55,9 +55,12 @@ export class Server {
     assert.doesNotMatch(this.log, /panicked at/);
   }
 
+  runCtl(...args) {
+    return promisify(execFile)(program("prismctl"), args, { ...this.#options, timeout: LIMIT_MS });
+  }
+
   async ctl(...args) {
-    const { stdout } = await promisify(execFile)(program("prismctl"), args, { ...this.#options, timeout: LIMIT_MS });
-    return stdout.trim();
+    return (await this.runCtl(...args)).stdout.trim();
   }
 
   /** Returns a function that runs `prismctl` as on another machine, without this server's context. */

@@ -35,7 +35,7 @@ fn provider(grants: &[GroupGrant]) -> IdentityProviderRecord {
         ca: None,
         scopes: Vec::new(),
         groups_claim: "groups".into(),
-        token_lifetime: Millis::DAY,
+        token_lifetime: Millis(30 * Millis::DAY.0),
         groups: groups().into_iter().zip(grants.iter().cloned()).collect(),
     }
 }

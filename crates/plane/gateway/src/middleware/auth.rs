@@ -188,7 +188,7 @@ fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Ap
     }
 }
 
-/// Whether an earlier caller is still valid: the token is neither revoked nor expired, and any
+/// Whether an earlier caller is still valid: the token is not revoked, expired or narrowed, and any
 /// client certificate is not denied.
 pub(crate) async fn is_still_valid(control: &Control, caller: &Caller) -> bool {
     let (now, token) = (control.now(), caller.token);
@@ -199,6 +199,7 @@ pub(crate) async fn is_still_valid(control: &Control, caller: &Caller) -> bool {
     }
     let record = |s: &prism_state::State| {
         s.token(token)
+            .filter(|t| wire_role(t.role) >= caller.role && t.scope.covers(&caller.scope))
             .is_some_and(|t| t.expires.is_none_or(|at| at > now))
     };
     control.read(record).await

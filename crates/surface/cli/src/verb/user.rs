@@ -47,7 +47,9 @@ pub async fn run(command: UserCommand, server: &Server, out: &CliOutput) -> CliR
                 Err(e) if e.reason() == Some(Reason::NotFound) => {
                     out.note(&format!("{user} has no valid tokens"));
                     if pause {
-                        let owner = prism_api::OrphanOwner { owner: args.id };
+                        let owner = prism_api::OrphanOwner {
+                            owner: found.to_string(),
+                        };
                         match server.request(routes::OrphanPause.json(&owner)).await {
                             Err(e) if e.reason() != Some(Reason::NotFound) => return Err(e),
                             _ => {}

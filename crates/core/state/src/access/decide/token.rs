@@ -68,7 +68,9 @@ pub(crate) fn insert(d: &mut ChangeBuilder<'_>, new: TokenRecord) -> Result<Repl
 pub(crate) fn remove_expired(d: &mut ChangeBuilder<'_>) {
     let now = d.now;
     let expired = |t: &&TokenRecord| t.expires.is_some_and(|at| at.after(Millis::DAY) <= now);
-    let expired = d.state.tokens.values().filter(expired);
+    // A user's principal stays, so that it can still be renewed or revoked.
+    let is_removable = |t: &&TokenRecord| t.user.is_none_or(|user| user.0 != t.id.0);
+    let expired = d.state.tokens.values().filter(expired).filter(is_removable);
     d.changes
         .extend(expired.map(|t| Change::Access(AccessChange::TokenRemoved(t.id))));
 }

@@ -92,7 +92,10 @@ pub(super) fn update_tokens(
         plain: grant.rights == Rights::ALL,
     };
     for old in state.tokens() {
-        let Some(login) = login_of(old) else { continue };
+        // An expired login stays expired, because its holder could not log out.
+        let Some(login) = login_of(old).filter(|_| old.expires > Some(d.now)) else {
+            continue;
+        };
         let new = TokenRecord {
             id: old.id,
             hash: old.hash,

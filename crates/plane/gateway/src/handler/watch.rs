@@ -141,9 +141,9 @@ pub(crate) async fn bounded(
 /// Waits until the token is revoked or has expired, or the session has ended.
 async fn token_invalidated(app: Arc<App>, caller: Caller) {
     loop {
-        // Renewal moves the expiry time.
-        let expires = app.control.read(|s| s.token(caller.token)?.expires).await;
-        let remaining = expires.map(|at| at.since(app.control.now()).0);
+        let remaining = caller.expires.map(|at| at.since(app.control.now()).0);
+        // A renewed token outlives the expiry time that it had at the start.
+        let remaining = remaining.filter(|ms| *ms > 0);
         let remaining = remaining.map_or(Duration::MAX, |ms| Duration::from_millis(ms + 1));
         tokio::time::sleep(app.config.token_check_interval.min(remaining)).await;
         if !auth::is_still_valid(&app.control, &caller).await

@@ -295,7 +295,7 @@ on s1 allowance rm token:ci; as ci job wait "$held"
 }
 
 #[test]
-fn using_a_sandbox_needs_the_rights_that_created_it() {
+fn using_a_sandbox_with_host_paths_needs_that_right() {
     run_with_tokens(
         r#"first --allow host-paths; healthy s1 s1; give team; mkdir shared; chmod 755 shared
 on s1 sandbox create --name box --volume="$PWD/shared:/host:ro"

@@ -16,7 +16,7 @@ wire! {
         pub files: Option<BTreeMap<String, String>>,
         /// Like `files`, with Base64 contents.
         pub files_base64: Option<BTreeMap<String, String>>,
-        /// A repository for the server to check out. Needs a token with `--allow-plain`.
+        /// A repository for the server to check out. Needs a token with `--allow git`.
         pub git: Option<GitRepository>,
         /// Paths of the Compose files in merge order. Default: `compose.yaml` and its override file.
         pub compose_files: Option<Vec<String>>,

@@ -64,7 +64,7 @@ impl<'a> AccessNeeds<'a> {
         needs.with_attachments(paths, attached)
     }
 
-    /// The needs of a sandbox, an agent or one instance of a workload.
+    /// The needs of a new sandbox, an agent or one instance of a workload.
     pub fn of_instance(spec: &'a InstanceSpec) -> Self {
         let mut needs = Self::new(&spec.namespace);
         if let Some(setting) = spec.privileged_setting() {
@@ -82,6 +82,15 @@ impl<'a> AccessNeeds<'a> {
             needs.add(right, field, setting);
         }
         needs.with_attachments(&[], &spec.attached)
+    }
+
+    /// The needs of starting, forking or entering an existing sandbox. Its network rules and ports
+    /// are shared with its namespace, but its host paths are not.
+    pub fn of_sandbox_use(spec: &'a InstanceSpec) -> Self {
+        let mut all = Self::of_instance(spec);
+        all.needs
+            .retain(|need| !matches!(need.right, Right::PrivateNetwork | Right::Publish));
+        all
     }
 
     /// The needs of a workload, including its ports and routes.

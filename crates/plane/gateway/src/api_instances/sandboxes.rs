@@ -290,14 +290,14 @@ pub(crate) async fn locate(
     } else {
         id_of(app, request).await?
     };
-    // Commands, files, channels and forks get the sandbox's access. Reading its logs does not.
+    // Commands, files, channels and forks reach the sandbox's host paths. Logs do not.
     if !allow_stopped
         || request.route.is_mutating()
         || request.route.op == prism_api::Op::ChannelRead
     {
         let check = |s: &State| {
             s.instance(id).map_or(Ok(()), |it| {
-                prism_state::AccessNeeds::of_instance(&it.spec).check(s, request.rights(s))
+                prism_state::AccessNeeds::of_sandbox_use(&it.spec).check(s, request.rights(s))
             })
         };
         app.control.read(check).await?;

@@ -154,7 +154,8 @@ pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
         (_, Some(node)) if sandbox.is_kept() => node,
         _ => return Err(wrong_state(sandbox, "its files no longer exist")),
     };
-    crate::access::decide::token::check_instance_host_access(d, &sandbox.spec)?;
+    let held = crate::access::decide::token::caller_rights(d);
+    crate::AccessNeeds::of_sandbox_use(&sandbox.spec).check(d.state, held)?;
     match sandbox.is_parked() {
         true => {
             crate::access::decide::namespace::admit_instance(d.state, &sandbox.spec).map(drop)?
@@ -319,7 +320,7 @@ pub(crate) fn update(
     }
     let spec = Arc::make_mut(&mut record.spec);
     if let Some(rules) = network {
-        // The old rules count too: they decide who may run commands in the sandbox.
+        // Replacing a rule needs the same right as adding it.
         crate::access::decide::token::check_instance_host_access(d, spec)?;
         spec.attached.network = rules.to_vec();
         crate::access::decide::token::check_instance_host_access(d, spec)?;

@@ -53,8 +53,7 @@ fn check_server(config: &GatewayConfig, spec: &PoolSpec) -> ApiResult<()> {
 }
 
 /// Prevents privilege escalation: a pool passes join tokens and secrets to a program or URL that
-/// the caller chooses. Running a program also needs `--allow-plain`, the permission for unsandboxed
-/// processes.
+/// the caller chooses. Running a program also needs the right `unsandboxed`.
 fn check_permissions(state: &State, request: &ApiRequest, spec: &PoolSpec) -> ApiResult<()> {
     let forbid = |what: &str| {
         let message = format!("this token may not {what}, so it may not apply this pool");

@@ -124,6 +124,9 @@ pub(crate) fn check_writer_access(
                 spec.instance = instance.spec.clone();
                 AccessNeeds::of_workload(&spec).check(state, held)?;
             }
+            None if state.sandbox(instance.id).is_some() => {
+                AccessNeeds::of_sandbox_use(&instance.spec).check(state, held)?;
+            }
             None => AccessNeeds::of_instance(&instance.spec).check(state, held)?,
         }
     }

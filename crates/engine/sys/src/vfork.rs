@@ -18,7 +18,7 @@ use crate::table::Entry;
 const STACK_WORDS: usize = 8 * 1024 / 16;
 
 /// Maximum number of cgroups that a child joins.
-const JOINS_MAX: usize = 4;
+const JOINS_MAX: usize = 6;
 
 /// The setup that the child performs before exec.
 #[derive(Debug)]

@@ -42,7 +42,7 @@ impl CountedProcess {
             Some(Path::new(root).join(line.split_once(":/")?.1))
         };
         let mut cgroup = cgroup_of(pid)?;
-        // Prism does not use a cpuacct hierarchy that is mounted separately.
+        // Work without a CPU limit does not join a combined `cpu,cpuacct` hierarchy.
         let is_temporary = cgroup == cgroup_of(std::process::id())?;
         if is_temporary {
             cgroup.push(format!("metering-test-{pid}"));

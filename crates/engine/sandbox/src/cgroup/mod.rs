@@ -40,6 +40,8 @@ pub struct Group {
     ooms_before: u64,
     /// The number of forks rejected by the PID limit when the run started.
     pids_rejected_before: u64,
+    /// The CPU time counter when the run started.
+    cpu_us_before: Option<u64>,
     /// Whether new processes join the v1 freezer hierarchy.
     joins_freezer: bool,
 }
@@ -50,6 +52,7 @@ impl Group {
         self.applied = other.applied;
         self.joins_freezer = other.joins_freezer;
         self.oom_kills_before = other.oom_kills_before;
+        self.cpu_us_before = other.cpu_us_before;
         self.ooms_before = other.ooms_before;
         self.pids_rejected_before = other.pids_rejected_before;
     }
@@ -148,9 +151,25 @@ pub trait Driver {
     /// Whether processes can be pinned to CPUs.
     fn can_pin(&self) -> bool;
 
-    /// Total CPU time used by the cgroup, or `None` if unknown. Without kernel CPU accounting, some
-    /// exited processes are not included.
-    fn cpu_time(&self, name: &str) -> Option<Duration>;
+    /// The kernel's count of the cgroup's CPU time, in microseconds.
+    fn cpu_counter(&self, name: &str) -> Option<u64>;
+
+    /// CPU time since the run started. Unlike the counters of processes, it includes children that
+    /// nobody waited for.
+    fn run_cpu_us(&self, group: &Group) -> Option<u64> {
+        let before = group.cpu_us_before?;
+        self.cpu_counter(&group.name)?.checked_sub(before)
+    }
+
+    /// Total CPU time used by the cgroup. Without kernel CPU accounting, some exited processes are
+    /// not included.
+    fn cpu_time(&self, name: &str) -> Duration {
+        Duration::from_micros(self.cpu_counter(name).unwrap_or_else(|| {
+            let pids = self.processes(name).into_iter();
+            pids.map(|pid| crate::procfs::usage(pid.cast_unsigned()).0)
+                .sum()
+        }))
+    }
 
     /// Pins the cgroup's current and future processes to `cpus`.
     ///

@@ -5,11 +5,8 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use prism_runtime::{Capability, Limits, Usage};
-
-use crate::procfs;
 
 use super::claim::{self, CgroupLock};
 use super::v2::{ensure_dir, write};
@@ -36,6 +33,8 @@ pub struct V1 {
     memory: PathBuf,
     pids: PathBuf,
     cpu: Option<PathBuf>,
+    /// Set only if it is mounted apart from `cpu`, so that joining it does not affect scheduling.
+    cpuacct: Option<PathBuf>,
     io: Option<PathBuf>,
     cpuset: Option<PathBuf>,
     freezer: Option<PathBuf>,
@@ -70,9 +69,12 @@ impl V1 {
             Ok(dir)
         };
         let memory = tree("memory")?;
+        let pids = tree("pids")?;
+        let cpu = tree("cpu").ok();
         Ok(Self {
-            pids: tree("pids")?,
-            cpu: tree("cpu").ok(),
+            pids,
+            cpuacct: tree("cpuacct").ok().filter(|dir| Some(dir) != cpu.as_ref()),
+            cpu,
             io: tree("blkio").ok(),
             freezer: tree("freezer").ok(),
             cpuset: tree("cpuset").ok().filter(|dir| init_cpuset(dir)),
@@ -90,6 +92,7 @@ impl V1 {
             memory: renamed(&self.memory),
             pids: renamed(&self.pids),
             cpu: self.cpu.as_ref().map(renamed),
+            cpuacct: self.cpuacct.as_ref().map(renamed),
             io: self.io.as_ref().map(renamed),
             cpuset: self.cpuset.as_ref().map(renamed),
             freezer: self.freezer.as_ref().map(renamed),
@@ -103,13 +106,14 @@ impl V1 {
         [&self.memory, &self.pids]
             .into_iter()
             .chain(self.cpu.iter())
+            .chain(self.cpuacct.iter())
             .chain(self.io.iter())
             .chain(self.cpuset.iter())
             .chain(self.freezer.iter())
     }
 
-    /// The cgroup's directories in the optional hierarchies. They are created and joined only on
-    /// demand, because each join takes time and they are rarely needed.
+    /// The cgroup's directories in the optional hierarchies. All but `cpuacct` are created and
+    /// joined only on demand, because each join takes time.
     fn optional_dirs(&self, group: &Group) -> impl Iterator<Item = PathBuf> {
         let (cpu, io) = group.applied.map_or((0, 0), |a| (a.0, a.3));
         let cpu = self.cpu.as_ref().filter(|_| cpu > 0);
@@ -118,6 +122,7 @@ impl V1 {
         let name = group.name.clone();
         let dirs: Vec<PathBuf> = cpu
             .into_iter()
+            .chain(self.cpuacct.as_ref())
             .chain(io)
             .chain(freezer)
             .map(|t| t.join(&name))
@@ -249,6 +254,9 @@ impl Driver for V1 {
         let memory = self.memory.join(name);
         ensure_dir(&memory)?;
         ensure_dir(&self.pids.join(name))?;
+        if let Some(tree) = &self.cpuacct {
+            ensure_dir(&tree.join(name))?;
+        }
         let files = vec![
             open(&memory.join(JOIN_FILE), true)?,
             open(&self.pids.join(name).join(JOIN_FILE), true)?,
@@ -266,6 +274,7 @@ impl Driver for V1 {
             oom_kills_before: 0,
             ooms_before: 0,
             pids_rejected_before: 0,
+            cpu_us_before: None,
             joins_freezer: false,
         })
     }
@@ -287,6 +296,7 @@ impl Driver for V1 {
                 .unwrap_or(0);
         }
         group.oom_kills_before = self.oom_kills(group);
+        group.cpu_us_before = self.cpu_counter(&group.name);
         group.pids_rejected_before = self.pids_rejected(group);
         Ok(())
     }
@@ -365,15 +375,9 @@ impl Driver for V1 {
         self.cpu.is_some() && self.cpuset.is_some()
     }
 
-    fn cpu_time(&self, name: &str) -> Option<Duration> {
-        let dir = self.cpu.as_ref()?.join(name);
-        if let Some(ns) = super::read_number(&dir.join("cpuacct.usage")) {
-            return Some(Duration::from_nanos(ns));
-        }
-        // The cpu and cpuacct controllers are not mounted together.
-        let per_process = self.processes(name).into_iter();
-        let per_process = per_process.map(|pid| procfs::usage(pid.cast_unsigned()).0);
-        Some(Duration::from_micros(per_process.sum()))
+    fn cpu_counter(&self, name: &str) -> Option<u64> {
+        let dir = self.cpuacct.as_ref().or(self.cpu.as_ref())?.join(name);
+        super::read_number(&dir.join("cpuacct.usage")).map(|ns| ns / 1_000)
     }
 
     fn pin(&self, name: &str, cpus: &[usize]) -> io::Result<()> {

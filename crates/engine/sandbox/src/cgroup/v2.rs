@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use prism_runtime::{Capability, Limits, Usage};
 
@@ -138,6 +137,7 @@ impl Driver for V2 {
             oom_kills_before: 0,
             ooms_before: 0,
             pids_rejected_before: 0,
+            cpu_us_before: None,
             joins_freezer: false,
         })
     }
@@ -174,6 +174,7 @@ impl Driver for V2 {
         let current = self.parent.join(&group.name).join("memory.current");
         group.inherited_bytes = super::read_number(&current).unwrap_or(0);
         [group.oom_kills_before, group.ooms_before] = self.kills_and_ooms(&group.name);
+        group.cpu_us_before = self.cpu_counter(&group.name);
         group.pids_rejected_before = self.pids_rejected(group);
         Ok(())
     }
@@ -241,9 +242,9 @@ impl Driver for V2 {
         self.has_controller("cpu") && self.has_controller("cpuset")
     }
 
-    fn cpu_time(&self, name: &str) -> Option<Duration> {
+    fn cpu_counter(&self, name: &str) -> Option<u64> {
         let stat = super::read(&self.parent.join(name).join("cpu.stat"))?;
-        super::field(&stat, "usage_usec").map(Duration::from_micros)
+        super::field(&stat, "usage_usec")
     }
 
     fn pin(&self, name: &str, cpus: &[usize]) -> io::Result<()> {

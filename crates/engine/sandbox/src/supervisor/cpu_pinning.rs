@@ -198,9 +198,7 @@ impl Supervisor {
             return;
         };
         let milli = u64::from(run.limits.cpu.0);
-        let Some(used) = driver.cpu_time(&name) else {
-            return;
-        };
+        let used = driver.cpu_time(&name);
         let last_sample = state.last_sample.replace((used, now));
         if let Some((before, at)) = last_sample.filter(|_| run.kind != RunKind::Sandbox) {
             state.throttled_time +=

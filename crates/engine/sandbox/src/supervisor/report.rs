@@ -57,6 +57,7 @@ impl Supervisor {
             }
             State::Preparing | State::Running(_) => {}
         }
+        report.cpu_us = report.cpu_us.max(self.cgroup_cpu_us(run).unwrap_or(0));
         self.find_cause(&mut report, run, outcome);
         let failed = report.exit != ExitStatus::Code(0);
         let limit_owner = match run.kind {
@@ -78,6 +79,12 @@ impl Supervisor {
             self.cgroup_driver.is_some(),
         );
         report
+    }
+
+    /// The CPU time of a run that has its own cgroup.
+    pub(super) fn cgroup_cpu_us(&self, run: &Run) -> Option<u64> {
+        let group = run.slot.as_ref()?.group.as_ref()?;
+        self.cgroup_driver.as_deref()?.run_cpu_us(group)
     }
 
     /// Determines the stop cause of a run that the supervisor did not stop.

@@ -345,6 +345,10 @@ impl Supervisor {
             // Includes the background processes that init has reaped.
             usage.cpu_us += procfs::usage(pid).0;
         }
+        let counted = self.runs[index]
+            .as_ref()
+            .and_then(|run| self.cgroup_cpu_us(run));
+        usage.cpu_us = usage.cpu_us.max(counted.unwrap_or(0));
         Ok(usage)
     }
 }

@@ -247,3 +247,51 @@ fn work_stays_in_the_account_of_a_revoked_tokens_creator() {
         UsageAccount::Token("t2".into())
     );
 }
+
+fn empty_round(w: &mut World) {
+    w.ok(LedgerCommand::Record(vec![(node_id(0), Vec::new())]));
+    w.ok(LedgerCommand::Compact { max_rows: 10 });
+}
+
+#[test]
+fn an_exit_that_a_restarted_worker_finds_again_counts_once() {
+    let (mut w, _, run) = running_sandbox();
+    for _ in 0..2 {
+        report(&mut w, 0, MeterReading::at_exit(run, &success()));
+        w.now = w.now.after(Millis(600_000));
+        empty_round(&mut w);
+    }
+    assert_eq!(total(&w).cpu_us, 900);
+}
+
+#[test]
+fn a_cluster_without_work_writes_nothing() {
+    let (mut w, job, run) = running_task();
+    report(&mut w, 0, after(run, 3));
+    w.finish(job, 0, 0, success());
+    empty_round(&mut w);
+    let before = w.store.clone();
+    w.now = w.now.after(Millis(15_000));
+    empty_round(&mut w);
+    assert_eq!(w.store, before);
+}
+
+#[test]
+fn deleting_a_namespace_does_not_reset_its_usage() {
+    let (mut w, mut spec) = (two_nodes(), array(1));
+    w.ok(namespace("team", Quota::default()));
+    spec.namespace = name("team");
+    let id = w.submit(1, spec);
+    place_first(&mut w, id);
+    w.finish(id, 0, 0, success());
+    w.ok(JobCommand::Remove { id });
+    w.ok(AccessCommand::RemoveNamespace { name: name("team") });
+    empty_round(&mut w);
+    w.ok(namespace("team", Quota::default()));
+    assert_eq!(
+        w.reloaded()
+            .namespace_month_usage(&name("team"), w.now)
+            .cpu_us,
+        900
+    );
+}

@@ -17,6 +17,7 @@ pub use crate::launch::task_logs;
 pub use crate::lease::Lease;
 pub use crate::log_budget::{ENTRY_BYTES_MIN, LogSizes};
 pub use crate::logs::{read, segment_name, tail};
+pub use crate::metering::RunMeter;
 pub use crate::metrics::ExpectedMetrics;
 pub use crate::metrics_store::MetricsStore;
 pub use crate::outcome::digests::{files_digest, stdout_digest};

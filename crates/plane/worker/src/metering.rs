@@ -26,7 +26,7 @@ const RETAINED_MAX: usize = 8_192;
 const SAVE_DELAY: Duration = Duration::from_millis(200);
 
 /// Keeps the last readings of instances' runs until a leader has recorded them.
-pub(crate) struct RunMeter {
+pub struct RunMeter {
     retained: Mutex<BTreeMap<MeteredRun, MeterReading>>,
     /// Locked during a write.
     file: Mutex<PathBuf>,
@@ -37,7 +37,8 @@ pub(crate) struct RunMeter {
 }
 
 impl RunMeter {
-    pub(crate) fn open(data_dir: &Path) -> Arc<Self> {
+    /// Loads the readings that an earlier worker saved.
+    pub fn open(data_dir: &Path) -> Arc<Self> {
         let file = data_dir.join("usage.json");
         // The file is not synced, so a power loss may damage it.
         let bytes = std::fs::read(&file).unwrap_or_default();
@@ -51,7 +52,18 @@ impl RunMeter {
         })
     }
 
-    fn retain(self: &Arc<Self>, mut reading: MeterReading) {
+    /// The retained readings of finished runs.
+    pub fn final_readings(&self) -> Vec<MeterReading> {
+        let retained = self.retained.lock();
+        retained
+            .values()
+            .filter(|it| it.is_final)
+            .copied()
+            .collect()
+    }
+
+    /// Merges a reading with the earlier ones of its run.
+    pub fn retain(self: &Arc<Self>, mut reading: MeterReading) {
         let mut retained = self.retained.lock();
         if let Some(earlier) = retained.get(&reading.run) {
             reading.wall = reading.wall.max(earlier.wall);
@@ -70,7 +82,7 @@ impl RunMeter {
     }
 
     /// Discards recorded readings. Blocks until they cannot return after a restart.
-    pub(crate) fn forget(&self, runs: &[MeteredRun]) -> std::io::Result<()> {
+    pub fn forget(&self, runs: &[MeteredRun]) -> std::io::Result<()> {
         for run in runs {
             self.retained.lock().remove(run);
         }
@@ -245,13 +257,6 @@ pub(crate) async fn read_all(shared: &Arc<WorkerShared>) -> Result<Vec<MeterRead
             Ok(None) | Err(_) => break,
         }
     }
-    readings.extend(
-        meter
-            .retained
-            .lock()
-            .values()
-            .filter(|it| it.is_final)
-            .copied(),
-    );
+    readings.extend(meter.final_readings());
     Ok(readings)
 }

@@ -8,7 +8,7 @@ use prism_types::{Millis, NodeId, TimeMs};
 
 use super::record::{RunMark, UsageAmount, UsageDate, UsageKey};
 use crate::decide::draft::ChangeBuilder;
-use crate::{LedgerChange, TaskResult};
+use crate::{LedgerChange, State, TaskResult};
 
 /// How long a finished run's mark is kept after its node last reported it.
 const FINAL_MARK_RETENTION: Millis = Millis(120_000);
@@ -124,13 +124,29 @@ pub(super) fn record(d: &mut ChangeBuilder<'_>, reports: &[(NodeId, Vec<MeterRea
                 marks.insert(reading.run, RunMark { reading, at });
             }
         }
-        let new = Vec::from_iter(marks.into_values().filter(|mark| {
-            let is_settled = mark.reading.is_final && at.since(mark.at) > FINAL_MARK_RETENTION;
-            !is_settled && state.attribution(mark.reading.run).is_some()
-        }));
+        let new = needed_marks(state, marks, at);
         if new != old {
             d.push(LedgerChange::Marks(*node, new));
         }
     }
     charges.write(d);
+}
+
+/// An instance keeps the mark of its last run, because a restarted worker may find that exit again.
+fn needed_marks(state: &State, marks: BTreeMap<MeteredRun, RunMark>, now: TimeMs) -> Vec<RunMark> {
+    let (mut needed, mut previous) = (Vec::new(), None);
+    for (run, mark) in marks.into_iter().rev() {
+        let is_last_run = match run {
+            MeteredRun::Instance { id, .. } => {
+                previous.replace(id) != Some(id) && state.instance(id).is_some()
+            }
+            MeteredRun::Task(_) => false,
+        };
+        let is_settled = mark.reading.is_final && now.since(mark.at) > FINAL_MARK_RETENTION;
+        if is_last_run || (!is_settled && state.attribution(run).is_some()) {
+            needed.push(mark);
+        }
+    }
+    needed.reverse();
+    needed
 }

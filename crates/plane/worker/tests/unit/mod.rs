@@ -13,6 +13,7 @@ mod journal;
 mod lease;
 mod log_budget;
 mod logs;
+mod metering;
 mod metrics_store;
 mod outcome;
 mod outcome_digests;

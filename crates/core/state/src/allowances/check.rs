@@ -7,9 +7,7 @@ use prism_types::{Id, InstanceState, MilliGpu, Name, Reason, Rejection};
 
 use super::{AllowanceHolder, AllowanceRecord};
 use crate::decide::draft::ChangeBuilder;
-use crate::{
-    Change, InstanceChange, InstanceRecord, Job, State, UsageAccount, UsageDate, WorkloadRecord,
-};
+use crate::{Change, InstanceChange, InstanceRecord, Job, State, UsageAccount, UsageDate};
 
 /// The allowances of a namespace and of an account.
 type AllowancePair<'a> = [Option<&'a AllowanceRecord>; 2];
@@ -26,7 +24,7 @@ pub struct GpuUse {
 /// Checks work against the allowances of one state. GPUs are counted once, and only if needed.
 #[derive(Debug)]
 pub struct AllowanceCheck<'a> {
-    state: &'a State,
+    pub(super) state: &'a State,
     gpus: OnceCell<BTreeMap<&'a AllowanceHolder, GpuUse>>,
 }
 
@@ -39,7 +37,7 @@ impl<'a> AllowanceCheck<'a> {
         }
     }
 
-    fn of_account(&self, namespace: &Name, account: UsageAccount) -> AllowancePair<'a> {
+    pub(super) fn of_account(&self, namespace: &Name, account: UsageAccount) -> AllowancePair<'a> {
         let state = self.state;
         [
             AllowanceHolder::Namespace(namespace.clone()),
@@ -97,6 +95,11 @@ impl<'a> AllowanceCheck<'a> {
                 add(&it.spec.namespace, it.id.0, it.spec.resources.gpu, true);
             }
         }
+        for workload in state.workloads() {
+            if let Some(gpu) = super::rollouts::promised_gpus(state, workload) {
+                add(&workload.namespace, workload.id.0, gpu, true);
+            }
+        }
         all
     }
 
@@ -121,7 +124,7 @@ impl<'a> AllowanceCheck<'a> {
             && !self.state.continues_service(instance)
     }
 
-    fn reason(&self, records: AllowancePair<'_>, gpu: MilliGpu) -> Option<String> {
+    pub(super) fn reason(&self, records: AllowancePair<'_>, gpu: MilliGpu) -> Option<String> {
         records.into_iter().flatten().find_map(|record| {
             let holder = || self.state.holder_name(&record.holder);
             if let Some((limit, unit)) = self.state.spent_limit(record, gpu.0 > 0) {
@@ -161,36 +164,6 @@ impl<'a> AllowanceCheck<'a> {
             self.of(&instance.spec.namespace, instance.id.0),
             instance.spec.resources.gpu,
         )
-    }
-
-    /// Why a running workload cannot change to a larger revision now.
-    pub fn growth_reason(&self, workload: &WorkloadRecord) -> Option<String> {
-        let (state, id) = (self.state, workload.id);
-        let target = state
-            .workload_spec(id)
-            .filter(|_| state.has_allowances())?
-            .resources;
-        let placed = || {
-            state
-                .instances_of(id)
-                .filter(|it| it.replica_location().is_some())
-        };
-        let stable = workload
-            .stable_revision
-            .and_then(|number| state.revision(id, number));
-        let old = stable
-            .map(|it| it.spec.resources)
-            .or_else(|| placed().next().map(|it| it.spec.resources))
-            .unwrap_or_default();
-        if target.cpu <= old.cpu && target.memory <= old.memory && target.gpu <= old.gpu {
-            return None;
-        }
-        let slots = match workload.policy.per_node {
-            true => u32::try_from(placed().count()).unwrap_or(u32::MAX),
-            false => workload.admitted_slots,
-        };
-        let added = target.gpu.0.saturating_sub(old.gpu.0).saturating_mul(slots);
-        self.reason(self.of(&workload.namespace, id.0), MilliGpu(added))
     }
 
     /// Checks a sandbox that bypasses the scheduler, because it starts where its files are.

@@ -4,6 +4,7 @@ pub(crate) mod area;
 mod check;
 pub(crate) mod command;
 mod record;
+mod rollouts;
 pub(crate) mod services;
 
 pub use area::AllowanceChange;

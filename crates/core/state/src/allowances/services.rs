@@ -9,35 +9,30 @@ use crate::{InstanceRecord, State, WorkloadRecord};
 
 /// Records that the slots of these instances have started.
 pub(crate) fn admit(d: &mut ChangeBuilder<'_>, started: &mut dyn Iterator<Item = &InstanceRecord>) {
-    let mut counts: BTreeMap<WorkloadId, u32> = BTreeMap::new();
+    let state = d.state;
+    let mut changed: BTreeMap<WorkloadId, WorkloadRecord> = BTreeMap::new();
     let replicas = started.filter(|it| it.role == InstanceRole::Replica);
     for (id, slot) in replicas.filter_map(|it| it.workload_slot()) {
-        let count = counts.entry(id).or_default();
-        *count = slot.saturating_add(1).max(*count);
-    }
-    let state = d.state;
-    for (id, admitted_slots) in counts {
         if let Some(old) = state
             .workload(id)
-            .filter(|it| it.admitted_slots < admitted_slots)
+            .filter(|it| !it.admitted_slots.contains(&slot))
         {
-            crate::workloads::decide::store(
-                d,
-                WorkloadRecord {
-                    admitted_slots,
-                    ..old.clone()
-                },
-            );
+            let new = changed.entry(id).or_insert_with(|| old.clone());
+            new.admitted_slots.insert(slot);
         }
+    }
+    for workload in changed.into_values() {
+        crate::workloads::decide::store(d, workload);
     }
 }
 
 /// Forgets the slots that a workload has given up. Starting them again is new work.
 pub(crate) fn release_slots(workload: &mut WorkloadRecord) {
     if workload.stopped {
-        workload.admitted_slots = 0;
+        workload.admitted_slots.clear();
     } else if !workload.policy.per_node {
-        workload.admitted_slots = workload.admitted_slots.min(workload.replicas);
+        let replicas = workload.replicas;
+        workload.admitted_slots.retain(|slot| *slot < replicas);
     }
 }
 
@@ -48,13 +43,18 @@ impl State {
         else {
             return false;
         };
+        let needs_gpu = instance.spec.resources.gpu.0 > 0;
         let may_wake = workload.stable_revision.is_some()
-            && instance.spec.resources.gpu.0 == 0
+            && !needs_gpu
             && crate::wakes_on_request(&workload.policy, &instance.spec);
-        let admitted = workload.admitted_slots.max(u32::from(may_wake));
+        let admitted = &workload.admitted_slots;
         match instance.role {
-            InstanceRole::Replica => slot < admitted,
-            InstanceRole::Hook => admitted > 0,
+            // A one-shot released its GPUs when it finished.
+            InstanceRole::Replica | InstanceRole::Hook if workload.policy.one_shot && needs_gpu => {
+                false
+            }
+            InstanceRole::Replica => admitted.contains(&slot) || (may_wake && slot == 0),
+            InstanceRole::Hook => may_wake || !admitted.is_empty(),
             InstanceRole::Prefetch => true,
         }
     }

@@ -1,7 +1,7 @@
 //! Workload records and queries on them.
 
 use core::net::Ipv4Addr;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::{Attachments, InstanceSpec, WorkloadPolicy, WorkloadSpec};
@@ -71,9 +71,9 @@ pub struct WorkloadRecord {
     /// The node to which the target revision is pinned by `node.id`. Only it publishes the ports.
     #[serde(default, skip_serializing_if = "is_default")]
     pub only_node: Option<NodeId>,
-    /// The slots below this number have started. Tracked only while the cluster has allowances.
+    /// The slots that have started. Tracked only while the cluster has allowances.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub admitted_slots: u32,
+    pub admitted_slots: BTreeSet<u32>,
     /// The number of disk snapshots of each slot that has any.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk_snapshots: BTreeMap<u32, u32>,

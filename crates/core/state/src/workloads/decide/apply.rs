@@ -204,7 +204,7 @@ fn create(
         scaled: d.now,
         data_nodes: d.state.kept_data_nodes(spec),
         lost_slots: BTreeMap::new(),
-        admitted_slots: 0,
+        admitted_slots: Default::default(),
         disk_snapshots: BTreeMap::new(),
         remove_volumes: false,
         removal_error: None,

@@ -25,7 +25,14 @@ pub(crate) fn advance_rollout(
     new.rollout.progressed = d.now;
     new.rollout.waiting = None;
     new.rollout.resumes = false;
-    match (old.rollout.phase, step) {
+    // Another rollout may have taken the remaining quota since the controller checked.
+    let wait = match (old.rollout.phase, step) {
+        (RolloutPhase::Fetching, RolloutStep::Phase(_)) => crate::AllowanceCheck::new(d.state)
+            .growth_reason(old)
+            .map(RolloutStep::Wait),
+        _ => None,
+    };
+    match (old.rollout.phase, wait.as_ref().unwrap_or(step)) {
         (RolloutPhase::Complete | RolloutPhase::RolledBack, _)
         | (RolloutPhase::Failed, RolloutStep::Fail(_)) => return Ok(Reply::Ok),
         (_, RolloutStep::Phase(phase)) => {

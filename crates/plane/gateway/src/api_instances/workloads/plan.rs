@@ -11,7 +11,7 @@ use prism_api::{
 };
 use prism_controllers::RolloutPreview;
 use prism_spec::{Constraint, UpdateOrder, WorkloadSpec};
-use prism_state::{DataAction, Reply, State, replicas_after_apply};
+use prism_state::{AllowanceCheck, DataAction, Reply, State, UsageAccount, replicas_after_apply};
 use prism_types::{InstanceId, NodeId};
 use serde_json::Value;
 
@@ -36,12 +36,21 @@ pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let read = |s: &State| {
         let reply = prepared.dry_run(s, request, app.control.now())?;
         let preview = rollout(s, &prepared, &spec);
-        ApiResult::Ok((describe(s, &prepared, &reply, &preview)?, preview))
+        let token = request.caller.as_ref().and_then(|it| s.token(it.token));
+        let account = token.map_or(UsageAccount::Unknown, |it| s.account_of_token(it));
+        let held = AllowanceCheck::new(s).preview(
+            &spec,
+            account,
+            preview.start,
+            count(preview.stop.len()),
+        );
+        ApiResult::Ok((describe(s, &prepared, &reply, &preview)?, preview, held))
     };
-    let (mut plan, preview) = app.control.read(read).await?;
+    let (mut plan, preview, held) = app.control.read(read).await?;
+    let waiting = held.as_ref().map_or(0, |it| it.0);
     let placed = app
         .control
-        .preview_instances(&spec, preview.start, &preview.stop)
+        .preview_instances(&spec, preview.start - waiting, &preview.stop)
         .await;
     plan.nodes = app
         .control
@@ -49,7 +58,8 @@ pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<
         .await;
     plan.nodes_total = count(plan.nodes.len());
     plan.nodes.truncate(INLINE_ITEMS_MAX);
-    (plan.unplaced, plan.unplaced_reason) = (placed.unplaced, placed.reason);
+    plan.unplaced = placed.unplaced + waiting;
+    plan.unplaced_reason = placed.reason.or(held.map(|it| it.1));
     response::json(&plan)
 }
 

@@ -7,7 +7,7 @@ use crate::{DataSubject, State};
 
 /// The most catalog entries that one command should add or remove.
 pub const CATALOG_BATCH_MAX: usize = 100;
-/// Beyond this, a subject's oldest backups leave the catalog. They stay in their repository.
+/// Beyond this, some of a subject's backups leave the catalog. They stay in their repository.
 pub(super) const BACKUPS_PER_SUBJECT_MAX: usize = 1_000;
 
 /// Identifies a backup.

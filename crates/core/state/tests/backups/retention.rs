@@ -233,3 +233,20 @@ fn a_changed_schedule_skips_its_extra_run_at_the_on_demand_limit() {
     w.ok(schedule(|it| it.retention.last = 2));
     assert!(w.state.due_backups(w.now).0.is_empty());
 }
+
+#[test]
+fn recreating_a_volume_does_not_push_earlier_backups_out_of_the_catalog() {
+    let mut w = scheduled();
+    let first = back_up(&mut w);
+    let finals = Vec::from_iter((1_000_u32..2_100).map(|id| BackupRecord {
+        is_final: true,
+        ..entry(Id(id.into()), w.now.after(Millis(id.into())))
+    }));
+    for batch in finals.chunks(CATALOG_BATCH_MAX) {
+        w.ok(BackupCommand::AddBackups(batch.to_vec()));
+    }
+    assert_eq!(w.state.backups_of(&db()).len(), 1_000);
+    for key in [&first, &finals[0].key, &finals[1_099].key] {
+        assert!(w.state.backup(key).is_some());
+    }
+}

@@ -11,6 +11,9 @@ use crate::{
     VolumeState, WorkloadRecord, WorkloadRecordChange,
 };
 
+/// A full catalog keeps this many of the oldest final backups, and as many of the newest.
+const FINALS_KEPT: usize = BACKUPS_PER_SUBJECT_MAX / 8;
+
 /// Adds backups that were found in a repository.
 pub(super) fn add_listed(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
     let mut backups = backups.to_vec();
@@ -57,9 +60,22 @@ pub(super) fn add(d: &mut ChangeBuilder<'_>, backups: &[BackupRecord]) {
                 it.time,
             )
         });
+        demote_surplus_finals(&mut all);
         for backup in &all[..all.len().saturating_sub(BACKUPS_PER_SUBJECT_MAX)] {
             remove(d, std::slice::from_ref(&backup.key));
         }
+    }
+}
+
+/// Every removal of a volume leaves a final backup, so recreating it could displace all others.
+/// Moves the surplus to the front of the eviction order, newest first.
+fn demote_surplus_finals(order: &mut [&BackupRecord]) {
+    let first = order.partition_point(|it| !it.is_final);
+    order[first..].sort_by_key(|it| it.time);
+    let (start, end) = (first + FINALS_KEPT, order.len().saturating_sub(FINALS_KEPT));
+    if start < end {
+        order[start..end].reverse();
+        order[..end].rotate_left(start);
     }
 }
 

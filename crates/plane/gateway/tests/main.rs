@@ -17,6 +17,7 @@ mod overview;
 mod pools;
 mod read_modes;
 mod repeated;
+mod rights;
 mod sandboxes;
 mod schedules;
 mod slow;

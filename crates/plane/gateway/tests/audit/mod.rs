@@ -4,7 +4,7 @@ mod agents;
 mod auditor;
 mod cluster;
 mod data;
-mod fakes;
+pub mod fakes;
 mod instances;
 mod jobs;
 mod users;

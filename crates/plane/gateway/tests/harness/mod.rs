@@ -111,6 +111,16 @@ impl Server {
         self.scoped_token(role, Scope::default()).await.1
     }
 
+    /// Creates an administrator's token with only these rights. The harness's other tokens have all.
+    pub async fn token_allowing(&self, rights: &[&str]) -> String {
+        let creator = self.token(Role::Admin).await;
+        let name = format!("allows-{}", rights.join("-"));
+        let body = serde_json::json!({"name": name, "role": "admin", "allow": rights});
+        let create = Request::post("/api/v1/tokens", body.to_string()).token(&creator);
+        let created = self.send(create).await.ok().json();
+        created["token"].as_str().unwrap().to_owned()
+    }
+
     /// Creates a token with `role` and `scope`. Returns its ID and text.
     pub async fn scoped_token(&self, role: Role, scope: Scope) -> (TokenId, String) {
         self.token_until(role, scope, None).await

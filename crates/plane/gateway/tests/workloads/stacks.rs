@@ -269,3 +269,35 @@ async fn renaming_a_service_plans_downtime_and_no_new_public_port() {
     let site = services.find(|it| it["name"] == "site").unwrap();
     assert!(site["gap"].as_str().unwrap().contains("shop-web"));
 }
+
+#[tokio::test]
+async fn a_local_repository_needs_both_git_and_host_paths() {
+    let (mut client, repository) = (TestClient::new().await, tempfile::tempdir().unwrap());
+    commit(repository.path(), "");
+    for right in ["git", "host-paths"] {
+        client.token = client.server.token_allowing(&[right]).await;
+        apply_stack(&client, json!({"git": {"url": repository.path()}}))
+            .await
+            .error(403);
+    }
+}
+
+#[tokio::test]
+async fn a_push_has_only_the_rights_of_the_stacks_author() {
+    let (mut client, repository) = (TestClient::new().await, tempfile::tempdir().unwrap());
+    client.token = client.server.token_allowing(&["git", "host-paths"]).await;
+    commit(repository.path(), "x-prism: {update: {min_healthy: 1ms}}");
+    apply_stack(&client, json!({"git": {"url": repository.path()}}))
+        .await
+        .ok();
+    commit(repository.path(), "ports: ['8080:80']");
+    let stack = push(&client).await;
+    assert_eq!(stack["version"], 1);
+    assert!(
+        stack["last_error"]
+            .as_str()
+            .unwrap()
+            .contains("--allow publish"),
+        "{stack}"
+    );
+}

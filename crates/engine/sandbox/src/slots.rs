@@ -36,7 +36,7 @@ pub const MAX_SLOTS: u32 = 20_000;
 const MAX_POOLED: usize = 64;
 
 /// Initial number of prewarmed slots (fewer with less than four CPUs). The target grows by
-/// [`PREWARM_PER_RUN`] per run at peak concurrency. It is kept small because each slot holds nine
+/// [`PREWARM_PER_RUN`] per run at peak concurrency. It is kept small because each slot holds about ten
 /// descriptors, which every unsandboxed launch copies and closes.
 const PREWARM_INITIAL: usize = 8;
 const PREWARM_PER_RUN: usize = 2;

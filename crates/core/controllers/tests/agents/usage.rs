@@ -8,9 +8,6 @@ use super::*;
 #[test]
 fn a_process_is_charged_as_an_agent() {
     let mut cluster = TestCluster::with_agent("");
-    if !cluster.state.records_usage() {
-        cluster.run(Command::Cluster(ClusterCommand::UpgradeFormat));
-    }
     let (id, node) = (cluster.process().id, cluster.process().node.unwrap());
     let run = MeteredRun::Instance {
         id,

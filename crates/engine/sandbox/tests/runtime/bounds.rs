@@ -174,6 +174,29 @@ while time.process_time() < end: pass'";
     }
 }
 
+pub fn cpu_time_includes_children_that_nobody_waits_for() {
+    if !is_root() {
+        prism_test_kit::skip_optional!("needs root");
+    }
+    let node = Node::new();
+    let script = "exec python3 -c '
+import os, signal, time
+signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+reader, writer = os.pipe()
+if os.fork() == 0:
+    while time.process_time() < 0.4: pass
+else:
+    os.close(writer)
+    os.read(reader, 1)
+'";
+    for (name, isolation) in [("sandboxed", Sandboxed), ("plain", Plain)] {
+        let mut launch = node.task(name, isolation, script);
+        launch.limits.cpu = prism_types::MilliCpu(1_000);
+        let report = node.run(launch);
+        assert!(report.cpu_us >= 390_000, "{report:?}");
+    }
+}
+
 pub fn figures_are_plausible() {
     let node = Node::new();
     let script = "exec python3 -c '

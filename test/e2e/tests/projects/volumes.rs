@@ -50,9 +50,31 @@ fails 'volume kept' prismctl job wait it; fails 'no longer exists' prismctl job 
 }
 
 #[test]
+fn a_root_node_refuses_writes_where_other_accounts_could_run_setuid_files() {
+    if !rustix::process::geteuid().is_root() {
+        prism_test_kit::skip_optional!("needs root");
+    }
+    // The test's own directory may be private, so the server gets a public one in a mount namespace.
+    bash(
+        r#"mkdir -p wrapper parent/sets; chmod 755 parent
+cat > wrapper/prismd <<END
+#!/bin/sh
+exec unshare -m sh -ec 'mount --bind $PWD/parent /srv; mount -o remount,bind,suid /srv; exec "\$@"' - $(type -P prismd) "\$@"
+END
+chmod +x wrapper/prismd; PATH=$PWD/wrapper:$PATH server --volume sets=/srv/sets
+for name in refused allowed; do
+    echo "{job: $name, retries: 0, command: touch /sets/$name, volumes: [{name: sets, at: /sets}]}" > $name.yaml
+done
+fails setuid-root prismctl run refused.yaml
+chmod 700 parent; prismctl run allowed.yaml
+same "$(ls parent/sets)" allowed"#,
+    );
+}
+
+#[test]
 fn exec_as_another_user_does_not_chown_host_files() {
     bash(
-        r#"mkdir sets; touch sets/a; server --volume sets=sets
+        r#"chmod 700 .; mkdir sets; touch sets/a; server --volume sets=sets
 echo '{sandbox: box, volumes: [{name: sets}]}' > box.yaml; sb create box.yaml
 sb exec -u user box -- true || test $UID != 0
 same "$(stat -c %u sets sets/a | uniq)" $UID"#,

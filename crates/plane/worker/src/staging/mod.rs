@@ -14,6 +14,7 @@ mod peers;
 pub(crate) mod resolver;
 pub(crate) mod retained;
 pub(crate) mod secrets;
+mod setuid_guard;
 pub(crate) mod subpath_guard;
 mod sync;
 pub(crate) mod volume_files;

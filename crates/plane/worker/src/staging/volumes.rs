@@ -299,6 +299,11 @@ pub(super) fn stage(
                     io::Error::other(format!("this node does not offer {}", volume.name))
                 })?,
         };
+        let read_only = read_only || volume.read_only == Some(true);
+        if volume.managed.is_none() && !read_only {
+            super::setuid_guard::check_writable(&path)
+                .map_err(|e| io::Error::other(format!("cannot mount {}: {e}", volume.name)))?;
+        }
         let subpath = volume.subpath.as_deref().unwrap_or_default();
         let path = if volume.managed.is_some() && !subpath.is_empty() {
             // `populate` has already checked the subpath, with permissions that the daemon may lack.
@@ -307,11 +312,7 @@ pub(super) fn stage(
             mount_source(&path, subpath)
                 .map_err(|e| io::Error::other(format!("{}: subpath {e}", volume.name)))?
         };
-        staged.mount(
-            path,
-            &volume.at,
-            read_only || volume.read_only == Some(true),
-        );
+        staged.mount(path, &volume.at, read_only);
     }
     Ok(())
 }

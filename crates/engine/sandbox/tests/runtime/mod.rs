@@ -64,6 +64,10 @@ const GENERAL: &[support::Case] = &[
         bounds::each_limit_reports_its_own_stop_cause,
     ),
     ("limits_hold", bounds::limits_hold),
+    (
+        "cpu_time_includes_children_that_nobody_waits_for",
+        bounds::cpu_time_includes_children_that_nobody_waits_for,
+    ),
     ("figures_are_plausible", bounds::figures_are_plausible),
     ("standard_input_is_fed", runs::standard_input_is_fed),
     ("terminals_work", runs::terminals_work),

@@ -1,6 +1,8 @@
 //! Checks a workload's growth. Admitted slots bypass the scheduler's check, so a larger revision is
 //! checked once, before its rollout begins.
 
+use std::collections::BTreeSet;
+
 use prism_spec::WorkloadSpec;
 use prism_types::{MilliGpu, Resources, RolloutPhase};
 
@@ -20,7 +22,9 @@ fn placed_replicas<'a>(
 fn exempt_slots(state: &State, workload: &WorkloadRecord) -> u32 {
     let count = match (workload.policy.one_shot, workload.policy.per_node) {
         (true, _) => 0,
-        (false, true) => state.replicas_by_node(workload.id).count(),
+        (false, true) => {
+            BTreeSet::from_iter(placed_replicas(state, workload).map(|it| it.node)).len()
+        }
         (false, false) => workload.admitted_slots.len(),
     };
     u32::try_from(count).unwrap_or(u32::MAX)

@@ -75,7 +75,9 @@ impl ToolCall {
         let caller = routes::CallerGet.call(self).await?;
         Ok(caller
             .namespaces
-            .map(|all| prism_types::implied_namespace(&all).to_owned()))
+            .map(|all| prism_types::implied_namespace(&all).to_owned())
+            // Selecting `default` would conflict with a namespace in the spec.
+            .filter(|name| name != "default"))
     }
 
     /// Returns the unused part of `wait_seconds`, as a `wait` query parameter.

@@ -10,7 +10,7 @@ use axum::http::Response;
 use prism_api::{AllowanceUpdate, AllowanceView, LimitedAmount};
 use prism_state::{
     AllowanceCheck, AllowanceCommand, AllowanceHolder, AllowanceLimits, AllowanceRecord, Command,
-    State, Visibility, usage_hours,
+    State, UsageAccount, Visibility, usage_hours,
 };
 use prism_types::Reason;
 
@@ -75,6 +75,7 @@ fn find_holder(state: &State, text: &str) -> ApiResult<AllowanceHolder> {
     let accounts = state
         .tokens()
         .map(|token| state.account_of_token(token))
+        .chain(state.users().map(|user| UsageAccount::User(user.id)))
         .chain(charged.into_iter().cloned());
     let known = accounts
         .map(AllowanceHolder::Account)

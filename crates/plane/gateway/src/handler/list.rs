@@ -85,7 +85,7 @@ pub(crate) fn paginate<T>(
     Ok(page(rest.take(limit + 1).collect(), limit, tag, cursor_key))
 }
 
-/// Like [`paginate`], for unique keys that are too long for a cursor.
+/// Like [`paginate`], for keys that are too long for a cursor. Equal keys are numbered.
 pub(crate) fn paginate_by_digest<T>(
     request: &ApiRequest,
     items: Vec<T>,
@@ -93,16 +93,22 @@ pub(crate) fn paginate_by_digest<T>(
     key: impl Fn(&T) -> String,
 ) -> ApiResult<Page<T>> {
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-    let digest = |item: &T| BuildHasherDefault::<DefaultHasher>::default().hash_one(key(item));
+    let mut seen = std::collections::BTreeMap::<String, u32>::new();
+    let digests = Vec::from_iter(items.iter().map(|item| {
+        let key = key(item);
+        let number = seen.entry(key.clone()).or_default();
+        *number += 1;
+        BuildHasherDefault::<DefaultHasher>::default().hash_one((key, *number))
+    }));
     let stale = || {
         ApiError::invalid("the list has changed; start again without the cursor")
             .detail("field", "cursor")
     };
     let start = match cursor::<u64>(request, tag)? {
         Some(last) => {
-            items
+            digests
                 .iter()
-                .position(|it| digest(it) == last)
+                .position(|it| *it == last)
                 .ok_or_else(stale)?
                 + 1
         }
@@ -110,7 +116,9 @@ pub(crate) fn paginate_by_digest<T>(
     };
     let limit = limit(request)?;
     let rest = items.into_iter().skip(start).take(limit + 1).collect();
-    Ok(page(rest, limit, tag, |it: &T| digest(it).to_string()))
+    Ok(page(rest, limit, tag, |_: &T| {
+        digests[start + limit - 1].to_string()
+    }))
 }
 
 /// Rejects a list request for a namespace that does not exist, or for an unknown owner whose name

@@ -70,3 +70,17 @@ browserTest("a quota is edited, and a bad value keeps the form", async (tab) => 
   await tab.press("Save");
   assert.deepEqual(await tab.row("limited").locator(".note").allTextContents(), ["of 3", "of 1 GiB", "of 7"]);
 });
+
+browserTest("usage is listed, and an allowance is set", async (tab) => {
+  await server.finished(await server.submit("metered", "true"));
+  await tab.open("/ui/usage");
+  await tab.see("tbody", "default");
+  await tab.inspect("usage");
+  await tab.follow("Allowances");
+  await tab.follow("Set allowance");
+  await tab.fill("Holder", "namespace:default");
+  await tab.fill("CPU hours", "500");
+  await tab.inspect("allowance-form");
+  await tab.press("Save");
+  await tab.see("tbody", "of 500");
+});

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use prism_scheduler::{Config, explain_job};
 use prism_state::{
     AllowanceCommand, AllowanceHolder, AllowanceLimits, ClusterCommand, InstanceCommand,
-    LedgerChange, UsageAccount, UsageAmount, UsageDate, UsageKey, WorkKind,
+    JobCommand, LedgerChange, Plan, RolloutStep, UsageAccount, UsageAmount, UsageDate, UsageKey,
+    WorkKind, WorkloadCommand,
 };
 use prism_test_kit::assert_contains;
-use prism_types::{JobId, MilliGpu, TimeMs};
+use prism_types::{JobId, MilliGpu, RolloutPhase, TimeMs};
 
 use crate::common::*;
 use crate::rounds::*;
@@ -116,8 +117,8 @@ fn new_sandboxes_and_services_wait_with_the_reason() {
     }
 }
 
-#[test]
-fn an_accounts_gpu_quota_spans_namespaces_and_spares_other_work() {
+/// A node with 8 GPUs, and a quota of 3.
+fn with_gpu_quota() -> (World, Views) {
     let (mut w, v) = (cluster_of(0).0, views(1, 0));
     let mut node = registration(0, 8);
     node.capacity.gpu = MilliGpu(8_000);
@@ -129,6 +130,12 @@ fn an_accounts_gpu_quota_spans_namespaces_and_spares_other_work() {
             ..Default::default()
         }),
     ));
+    (w, v)
+}
+
+#[test]
+fn an_accounts_gpu_quota_spans_namespaces_and_spares_other_work() {
+    let (mut w, v) = with_gpu_quota();
     let jobs = [(1, "team"), (2, "default")].map(|(n, namespace)| {
         let mut spec = tasks_of(namespace, 0, 10);
         spec.resources.gpu = MilliGpu(1_000);
@@ -140,4 +147,51 @@ fn an_accounts_gpu_quota_spans_namespaces_and_spares_other_work() {
         assert_eq!(slot_count(&w, jobs[0]) + slot_count(&w, jobs[1]), 3);
         assert_eq!(slot_count(&w, plain), 4);
     }
+}
+
+#[test]
+fn starting_a_high_slot_does_not_exempt_the_lower_ones() {
+    let (mut w, v) = with_gpu_quota();
+    let replicas = deploy(
+        &mut w,
+        service(1, 6, |it| it.resources.gpu = MilliGpu(1_000)),
+    );
+    w.ok(JobCommand::Assign(Plan {
+        instances: vec![(replicas[5], node_id(0))],
+        ..Plan::default()
+    }));
+    assert_eq!(round(&mut w, &v).1.instances.len(), 2);
+}
+
+#[test]
+fn simultaneous_rollouts_share_a_gpu_quota() {
+    let (mut w, v) = with_gpu_quota();
+    for n in [1, 2] {
+        deploy(&mut w, service(n, 1, |_| {}));
+    }
+    round(&mut w, &v);
+    let phases = [1, 2].map(|n| {
+        let (workload, step) = (workload_id(n), RolloutStep::Phase(RolloutPhase::Rolling));
+        w.ok(apply_spec(
+            n,
+            service(n, 1, |it| it.resources.gpu = MilliGpu(2_000)),
+        ));
+        w.ok(WorkloadCommand::AdvanceRollout {
+            workload,
+            revision: 2,
+            step,
+        });
+        w.state.workload(workload).unwrap().rollout.phase
+    });
+    assert_eq!(phases, [RolloutPhase::Rolling, RolloutPhase::Fetching]);
+}
+
+#[test]
+fn a_one_shot_with_gpus_is_always_new_work() {
+    let (mut w, v) = with_gpu_quota();
+    let mut spec = service(1, 1, |it| it.resources.gpu = MilliGpu(1_000));
+    spec.policy.one_shot = true;
+    let id = deploy(&mut w, spec)[0];
+    assert_eq!(round(&mut w, &v).1.instances.len(), 1);
+    assert!(!w.state.continues_service(w.state.instance(id).unwrap()));
 }

@@ -290,3 +290,24 @@ fn sandbox_files_do_not_reduce_disk_capacity_on_reregistration() {
     report(&mut w, 1, InstancePhase::Exited(exit(0)));
     assert_eq!(register(&mut w, 1_000), Bytes::mib(1_000));
 }
+
+#[test]
+fn a_stopped_sandbox_cannot_start_beyond_its_allowance() {
+    let (mut w, id) = (World::new(1, 1), sandbox_id(1));
+    w.ok(create(1, None));
+    place(&mut w, 1);
+    let since = w.now;
+    report(&mut w, 1, InstancePhase::Running { since });
+    w.ok(InstanceCommand::StopSandbox { id });
+    report(&mut w, 1, InstancePhase::Gone);
+    let limits = AllowanceLimits {
+        cpu_hours: Some(0.0),
+        ..Default::default()
+    };
+    w.ok(AllowanceCommand::Set(
+        AllowanceHolder::Namespace(name("default")),
+        Box::new(limits),
+    ));
+    let message = w.err(InstanceCommand::StartSandbox { id }).message;
+    assert!(message.contains("monthly allowance"), "{message}");
+}

@@ -1,5 +1,6 @@
 //! Tests the workload routes with a fake node.
 
+mod allowances;
 mod data_impact;
 mod instances;
 mod revisions;

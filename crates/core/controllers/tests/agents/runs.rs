@@ -138,3 +138,12 @@ fn agents_that_fit_nowhere_do_not_delay_others() {
     assert_eq!(c.agent().state(), AgentState::Running);
     assert_eq!(c.ready().count(), 1);
 }
+
+#[test]
+fn runs_that_wait_for_an_allowance_do_not_block_the_backlog() {
+    let mut c = TestCluster::new(&[4]);
+    c.run(crate::allowances::cpu_hours(0.0));
+    (1..=70).for_each(|n| c.run(create(n, "")));
+    c.advance(30);
+    assert_eq!(c.state.instances_pending().count(), 70);
+}

@@ -7,3 +7,5 @@ wl snapshot restore web first; wl start web
 boots() { logs | grep -ao 'guest: run [0-9]' | tr -dc 0-9; }
 soon says '^122$' boots
 wl snapshot rm web first; lacks first wl snapshot ls web
+prismctl namespace set default --disk 1Mi
+fails 'disk quota' wl snapshot create web second; lacks second wl snapshot ls web

@@ -33,7 +33,8 @@ pub struct Config {
     pub microvm: bool,
 }
 
-/// Creates the frontend that serves the E2B API on the API port.
-pub fn frontend(config: Config) -> Arc<dyn prism_frontend::Frontend> {
-    Arc::new(router::E2bFrontend::new(config))
+/// Creates the frontend that serves the E2B API on the API port, which accepts up to
+/// `api_connections` connections.
+pub fn frontend(config: Config, api_connections: usize) -> Arc<dyn prism_frontend::Frontend> {
+    Arc::new(router::E2bFrontend::new(config, api_connections))
 }

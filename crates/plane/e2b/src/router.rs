@@ -32,7 +32,7 @@ pub(crate) struct E2bFrontend {
 }
 
 impl E2bFrontend {
-    pub(crate) fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config, api_connections: usize) -> Self {
         let files = files::routes();
         let health = get(Sandbox::health);
         let finish = |routes: Router| {
@@ -49,7 +49,7 @@ impl E2bFrontend {
             ),
             envd: finish(process::routes().merge(files).route("/health", health)),
             interpreter: finish(interpreter::routes()),
-            ports: ports::routes(),
+            ports: ports::routes(api_connections),
         }
     }
 

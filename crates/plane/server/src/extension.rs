@@ -100,7 +100,7 @@ impl NodeExtension for ServerExtension {
             public_url,
         ];
         gateway.frontends.extend([
-            prism_e2b::frontend(self.e2b.clone()),
+            prism_e2b::frontend(self.e2b.clone(), gateway.connections_max),
             prism_dashboard::frontend(self.public_url.clone()),
             prism_mcp::frontend(names.into_iter().flatten()),
         ]);

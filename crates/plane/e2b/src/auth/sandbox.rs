@@ -22,6 +22,8 @@ pub(crate) struct Sandbox {
     pub(crate) settings: Settings,
     /// The API token whose rights apply. Unknown for a signed URL.
     pub(crate) caller: Option<TokenId>,
+    /// Whether the request has no credential.
+    pub(crate) is_anonymous: bool,
 }
 
 impl Sandbox {
@@ -142,6 +144,7 @@ impl Sandbox {
         };
         Ok(Self {
             caller,
+            is_anonymous: matches!(proof, SandboxProof::Owner),
             api: api(Some(view.id)),
             id: view.id.to_string(),
             settings: Settings::of(&view).unwrap_or_default(),

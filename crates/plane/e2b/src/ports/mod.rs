@@ -3,6 +3,7 @@
 mod channel;
 mod headers;
 mod pool;
+mod visitors;
 
 use std::pin::pin;
 use std::time::Duration;
@@ -25,8 +26,10 @@ use crate::error::{Error, Result};
 /// How long an upgraded connection stays open after one side has closed it.
 const HALF_CLOSED_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) fn routes() -> Router {
-    Router::new().fallback(serve).with_state(Pool::default())
+pub(crate) fn routes(api_connections: usize) -> Router {
+    Router::new()
+        .fallback(serve)
+        .with_state(Pool::public(api_connections))
 }
 
 async fn serve(

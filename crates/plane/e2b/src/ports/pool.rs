@@ -1,4 +1,4 @@
-//! Limits and reuses HTTP connections to sandboxes. Opening one costs a process and an audit event.
+//! Limits and reuses HTTP connections to sandboxes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -14,10 +14,11 @@ use parking_lot::Mutex;
 use prism_types::TokenId;
 
 use super::channel;
+use super::visitors::VisitorLimit;
 use crate::auth::Sandbox;
 use crate::error::{Error, Result};
 
-/// Leaves some of the node's 256 channels for the sandbox's file transfers.
+/// Five servers together stay below the node's 512 channels for a sandbox.
 const CONNECTIONS_MAX: usize = 100;
 /// Below the keep-alive time of common servers, so that they don't close a connection as it is reused.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -27,9 +28,14 @@ const RESPONSE_HEADERS_MAX: usize = 1_000;
 
 /// Connections by sandbox ID.
 #[derive(Clone, Default)]
-pub(crate) struct Pool(Arc<Mutex<HashMap<String, Weak<SandboxPool>>>>);
+pub(crate) struct Pool {
+    sandboxes: Arc<Mutex<HashMap<String, Weak<SandboxPool>>>>,
+    /// `None` if every request needs a token.
+    visitors: Option<VisitorLimit>,
+}
 
 struct SandboxPool {
+    visitors: Option<VisitorLimit>,
     permits: Arc<tokio::sync::Semaphore>,
     idle: Mutex<Vec<IdleConnection>>,
 }
@@ -39,6 +45,7 @@ struct SandboxPool {
 struct ConnectionKey {
     port: u16,
     caller: Option<TokenId>,
+    is_anonymous: bool,
 }
 
 struct IdleConnection {
@@ -55,12 +62,20 @@ pub(crate) struct Connection {
 }
 
 impl Pool {
+    pub(super) fn public(api_connections: usize) -> Self {
+        Self {
+            sandboxes: Arc::default(),
+            visitors: Some(VisitorLimit::for_server(api_connections)),
+        }
+    }
+
     /// Returns `None` if nothing listens on the port.
     pub(crate) async fn connect(&self, sandbox: &Sandbox, port: u16) -> Result<Option<Connection>> {
         let pool = self.of(&sandbox.id);
         let key = ConnectionKey {
             port,
             caller: sandbox.caller,
+            is_anonymous: sandbox.is_anonymous,
         };
         // Only a new connection wakes a paused sandbox.
         if sandbox.view.paused_at.is_none()
@@ -68,6 +83,10 @@ impl Pool {
         {
             return Ok(Some(Connection { pool, key, sender }));
         }
+        let visit = match (&pool.visitors, &self.visitors) {
+            (Some(own), Some(all)) if sandbox.is_anonymous => Some((own.admit()?, all.admit()?)),
+            _ => None,
+        };
         // Idle connections to other ports release their permits within this time.
         let permit = tokio::time::timeout(IDLE_MAX * 2, pool.permits.clone().acquire_owned());
         let Ok(Ok(permit)) = permit.await else {
@@ -75,7 +94,8 @@ impl Pool {
                 format!("the sandbox has reached its limit of {CONNECTIONS_MAX} connections");
             return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, message));
         };
-        let Some(stream) = channel::connect(sandbox, port, (permit, pool.clone())).await? else {
+        let Some(stream) = channel::connect(sandbox, port, (permit, visit, pool.clone())).await?
+        else {
             return Ok(None);
         };
         let (sender, driver) = http1::Builder::new()
@@ -90,12 +110,13 @@ impl Pool {
     }
 
     fn of(&self, sandbox: &str) -> Arc<SandboxPool> {
-        let mut pools = self.0.lock();
+        let mut pools = self.sandboxes.lock();
         if let Some(pool) = pools.get(sandbox).and_then(Weak::upgrade) {
             return pool;
         }
         pools.retain(|_, pool| pool.strong_count() > 0);
         let pool = Arc::new(SandboxPool {
+            visitors: self.visitors.as_ref().map(VisitorLimit::for_sandbox),
             permits: Arc::new(tokio::sync::Semaphore::new(CONNECTIONS_MAX)),
             idle: Mutex::default(),
         });

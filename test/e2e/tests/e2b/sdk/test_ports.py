@@ -60,6 +60,24 @@ def test_a_closed_port_differs_from_a_removed_sandbox(client, sandbox):
     assert "was not found" in removed.text
 
 
+def test_only_connections_with_a_token_are_audited(sandbox):
+    def audited():
+        page = httpx.get(
+            os.environ["PRISM_URL"] + "/api/v1/events",
+            params={"kind": "audit", "subject": sandbox.sandbox_id},
+            headers={"Authorization": "Bearer " + os.environ["PRISM_TOKEN"]},
+            timeout=60,
+        )
+        return sum("channel_open" in str(event) for event in page.raise_for_status().json()["items"])
+
+    client = serve(sandbox)
+    before = audited()
+    client.get("/").raise_for_status()
+    assert audited() == before
+    client.get("/", headers={"e2b-traffic-access-token": sandbox.traffic_access_token}).raise_for_status()
+    assert audited() == before + 1
+
+
 def test_the_host_can_be_rewritten():
     with Sandbox.create(network={"mask_request_host": "localhost:${PORT}"}) as sandbox:
         seen = serve(sandbox).get("/").json()

@@ -134,7 +134,7 @@ fn check_unused(
             false => new.overlaps(*it) && !old.grants.overlaps(*it),
         });
         affected.map_or(Ok(()), |address| {
-            let message = format!("{kind} {work} in namespace {namespace} uses {address}; change or remove it first, or pass --force to leave it serving");
+            let message = format!("{kind} {work} in namespace {namespace} uses {address}; change or remove it first, or pass --force, which leaves running work alone");
             Err(Rejection::new(Reason::Conflict, message))
         })
     };
@@ -159,13 +159,12 @@ fn check_unused(
         }
     }
     for job in state.jobs().filter(|job| !job.record().state.is_final()) {
-        check(
-            "job",
-            &job.id(),
-            &job.spec().namespace,
-            &job.spec().attached.publish,
-            &[],
-        )?;
+        let (id, spec) = (job.id(), job.spec());
+        check("job", &id, &spec.namespace, &spec.attached.publish, &[])?;
+    }
+    for spec in state.scheduled_specs() {
+        let ports = &spec.attached.publish;
+        check("schedule", &spec.name, &spec.namespace, ports, &[])?;
     }
     for it in state
         .sandboxes()

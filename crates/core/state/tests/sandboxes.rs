@@ -300,6 +300,7 @@ fn a_stopped_sandbox_cannot_start_beyond_its_allowance() {
     report(&mut w, 1, InstancePhase::Running { since });
     w.ok(InstanceCommand::StopSandbox { id });
     report(&mut w, 1, InstancePhase::Gone);
+    w.ok(ClusterCommand::UpgradeFormat);
     let limits = AllowanceLimits {
         cpu_hours: Some(0.0),
         ..Default::default()

@@ -14,6 +14,10 @@ const FETCH_RETRY: Millis = Millis(30_000);
 
 impl WorkloadReconciler<'_> {
     pub(super) fn run_fetch_phase(&mut self, survey: &InstanceSurvey<'_>) {
+        // A failed download ends this phase too, so the allowance comes first.
+        if !self.pass_allowance() {
+            return;
+        }
         let olds: Vec<&InstanceRecord> = survey
             .outgoing()
             .map(|(_, old)| old)
@@ -24,7 +28,7 @@ impl WorkloadReconciler<'_> {
             if self.workload.rollout.waiting.is_some() {
                 self.advance(RolloutStep::Progress);
             }
-        } else if self.pass_migrations() && self.pass_dependencies() && self.pass_allowance() {
+        } else if self.pass_migrations() && self.pass_dependencies() {
             let next = if self.workload.rollout.hook_done {
                 RolloutPhase::Rolling
             } else {

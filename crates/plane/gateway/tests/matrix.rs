@@ -1,6 +1,9 @@
 //! Tests authorisation on a real gateway for every combination of route, role, token type and
 //! namespace.
 
+mod permissions;
+mod rights;
+
 use crate::harness;
 
 use std::collections::BTreeSet;

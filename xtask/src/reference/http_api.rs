@@ -184,7 +184,7 @@ fn description(value: &Value) -> String {
     }
 }
 
-fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(super) fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
@@ -192,7 +192,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 

@@ -8,6 +8,7 @@ mod help;
 mod http_api;
 mod markdown;
 mod openapi;
+mod permissions;
 mod spec;
 
 use std::path::Path;
@@ -65,6 +66,11 @@ pub fn pages(repo: &Repo, binaries: &Path) -> Result<Vec<(String, String)>> {
             "http-api",
             "the OpenAPI document",
             http_api::page(&document),
+        ),
+        (
+            "roles-and-rights",
+            "the source code",
+            permissions::page(repo, &document)?,
         ),
         ("errors", "docs/errors", errors::page(repo)?),
     ];

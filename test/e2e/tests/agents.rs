@@ -182,6 +182,11 @@ fn a_command_can_run_without_the_socket() {
 }
 
 #[test]
+fn a_client_token_works_with_the_cli() {
+    run(AS_ROOT, "client-token.sh");
+}
+
+#[test]
 fn secrets_are_masked_wherever_they_are_recorded() {
     run(AS_ROOT, "secrets.sh");
 }

@@ -26,8 +26,9 @@ impl AgentTokenKind {
     /// Whether the token may use a route for its agent.
     pub fn allows(self, route: &Route) -> bool {
         match route.op {
-            Op::AgentGet | Op::AgentSteps => true,
+            Op::CallerGet | Op::AgentGet | Op::AgentSteps => true,
             Op::AgentLogs
+            | Op::AgentLogLines
             | Op::AgentStreamGet
             | Op::AgentSend
             | Op::AgentCallCreate

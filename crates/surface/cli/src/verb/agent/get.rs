@@ -91,9 +91,10 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
             .query("namespace", &agent.namespace)
             .query("parent", &agent.name)
             .query("limit", SUMMARY_ROWS);
-        let table = show::agents(server.call(children).await?.items);
-        let all = advice::command("ls --parent", &agent);
-        sections.push(out.rendered(&table) + &more(agent.children, all));
+        if let Some(page) = if_allowed(server.call(children).await)? {
+            let all = advice::command("ls --parent", &agent);
+            sections.push(out.rendered(&show::agents(page.items)) + &more(agent.children, all));
+        }
     }
     sections.extend(
         approvals(&agent, server)
@@ -130,5 +131,14 @@ pub(super) async fn approvals(
     let request = routes::ApprovalList
         .query("namespace", &agent.namespace)
         .query("agent", &agent.name);
-    Ok(server.call(request).await?.items)
+    let page = if_allowed(server.call(request).await)?;
+    Ok(page.map(|page| page.items).unwrap_or_default())
+}
+
+/// A token for one agent cannot list agents or approvals, so its commands omit them.
+pub(super) fn if_allowed<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(e) if e.reason() == Some(Reason::Forbidden) => Ok(None),
+        result => result.map(Some),
+    }
 }

@@ -182,6 +182,16 @@ fn a_command_can_run_without_the_socket() {
 }
 
 #[test]
+fn an_ordinary_accounts_command_can_run_without_the_socket() {
+    run(AS_USER, "no-socket.sh");
+}
+
+#[test]
+fn the_socket_is_hidden_on_a_kernel_without_landlock() {
+    run(AS_ROOT, "no-landlock.sh");
+}
+
+#[test]
 fn a_client_token_works_with_the_cli() {
     run(AS_ROOT, "client-token.sh");
 }

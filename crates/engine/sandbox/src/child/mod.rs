@@ -634,9 +634,6 @@ pub fn enter_sandbox(
     creds::become_root_inside(ctx.user.is_some() && target.uses_host_files)
         .step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
-    if hides_socket {
-        harden::apply_landlock(ctx.landlock, true)?;
-    }
     let login = login::prepare(program)?;
     let (user, program) =
         &user::resolve(login.as_ref().unwrap_or(program), target.workload.is_some())?;
@@ -667,6 +664,9 @@ pub fn enter_sandbox(
         }
         (None, Some(user)) => harden::harden_as_user(ctx, user)?,
         (None, None) => harden::harden(ctx, ProcessRole::Program)?,
+    }
+    if hides_socket {
+        agent_socket::confine(ctx)?;
     }
     let pid = process::spawn(ctx.single_thread, &plan)
         .map_err(|e| program::explain_spawn_error(program, &e))?;

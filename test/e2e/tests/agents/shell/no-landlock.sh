@@ -1,0 +1,2 @@
+limited='python3 without_landlock.py'
+. ./no-socket.sh

@@ -37,6 +37,19 @@ answers 403 webhooks/own -X PUT -d "{\"url\": \"$(< url)\"}""#,
 }
 
 #[test]
+fn a_paused_webhook_sends_nothing_until_it_is_set_again() {
+    with_receiver(
+        r#"mkdir left; (cd left; exec $tools/bin/python $here/receiver.py) & soon test -s left/url
+ask tokens -d '{"name": "leaver", "role": "operator"}' > leaver
+PRISM_TOKEN=$(jq -r .token leaver) prismctl webhook set left $(< left/url) > left/secret
+prismctl token revoke $(jq -r .id leaver) --pause
+for name in one two; do job $name true; soon grep "$name: job.completed" got; done
+fails paused prismctl webhook test left; test ! -e left/got
+prismctl webhook set left $(< left/url); soon grep 'one: job.completed' left/got"#,
+    );
+}
+
+#[test]
 fn a_late_410_from_the_previous_url_does_not_drop_a_message() {
     with_receiver(
         r#"mkdir new; cp secret new; (cd new; exec $tools/bin/python $here/receiver.py) & soon test -s new/url

@@ -51,6 +51,11 @@ fn a_cluster_restore_refuses_a_damaged_namespace() {
 }
 
 #[test]
+fn a_paused_hook_does_not_run_until_its_schedule_is_set_again() {
+    run(AS_ROOT, "hook-paused");
+}
+
+#[test]
 fn a_failed_hook_reveals_no_secret() {
     run(AS_ROOT, "hook-secret");
 }

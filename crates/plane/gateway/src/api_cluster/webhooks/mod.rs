@@ -268,6 +268,13 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
 
 pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let hook = find(app, request).await?;
+    if hook.paused {
+        let message = format!(
+            "webhook {} is paused; check its URL, then resume it with `prismctl webhook set`",
+            hook.name
+        );
+        return Err(ApiError::new(Reason::WrongState, message));
+    }
     // Run one test per webhook at a time, because each holds a thread.
     let _guard = app.locks.turn(format!("test {}", hook.id)).await;
     let event = EventView {

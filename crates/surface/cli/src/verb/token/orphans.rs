@@ -28,6 +28,7 @@ pub(super) async fn run(
     }
     let response = fetch_json(server, &routes::OrphanList.untyped(), u32::MAX).await?;
     let orphans: Vec<OrphanView> = typed(&response["items"])?;
+    warn_about_backups(orphans.iter(), out);
     let mut table =
         Table::new(["type", "name", "namespace", "owner", "paused"].map(|it| (it, Column::Whole)));
     for it in orphans {
@@ -78,5 +79,12 @@ pub(crate) async fn report(
         if let Some(names) = super::revoke::names(lines.iter().map(String::as_str)) {
             out.note(&format!("{heading}: {names}"));
         }
+    }
+    warn_about_backups(orphans.iter().filter(was_revoked), out);
+}
+
+fn warn_about_backups<'a>(mut orphans: impl Iterator<Item = &'a OrphanView>, out: &CliOutput) {
+    if orphans.any(|it| it.paused && it.resource == prism_types::Noun::Volumes) {
+        out.note("backups with a paused hook fail until you set their schedule again; see prismctl volume schedules");
     }
 }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use prism_backup::{BackupHeader, Writer};
 use prism_blobs::{BlobError, FULL_BATCH, LiveRoots, Object, ObjectId};
 use prism_protocol::{DataCall, RedactedBytes};
-use prism_secrets::{SealingKey, key_id};
+use prism_secrets::SealingKey;
 use prism_spec::{ContentRange, ImageRef};
 use prism_state::{Origin, State};
 use prism_types::{Name, NodeId, Rejection};
@@ -66,7 +66,7 @@ impl Control {
                 s.cluster(),
                 crate::blobs::live_roots(s),
                 inputs(s),
-                key_ids(s),
+                crate::secrets::key_ids(s),
             )
         });
         let (pin, cluster, roots, inputs, key_ids) =
@@ -129,15 +129,6 @@ impl Control {
 
 /// Runs on a blocking thread, once the keys of the secrets are stored.
 type PrepareState = Box<dyn FnOnce(&mut State) -> Result<(), Rejection> + Send>;
-
-fn key_ids(state: &State) -> BTreeSet<u64> {
-    let sealed = state
-        .secrets()
-        .map(|it| &it.sealed)
-        .chain(state.all_templates().map(|it| &it.sealed))
-        .chain(state.webhooks().map(|it| &it.sealed));
-    sealed.filter_map(|it| key_id(it)).collect()
-}
 
 /// The inputs of work that can still run, and the trees of finished jobs.
 fn inputs(state: &State) -> (prism_protocol::RetainedInputs, Digests) {

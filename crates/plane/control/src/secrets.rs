@@ -28,6 +28,18 @@ pub(crate) fn missing_key(name: &str, sealed: &[u8]) -> String {
     )
 }
 
+/// The IDs of the keys that encrypt any record.
+pub(crate) fn key_ids(state: &State) -> BTreeSet<u64> {
+    state
+        .secrets()
+        .map(|secret| &secret.sealed)
+        .chain(state.all_templates().map(|template| &template.sealed))
+        .chain(state.webhooks().map(|hook| &hook.sealed))
+        .chain(state.users().map(|user| &user.sealed))
+        .filter_map(|sealed| key_id(sealed))
+        .collect()
+}
+
 impl Control {
     /// Fetches a key from any server. On failure, returns how many servers confirmed that they lack it.
     async fn key(&self, id: u64) -> Result<SealingKey, usize> {
@@ -46,17 +58,7 @@ impl Control {
     }
 
     pub(crate) async fn keys_in_use(&self) -> Vec<SealingKey> {
-        let ids: BTreeSet<u64> = self
-            .read(|s| {
-                s.secrets()
-                    .map(|secret| &secret.sealed)
-                    .chain(s.all_templates().map(|template| &template.sealed))
-                    .chain(s.webhooks().map(|hook| &hook.sealed))
-                    .chain(s.users().map(|user| &user.sealed))
-                    .filter_map(|sealed| key_id(sealed))
-                    .collect()
-            })
-            .await;
+        let ids = self.read(key_ids).await;
         let mut keys = Vec::new();
         for id in ids {
             keys.extend(self.key(id).await);

@@ -45,9 +45,10 @@ fn spec_cases() -> Vec<RightsCase> {
     };
     let job = json!({"job": NAME, "command": ["x"]});
     let schedule = merged(&job, &json!({"schedule": {"cron": "0 0 29 2 *"}}));
-    let sweep = json!({"sweep": NAME, "command": ["x"], "space": {"x": [1]}});
+    let sweep = json!({"sweep": NAME, "command": ["x"], "space": {"x": [1, 2]}});
     add(Op::JobSubmit, job, &[&port, &plain]);
     add(Op::ScheduleApply, schedule, &[&port, &plain]);
+    add(Op::SweepExtend, sweep.clone(), &[]);
     add(Op::SweepSubmit, sweep, &[&plain]);
     add(Op::SandboxCreate, json!({"name": NAME}), &[&port]);
     for op in [Op::AgentPut, Op::AgentUpgrade] {
@@ -125,7 +126,13 @@ impl RightsFixture {
                     .map(|right| (role, Rights::ALL.without(right.into()), true)),
             );
         }
-        callers.push((row.roles()[0], needed, false));
+        // A submitter cannot upgrade another token's agent.
+        let lowest = if op == Op::AgentUpgrade {
+            "operator"
+        } else {
+            row.roles()[0]
+        };
+        callers.push((lowest, needed, false));
         for (role, held, is_refused) in callers {
             let token = create_token(&self.server, &self.admin, role, held, namespace).await;
             let response = self.send(op, &body, &token).await;
@@ -174,6 +181,13 @@ fn every_right_and_every_route_that_takes_a_spec_has_a_case() {
 async fn a_spec_needs_exactly_its_rights() {
     for case in spec_cases() {
         let w = RightsFixture::new().await;
+        if case.0 == Op::SweepExtend {
+            w.create(
+                Op::SweepSubmit,
+                &merged(&case.1, &json!({"space": {"x": [1]}})),
+            )
+            .await;
+        }
         if case.0 == Op::AgentUpgrade {
             w.create(Op::AgentPut, &json!({"agent": NAME, "command": ["x"]}))
                 .await;

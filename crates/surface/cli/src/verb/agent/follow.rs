@@ -54,7 +54,7 @@ pub(super) async fn until(
         if view.children > 0 && Instant::now() >= next_check {
             of_sub_agents = match sub_agent_notices(&view, server).await {
                 Err(e) if e.reason() == Some(Reason::NotFound) => Vec::new(),
-                found => found?,
+                found => get::if_allowed(found)?.unwrap_or_default(),
             };
             next_check = Instant::now() + SUB_AGENT_POLL;
         }

@@ -132,7 +132,7 @@ pub(super) async fn approvals(
         .query("namespace", &agent.namespace)
         .query("agent", &agent.name);
     let page = if_allowed(server.call(request).await)?;
-    Ok(page.map(|page| page.items).unwrap_or_default())
+    Ok(page.map_or_else(|| agent.approvals.clone(), |page| page.items))
 }
 
 /// A token for one agent cannot list agents or approvals, so its commands omit them.

@@ -198,7 +198,10 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     };
     let mut tokens = app.control.read(to_pause).await;
     // Pausing first lets a retry find the descendants. The second pass catches concurrent changes.
-    super::orphans::pause_owned(app, &request, &tokens).await?;
+    if let Err(mut error) = super::orphans::pause_owned(app, &request, &tokens).await {
+        error.rejection.message += ". The token is still valid; you can revoke it without pausing";
+        return Err(error);
+    }
     tokens.extend(app.control.read(to_pause).await);
     app.propose(&request, command).await?;
     super::orphans::pause_owned(app, &request, &tokens).await?;

@@ -9,27 +9,17 @@ use prism_agents::{
 use prism_types::{AgentId, Noun, Reason, Rejection, Rights, Scope, TokenId};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{AccessChange, DataFormat, NewAgentToken, Reply, State, TokenRecord};
+use crate::{AccessChange, NewAgentToken, Reply, State, TokenRecord};
 
 /// Agent tokens in one namespace. Submitters create them, so they have a limit of their own.
 const TOKENS_MAX: usize = 5_000;
-
-pub(super) fn require_format(state: &State, feature: &str) -> Result<(), Rejection> {
-    if state.data_format() >= DataFormat::Volumes {
-        return Ok(());
-    }
-    let message = format!(
-        "{feature} needs a newer data format than this cluster uses; upgrade all servers and try again"
-    );
-    Err(Rejection::retryable(Reason::WrongState, message))
-}
 
 pub(crate) fn create_token(
     d: &mut ChangeBuilder<'_>,
     new: &NewAgentToken,
 ) -> Result<Reply, Rejection> {
     let (state, now) = (d.state, d.now);
-    require_format(state, "a token for one agent")?;
+    state.require_format_4("tokens for one agent")?;
     let agent = super::known(state, new.agent)?;
     let creator = d.actor.as_ref().and_then(|actor| state.token(actor.token));
     let creator =

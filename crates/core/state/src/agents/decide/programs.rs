@@ -61,10 +61,10 @@ fn admit(
     let (state, spec) = (d.state, &*program.instance);
     state.find_namespace(spec.namespace.as_str(), &Visibility::everything())?;
     if !program.ignore.is_empty() {
-        super::credentials::require_format(state, "`ignore`")?;
+        state.require_format_4("agents with `ignore`")?;
     }
     if let Some(rights) = &program.rights {
-        super::credentials::require_format(state, "`rights`")?;
+        state.require_format_4("agents with `rights`")?;
         let creator = d.actor.as_ref().and_then(|actor| state.token(actor.token));
         if let Some(creator) = creator
             && let Some(right) = rights

@@ -23,7 +23,7 @@ pub(crate) async fn run(control: Control) {
         if !control.read(State::records_usage).await {
             continue;
         }
-        let nodes: Vec<NodeId> = control.sessions().iter().map(|(id, _)| *id).collect();
+        let nodes: Vec<NodeId> = control.sessions().keys().copied().collect();
         for batch in nodes.chunks(BATCH_NODES) {
             collect(&control, batch).await;
             tokio::time::sleep(BATCH_PAUSE).await;

@@ -401,9 +401,8 @@ impl NodeRpc for Service {
                 let executor = self.executor.clone();
                 self.blocking(move |s| data_tasks::remove_old_copy(s, &executor, &data))
             },
-            SetDataGuards { guards } => {
-                self.blocking(move |s| crate::data_guards::set(s, guards).map_err(data::io_rejection))
-            },
+            SetDataGuards { guards } =>
+                self.blocking(move |s| crate::data_guards::set(s, guards).map_err(data::io_rejection)),
             DiscardCopy { copy } => self.blocking(move |s| data_tasks::discard(s, copy)),
         })
     }

@@ -255,10 +255,10 @@ impl Worker {
         // List the runs first, so that their files are not mistaken for leftovers.
         let observed = runtime.observe().map_err(WorkerError::Runtime)?;
         adapt_to_host(&mut config, &*runtime);
-        let table = load_table(&config.data_dir.join("sandboxes"))?;
         let meter = open_meter(&config);
         let (staging, data_requester) = staged::Staging::new();
         let shared = Arc::new(WorkerShared {
+            table: load_table(&config.data_dir.join("sandboxes"))?,
             gpus: staging::gpus::Gpus::open(&config),
             membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
             agents: NodeAgents::new(&config.data_dir, files.clone()),
@@ -275,7 +275,6 @@ impl Worker {
             config,
             runtime,
             files,
-            table,
             drivers: DriverSet::new(drivers),
             traces: TraceTable::default(),
             readers: crate::instances::Readers::default(),

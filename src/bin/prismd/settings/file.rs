@@ -70,7 +70,7 @@ pub(super) struct File {
     pub(super) unknown: BTreeMap<String, toml::Value>,
 }
 
-const FILE_KEYS: [&str; 26] = [
+const FILE_KEYS: [&str; 27] = [
     "cors_origins",
     "public_url",
     "bootstrap",

@@ -77,3 +77,23 @@ fn an_unfiltered_default_network_needs_the_private_network_right() {
         );
     }
 }
+
+#[test]
+fn an_older_worker_gets_no_restricted_download() {
+    for (url, public_only, data_format, fits) in [
+        ("https://images.example/a", true, 3, false),
+        ("https://images.example/a", true, 4, true),
+        ("https://images.example/a", false, 3, true),
+        ("file:///a", true, 3, true),
+    ] {
+        let text = format!("workload: a\nkind: vm\nimage: {url}@sha256:{:064}", 0);
+        let mut workload = parse_workload_file("a.yaml", text.as_bytes()).unwrap();
+        let spec = std::sync::Arc::make_mut(&mut workload.instance);
+        spec.resolved.public_only = public_only;
+        let mut node = node("vm", &[]);
+        node.facts.data_format = data_format;
+        let is_too_old =
+            instance_mismatch(&node, spec).is_some_and(|it| it.message.contains("upgrade"));
+        assert_eq!(!is_too_old, fits, "{url} at format {data_format}");
+    }
+}

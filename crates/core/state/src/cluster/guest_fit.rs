@@ -7,6 +7,19 @@ use prism_types::driver_feature::{
 
 use crate::{NodeMismatch, NodeRecord};
 
+/// The data format of the first release whose workers restrict image downloads.
+const ADDRESS_POLICY_FORMAT: u32 = 4;
+
+impl NodeRecord {
+    /// Whether the node's worker is too old to keep this VM's image download away from private addresses.
+    pub fn cannot_restrict_download(&self, spec: &InstanceSpec) -> bool {
+        let image = spec.vm().and_then(|vm| vm.image.as_ref());
+        spec.resolved.public_only
+            && image.is_some_and(|image| image.file_path().is_none())
+            && (1..ADDRESS_POLICY_FORMAT).contains(&self.facts.data_format)
+    }
+}
+
 fn lacks_feature(
     node: &NodeRecord,
     kind: &str,
@@ -25,6 +38,11 @@ fn lacks_feature(
 pub(crate) fn guest_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
     if !spec.is_guest() {
         return None;
+    }
+    if node.cannot_restrict_download(spec) {
+        return Some(NodeMismatch::other(
+            "needs an upgrade to run VMs applied without the private-network right",
+        ));
     }
     let (kind, attached) = (spec.kind.name(), &spec.attached);
     // A VM's `service.ports` include the targets of its workload's `publish` and `routes`.

@@ -72,7 +72,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
     };
     if state.is_on_older_worker(record) {
         probe_required_port(&mut order);
-        // Older workers refuse a spec with this field.
+        // Older workers refuse this field. Placement keeps VMs that depend on it away from them.
         if let Some(spec) = order.spec.as_mut().filter(|it| it.resolved.public_only) {
             Arc::make_mut(spec).resolved.public_only = false;
         }

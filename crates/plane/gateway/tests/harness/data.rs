@@ -34,7 +34,14 @@ impl FakeData {
 
     /// Changes the node's offers and reports them.
     pub async fn offer(&self, change: impl FnOnce(&mut NodeOffers)) {
+        self.offer_at_format(hello().facts.data_format, change)
+            .await;
+    }
+
+    /// Like [`Self::offer`], from a worker of the release with this data format.
+    pub async fn offer_at_format(&self, data_format: u32, change: impl FnOnce(&mut NodeOffers)) {
         let mut hello = Box::new(hello());
+        hello.facts.data_format = data_format;
         hello.offers = {
             let mut offers = self.offers.lock().unwrap();
             change(offers.as_mut().unwrap());

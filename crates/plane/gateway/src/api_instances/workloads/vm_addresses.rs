@@ -33,12 +33,18 @@ pub(super) fn restrict(
         return Ok(());
     }
     Arc::make_mut(&mut spec.instance).resolved.public_only = public_only;
+    let is_too_old = |node: &Node| node.record().cannot_restrict_download(&spec.instance);
     let (field, why) = if public_only && image_address(spec).is_some_and(prism_types::is_private) {
         ("image", "`image.url` has a private address")
-    } else if spec.instance.needs_filtered_network() && must_use_libvirt(state, old) {
+    } else if spec.instance.needs_filtered_network() && must_run_on(state, old, is_libvirt) {
         (
             "networks",
             "libvirt's default network reaches private addresses",
+        )
+    } else if public_only && must_run_on(state, old, is_too_old) {
+        (
+            "image",
+            "the VM's node cannot keep `image.url` from private addresses until it is upgraded",
         )
     } else {
         return Ok(());
@@ -52,17 +58,22 @@ fn image_address(spec: &WorkloadSpec) -> Option<std::net::IpAddr> {
     prism_http::address_of(&url::Url::parse(&image.url).ok()?)
 }
 
-/// Whether the VM's disks are on a libvirt node, or no other node runs VMs.
-fn must_use_libvirt(state: &State, old: Option<&WorkloadRecord>) -> bool {
-    let is_libvirt = |node: &Node| {
-        let driver = node.record().offers.drivers.get(VmSpec::KIND);
-        driver.is_some_and(|it| it.missing_features.contains(NETWORK_RULES))
-    };
+fn is_libvirt(node: &Node) -> bool {
+    let driver = node.record().offers.drivers.get(VmSpec::KIND);
+    driver.is_some_and(|it| it.missing_features.contains(NETWORK_RULES))
+}
+
+/// Whether the VM's disks are on a matching node, or no other node runs VMs.
+fn must_run_on(
+    state: &State,
+    old: Option<&WorkloadRecord>,
+    matches: impl Fn(&Node) -> bool,
+) -> bool {
     let data_nodes = old.into_iter().flat_map(|old| old.data_nodes.values());
     let mut hosts = state
         .nodes()
         .filter(|node| node.record().offers.kinds.contains(VmSpec::KIND))
         .peekable();
-    data_nodes.filter_map(|id| state.node(*id)).any(is_libvirt)
-        || (hosts.peek().is_some() && hosts.all(is_libvirt))
+    data_nodes.filter_map(|id| state.node(*id)).any(&matches)
+        || (hosts.peek().is_some() && hosts.all(&matches))
 }

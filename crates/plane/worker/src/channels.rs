@@ -65,6 +65,17 @@ impl Channel {
     }
 }
 
+/// Whether a sandbox with these channels has no room for one to `target`. Visitors of a public port
+/// must leave room for file transfers and other ports.
+pub fn is_at_channel_limit<'a>(
+    open: impl ExactSizeIterator<Item = Option<&'a Endpoint>>,
+    target: Option<&Endpoint>,
+) -> bool {
+    let total = open.len();
+    let competing = open.filter(|it| !matches!(it, Some(Endpoint::Connect(_))) || *it == target);
+    total >= TOTAL_MAX || competing.count() >= OPEN_MAX
+}
+
 /// Open channels, by sandbox and channel number.
 #[derive(Default)]
 pub(crate) struct Channels(Mutex<BTreeMap<InstanceId, BTreeMap<u64, Channel>>>);
@@ -156,14 +167,9 @@ impl Channels {
             .is_some_and(Channel::may_change_files)
     }
 
-    /// Visitors of a public port must leave room for file transfers and other ports.
     fn is_full(&self, sandbox: InstanceId, target: Option<&Endpoint>) -> bool {
-        let counts = |channel: &&Channel| {
-            !matches!(channel.endpoint, Some(Endpoint::Connect(_)))
-                || channel.endpoint.as_ref() == target
-        };
         self.lock().get(&sandbox).is_some_and(|open| {
-            open.len() >= TOTAL_MAX || open.values().filter(counts).count() >= OPEN_MAX
+            is_at_channel_limit(open.values().map(|it| it.endpoint.as_ref()), target)
         })
     }
 

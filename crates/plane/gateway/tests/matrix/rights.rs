@@ -230,7 +230,7 @@ async fn a_private_webhook_needs_its_right() {
 #[tokio::test]
 async fn using_existing_work_needs_its_rights() {
     let w = RightsFixture::new().await;
-    let network = json!({"network": ["10.0.0.0/8"]});
+    let path = json!({"volumes": ["/srv/data:/data"]});
     for (op, spec) in [
         (Op::SandboxCreate, json!({"name": NAME})),
         (
@@ -238,7 +238,7 @@ async fn using_existing_work_needs_its_rights() {
             json!({"workload": NAME, "command": ["x"]}),
         ),
     ] {
-        w.create(op, &merged(&spec, &network)).await;
+        w.create(op, &merged(&spec, &path)).await;
     }
     for op in [
         Op::ExecStart,
@@ -248,8 +248,8 @@ async fn using_existing_work_needs_its_rights() {
         Op::SandboxFork,
         Op::WorkloadRestart,
     ] {
-        w.assert_needs((op, Value::Null, "private-network")).await;
+        w.assert_needs((op, Value::Null, "host-paths")).await;
     }
-    w.assert_needs((Op::WorkloadScale, json!({"replicas": 2}), "private-network"))
+    w.assert_needs((Op::WorkloadScale, json!({"replicas": 2}), "host-paths"))
         .await;
 }

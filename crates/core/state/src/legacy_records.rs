@@ -87,6 +87,7 @@ impl LegacyRecord for TokenRecord {
             expires: old.expires,
             logins: Vec::new(),
             from_login: None,
+            renewed_until: None,
             rights: prism_types::Rights::NONE,
             user: None,
             agent: None,

@@ -150,6 +150,22 @@ fn restored(old: &World, target: &World) -> (World, RestoredRecords) {
 }
 
 #[test]
+fn a_restored_user_has_no_access_until_they_log_in_again() {
+    let (old, user) = crate::users::logged_in();
+    let mut target = empty_cluster();
+    target.ok(ClusterCommand::UpgradeFormat);
+    let (mut w, _) = restored(&old, &target);
+    assert_eq!(w.state.user(user.id), Some(&user));
+    assert!(w.state.tokens().all(|token| token.user.is_none()));
+    w.ok(UserCommand::LogIn(
+        user.clone(),
+        TokenId::new(1, 9),
+        [9; 32],
+    ));
+    assert_eq!(w.state.principal(TokenId::new(1, 9)), user.principal());
+}
+
+#[test]
 fn a_workload_is_restored_with_its_instances_lost() {
     let mut old = World::for_workloads();
     old.ok(apply_workload(1, 1, process_spec("server")));

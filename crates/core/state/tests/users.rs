@@ -61,7 +61,7 @@ fn approve(w: &mut World, by: u8, n: u8) {
 }
 
 /// An administrator with a browser (token 1) and a device (token 2).
-fn logged_in() -> (World, UserRecord) {
+pub(crate) fn logged_in() -> (World, UserRecord) {
     let mut w = World::new(0, 0);
     w.ok(ClusterCommand::UpgradeFormat);
     w.ok(map(Admin));
@@ -162,4 +162,54 @@ fn a_user_has_at_most_32_logins() {
             .count(),
         32
     );
+}
+
+fn create(w: &World, by: u8, n: u8, days: u64) -> AccessCommand {
+    AccessCommand::CreateToken {
+        id: token(n),
+        name: "ci".into(),
+        role: Admin,
+        scope: Box::new(grant(Admin, "default", Rights::NONE).scope),
+        by: Some(token(by)),
+        hash: [n; 32],
+        expires: Some(w.now.after(Millis(days * Millis::DAY.0))),
+        rights: Rights::NONE,
+    }
+}
+
+#[test]
+fn a_created_token_is_renewed_with_its_user_until_the_requested_time() {
+    let (mut w, user) = logged_in();
+    let start = w.now;
+    let day = |n: u64| start.after(Millis(n * Millis::DAY.0));
+    w.ok(create(&w, 2, 3, 40));
+    assert_eq!(w.reloaded().token(token(3)).unwrap().expires, Some(day(30)));
+    w.ok(AccessCommand::RevokeToken { id: token(2) });
+    w.now = day(20);
+    renew(&mut w, &user);
+    assert_eq!(w.reloaded().token(token(3)).unwrap().expires, Some(day(40)));
+}
+
+#[test]
+fn a_created_token_cannot_extend_itself() {
+    let (mut w, _) = logged_in();
+    w.ok(create(&w, 2, 3, 2));
+    approve(&mut w, 3, 4);
+    for by in [3, 4] {
+        assert_eq!(w.err(create(&w, by, 5, 3)).reason, Reason::Forbidden);
+    }
+}
+
+#[test]
+fn a_lasting_token_is_refused_without_a_refresh_token() {
+    let (mut w, user) = logged_in();
+    let new = Some(UserRecord {
+        sealed: Vec::new(),
+        ..user.clone()
+    });
+    w.ok(UserCommand::Renew {
+        seen: Box::new(user),
+        new,
+    });
+    assert_eq!(w.err(create(&w, 2, 3, 40)).reason, Reason::Forbidden);
 }

@@ -154,6 +154,9 @@ fn shorten_tokens(d: &mut ChangeBuilder<'_>, by: i64) {
     let is_affected = |token: &&TokenRecord| token.created > now || !token.logins.is_empty();
     for mut token in state.tokens.values().filter(is_affected).cloned() {
         if token.created > now {
+            if token.requested_expiry().is_some() {
+                token.renewed_until = token.renewed_until.map(|at| at.stepped(by));
+            }
             token.created = token.created.stepped(by);
             token.expires = token.expires.map(|at| at.stepped(by));
         }

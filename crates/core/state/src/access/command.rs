@@ -163,6 +163,7 @@ impl AreaCommand for AccessCommand {
                     expires: *expires,
                     logins: Vec::new(),
                     from_login: None,
+                    renewed_until: None,
                     rights: if rights.is_all() {
                         Rights::NONE
                     } else {

@@ -43,6 +43,9 @@ pub struct TokenRecord {
     /// Set if a login created the token.
     #[serde(default, with = "prism_types::named::only")]
     pub from_login: Option<crate::TokenLogin>,
+    /// For a token that a user created, the time up to which renewal extends `expires`.
+    #[serde(default, with = "prism_types::named::only")]
+    pub renewed_until: Option<TimeMs>,
     /// The rights of a token without `plain`; see [`crate::State::rights`].
     #[serde(default, with = "prism_types::named::only")]
     pub rights: prism_types::Rights,

@@ -33,6 +33,7 @@ pub(crate) fn create(
             .find_namespace(name.as_str(), &Visibility::everything())?;
     }
     remove_expired(d);
+    let new = d.state.with_renewal(new);
     insert(d, new)
 }
 
@@ -45,7 +46,8 @@ pub(crate) fn insert(d: &mut ChangeBuilder<'_>, new: TokenRecord) -> Result<Repl
             "this token already exists",
         ));
     }
-    let is_valid = |t: &&TokenRecord| t.agent.is_none() && t.expires.is_none_or(|at| at > d.now);
+    let is_valid =
+        |t: &&TokenRecord| t.agent.is_none() && t.requested_expiry().is_none_or(|at| at > d.now);
     let valid_count = d.state.tokens.values().filter(is_valid).count();
     if valid_count >= TOKENS_MAX {
         return Err(Rejection::new(
@@ -67,7 +69,10 @@ pub(crate) fn insert(d: &mut ChangeBuilder<'_>, new: TokenRecord) -> Result<Repl
 /// Removes tokens a day after they expire. Until then, their holders get a specific "expired" error.
 pub(crate) fn remove_expired(d: &mut ChangeBuilder<'_>) {
     let now = d.now;
-    let expired = |t: &&TokenRecord| t.expires.is_some_and(|at| at.after(Millis::DAY) <= now);
+    let expired = |t: &&TokenRecord| {
+        t.requested_expiry()
+            .is_some_and(|at| at.after(Millis::DAY) <= now)
+    };
     // A user's principal stays, so that it can still be renewed or revoked.
     let is_removable = |t: &&TokenRecord| t.user.is_none_or(|user| user.0 != t.id.0);
     let expired = d.state.tokens.values().filter(expired).filter(is_removable);
@@ -115,7 +120,7 @@ fn describe_permissions(token: &TokenRecord, now: TimeMs) -> String {
         Role::Operator => "operator",
         Role::Admin => "admin",
     };
-    let expiry = match token.expires {
+    let expiry = match token.requested_expiry() {
         // Round up to whole seconds, to hide the time that the request took.
         Some(at) if at > now => format!(
             "valid for {}",
@@ -165,8 +170,9 @@ fn check_creator(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Resul
         );
         return Err(Rejection::new(Reason::Forbidden, message));
     }
-    let outlives = creator
-        .expires
+    let outlives = d
+        .state
+        .expiry_limit(creator)
         .is_some_and(|expiry| new.expires.is_none_or(|at| at > expiry));
     if outlives {
         return Err(Rejection::new(

@@ -132,6 +132,7 @@ fn issue(
     }
     new.created = d.now;
     new.expires = Some(new.expires.map_or(login.ends, |at| at.min(login.ends)));
+    new.renewed_until = new.renewed_until.map(|at| at.min(login.ends));
     new.logins.clear();
     new.from_login = Some(login);
     token::insert(d, new).map(drop)

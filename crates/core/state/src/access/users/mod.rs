@@ -4,6 +4,7 @@
 //! and owns their work, so schedules, webhooks and agents outlive any one login.
 
 pub(crate) mod command;
+mod expiry;
 mod login;
 pub(crate) mod provider;
 mod sync;
@@ -91,7 +92,12 @@ impl State {
             Command::Access(
                 AccessCommand::CreateToken { .. } | AccessCommand::CreateJoinToken(_),
             ) => token,
-            crate::Command::Agent(crate::AgentStateCommand::CreateToken(_)) => token,
+            // A program's jobs need its token's creator, so a user's must outlive the login.
+            Command::Agent(crate::AgentStateCommand::CreateToken(_))
+                if self.token(token).is_none_or(|it| it.user.is_none()) =>
+            {
+                token
+            }
             _ => self.principal(token),
         }
     }

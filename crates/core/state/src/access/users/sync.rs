@@ -86,12 +86,18 @@ pub(super) fn update_tokens(
         expires: Some(expires),
         logins: Vec::new(),
         from_login: None,
+        renewed_until: None,
         user: Some(user.id),
         agent: None,
         rights: grant.rights,
         plain: grant.rights == Rights::ALL,
     };
-    for old in state.tokens() {
+    for old in state.tokens().filter(|it| it.user == Some(user.id)) {
+        if let Some(new) = old.renewed(expires, provider.token_lifetime)
+            && is_covered(old)
+        {
+            d.push(AccessChange::Token(new));
+        }
         // An expired login stays expired, because its holder could not log out.
         let Some(login) = login_of(old).filter(|_| old.expires > Some(d.now)) else {
             continue;

@@ -31,7 +31,7 @@ pub(crate) fn create_token(
     };
     let mut count = 0;
     for token in state.tokens().filter(|token| token.agent.is_some()) {
-        if token.expires.is_some_and(|at| at <= now) {
+        if token.requested_expiry().is_some_and(|at| at <= now) {
             d.push(AccessChange::TokenRemoved(token.id));
         } else if token.scope.namespaces == scope.namespaces {
             count += 1;
@@ -44,21 +44,28 @@ pub(crate) fn create_token(
         );
         return Err(Rejection::new(Reason::LimitReached, message));
     }
-    d.push(AccessChange::Token(TokenRecord {
-        id: new.id,
-        name: new.name.clone(),
-        role: new.role,
-        scope,
-        hash: new.hash,
-        created: now,
-        expires: new.expires.into_iter().chain(creator.expires).min(),
-        logins: Vec::new(),
-        from_login: None,
-        rights: Rights::NONE,
-        agent: Some(agent.id),
-        plain: false,
-        ..creator.clone()
-    }));
+    d.push(AccessChange::Token(
+        state.with_renewal(TokenRecord {
+            id: new.id,
+            name: new.name.clone(),
+            role: new.role,
+            scope,
+            hash: new.hash,
+            created: now,
+            expires: new
+                .expires
+                .into_iter()
+                .chain(state.expiry_limit(creator))
+                .min(),
+            logins: Vec::new(),
+            from_login: None,
+            renewed_until: None,
+            rights: Rights::NONE,
+            agent: Some(agent.id),
+            plain: false,
+            ..creator.clone()
+        }),
+    ));
     Ok(Reply::TokenCreated { id: new.id })
 }
 

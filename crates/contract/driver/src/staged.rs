@@ -66,6 +66,8 @@ pub struct StagedInstance {
     pub layers: Vec<PathBuf>,
     /// Host paths to mount, including secret files.
     pub volumes: Vec<Volume>,
+    /// See [`prism_runtime::Launch::forbids_setuid`].
+    pub forbids_setuid: bool,
     /// Device files that the run may use.
     pub devices: Vec<PathBuf>,
     /// Configuration directory of the network relay, if the run has network access.
@@ -102,6 +104,7 @@ impl StagedInstance {
             logs,
             layers: Vec::new(),
             volumes: Vec::new(),
+            forbids_setuid: false,
             devices: Vec::new(),
             network: None,
             service: None,

@@ -234,6 +234,10 @@ pub struct Launch {
     /// its job. The earlier task then has none after it exits.
     #[serde(default)]
     pub reuses_scratch: bool,
+    /// Forbids setting setuid bits, setgid bits and file capabilities anywhere in the sandbox,
+    /// because the host would honour them in one of its volumes.
+    #[serde(default)]
+    pub forbids_setuid: bool,
     /// Set if the main program runs a virtual machine. The sandbox is then never reused, and a stop
     /// signals only that program, which shuts the guest down.
     #[serde(default)]

@@ -142,6 +142,7 @@ impl Jail {
         Launch {
             network: staged.network.clone(),
             service: staged.service.clone(),
+            forbids_setuid: staged.forbids_setuid,
             ..launch
         }
     }
@@ -197,6 +198,7 @@ impl Jail {
             logs: logs.to_owned(),
             lanes: 0,
             lease: None,
+            forbids_setuid: false,
             reuses_scratch: false,
         }
     }

@@ -170,6 +170,7 @@ impl GuestFactory {
             network: launch.network.clone(),
             service: launch.service.clone(),
             lanes: launch.lanes,
+            forbids_setuid: launch.forbids_setuid,
             lease: launch.lease,
             ..jail
         })

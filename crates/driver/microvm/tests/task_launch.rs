@@ -42,6 +42,7 @@ pub fn task_launch(logs: &Path, script: &str) -> Launch {
         logs: logs.to_owned(),
         lanes: 1,
         lease: None,
+        forbids_setuid: false,
         reuses_scratch: false,
     }
 }

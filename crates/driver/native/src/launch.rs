@@ -182,6 +182,7 @@ impl LaunchBuilder<'_> {
             logs: staged.logs.dir,
             lanes: 0,
             reuses_scratch: false,
+            forbids_setuid: staged.forbids_setuid,
             monitor: None,
             lease: staged.lease,
         };

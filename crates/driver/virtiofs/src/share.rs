@@ -117,7 +117,11 @@ impl SharedDirectory {
         let path = self.files.readlinkat_proc_file(inode)?;
         let open = |path: &Path, flags, resolve| {
             let flags = OFlags::PATH | OFlags::CLOEXEC | flags;
-            let file = rustix::fs::openat2(CWD, path, flags, Mode::empty(), resolve).ok()?;
+            let file = match rustix::fs::openat2(CWD, path, flags, Mode::empty(), resolve) {
+                // A jail that forbids setuid files lacks `openat2`. The inode is still compared below.
+                Err(Errno::NOSYS) => rustix::fs::open(path, flags, Mode::empty()).ok()?,
+                opened => opened.ok()?,
+            };
             let found = rustix::fs::fstat(&file).ok()?;
             ((found.st_dev, found.st_ino) == (expected.st_dev, expected.st_ino)).then_some(file)
         };

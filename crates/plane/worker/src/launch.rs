@@ -294,6 +294,7 @@ pub(crate) fn task(
         hostname: hostname(spec, task.index),
         id,
         lanes: slots,
+        forbids_setuid: false,
         reuses_scratch: !isolation.is_isolated() && !spec.has_outputs(),
         monitor: None,
         lease,

@@ -50,7 +50,7 @@ fails 'volume kept' prismctl job wait it; fails 'no longer exists' prismctl job 
 }
 
 #[test]
-fn a_root_node_refuses_writes_where_other_accounts_could_run_setuid_files() {
+fn work_cannot_create_setuid_files_where_other_accounts_could_run_them() {
     if !rustix::process::geteuid().is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
@@ -62,19 +62,25 @@ cat > wrapper/prismd <<END
 exec unshare -m sh -ec 'mount --bind $PWD/parent /srv; mount -o remount,bind,suid /srv; exec "\$@"' - $(type -P prismd) "\$@"
 END
 chmod +x wrapper/prismd; PATH=$PWD/wrapper:$PATH server --volume sets=/srv/sets
-for name in refused allowed; do
-    echo "{job: $name, retries: 0, command: touch /sets/$name, volumes: [{name: sets, at: /sets}]}" > $name.yaml
+chmod 2775 parent/sets
+for name in exposed private; do
+    echo "{job: $name, retries: 0, command: 'touch /sets/$name && chmod 4755 /sets/$name', volumes: [{name: sets, at: /sets}]}" > $name.yaml
 done
-fails setuid-root prismctl run refused.yaml
-chmod 700 parent; prismctl run allowed.yaml
-same "$(ls parent/sets)" allowed"#,
+fails 'not permitted' prismctl run exposed.yaml
+test -f parent/sets/exposed
+echo '{sandbox: box, volumes: [{name: sets, at: /sets}]}' > box.yaml; sb create box.yaml
+sb exec box -- chmod 755 /sets/exposed
+fails 'not permitted' sb exec box -- chmod g+s /sets/exposed
+sb exec box -- mkdir /sets/group; test -g parent/sets/group
+chmod 700 parent; prismctl run private.yaml
+same "$(find parent/sets -type f -perm /6000)" parent/sets/private"#,
     );
 }
 
 #[test]
 fn exec_as_another_user_does_not_chown_host_files() {
     bash(
-        r#"chmod 700 .; mkdir sets; touch sets/a; server --volume sets=sets
+        r#"mkdir sets; touch sets/a; server --volume sets=sets
 echo '{sandbox: box, volumes: [{name: sets}]}' > box.yaml; sb create box.yaml
 sb exec -u user box -- true || test $UID != 0
 same "$(stat -c %u sets sets/a | uniq)" $UID"#,

@@ -4,6 +4,7 @@ use std::os::fd::AsFd;
 
 use prism_runtime::{Launch, ProcessSettings};
 use prism_sys::{creds, filter, landlock};
+use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 
 use super::user::User;
 use super::{Context, SetupResult, StepContext, capabilities, ulimits};
@@ -106,6 +107,13 @@ pub fn harden_as_user(ctx: &Context<'_>, user: &User) -> SetupResult<()> {
     creds::keep_capabilities(creds::NAMESPACE_ROOT_CAPS).step("drop capabilities")?;
     creds::umask(0o022);
     user.take()
+}
+
+/// Enforces [`Launch::forbids_setuid`] for the programs that this process starts. Call it after
+/// joining the user namespace, which resets the bounding set, and before dropping capabilities.
+pub fn forbid_setuid() -> SetupResult<()> {
+    remove_capability_from_bounding_set(CapabilitySet::SETFCAP).step("drop CAP_SETFCAP")?;
+    filter::load(&crate::seccomp::setuid::program()).step("forbid setuid files")
 }
 
 fn load_filter(ctx: &Context<'_>) -> SetupResult<()> {

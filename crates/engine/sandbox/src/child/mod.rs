@@ -340,6 +340,9 @@ fn switch_root(
         .step("join the user namespace")?;
     creds::become_root_inside(ctx.user.is_some() && uses_host_files(launch))
         .step("become root in the sandbox")?;
+    if launch.forbids_setuid {
+        harden::forbid_setuid()?;
+    }
     root::add_missing_tools(launch);
     if !files.is_empty() {
         program::enter_working_dir(None, files)?;
@@ -599,6 +602,8 @@ pub struct ExecTarget {
     pub workload: Option<Box<ProcessSettings>>,
     /// See [`uses_host_files`].
     pub uses_host_files: bool,
+    /// See [`Launch::forbids_setuid`].
+    pub forbids_setuid: bool,
 }
 
 /// Starts a program in an existing sandbox as a child of the supervisor, then exits.
@@ -633,6 +638,9 @@ pub fn enter_sandbox(
     join_sandbox(ctx, target.init, hides_socket)?;
     creds::become_root_inside(ctx.user.is_some() && target.uses_host_files)
         .step("become root in the sandbox")?;
+    if target.forbids_setuid {
+        harden::forbid_setuid()?;
+    }
     std::env::set_current_dir("/").step("enter the root")?;
     let login = login::prepare(program)?;
     let (user, program) =

@@ -2,6 +2,7 @@
 //! because the kernel's cost per load grows with the instruction count.
 
 mod allowed;
+pub mod setuid;
 
 use prism_sys::filter::Instruction;
 
@@ -324,6 +325,46 @@ mod tests {
             .filter(|n| interpret(&strict, *n, &[0; 6]) != interpret(&container, *n, &[0; 6]))
             .collect();
         assert_eq!(differing, [libc::SYS_chroot]);
+    }
+
+    #[test]
+    fn the_setuid_filter_refuses_only_setuid_and_setgid_modes() {
+        let filter = setuid::program();
+        for (mode, verdict) in [(0o1777, RETURN_ALLOW), (0o4755, EPERM), (0o2755, EPERM)] {
+            for (number, arguments) in [
+                (libc::SYS_fchmod, [0, mode, 0, 0]),
+                (libc::SYS_fchmodat, [0, 0, mode, 0]),
+                (452, [0, 0, mode, 0]),
+                (libc::SYS_mknodat, [0, 0, mode, 0]),
+                (
+                    libc::SYS_openat,
+                    [0, 0, libc::O_CREAT.cast_unsigned(), mode],
+                ),
+                (
+                    libc::SYS_openat,
+                    [0, 0, libc::O_TMPFILE.cast_unsigned(), mode],
+                ),
+            ] {
+                assert_eq!(interpret(&filter, number, &arguments), verdict, "{number}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_setuid_filter_ignores_an_unused_mode() {
+        let arguments = [0, 0, libc::O_DIRECTORY.cast_unsigned(), u32::MAX];
+        assert_eq!(
+            interpret(&setuid::program(), libc::SYS_openat, &arguments),
+            RETURN_ALLOW
+        );
+    }
+
+    #[test]
+    fn the_setuid_filter_hides_openat2() {
+        assert_eq!(
+            interpret(&setuid::program(), libc::SYS_openat2, &[]),
+            deny(libc::ENOSYS).value
+        );
     }
 
     #[test]

@@ -93,6 +93,7 @@ impl Supervisor {
             limits: super::write_blocking::sandbox_process_limits(sandbox),
             workload: sandbox.process_settings.clone(),
             uses_host_files: sandbox.uses_host_files,
+            forbids_setuid: sandbox.forbids_setuid,
         };
         let driver = self.cgroup_driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());

@@ -113,6 +113,8 @@ impl Supervisor {
         child::skips_start_wakeup(launch) && launch.network.is_none() && launch.devices.is_empty()
             && launch.service.is_none()
             && launch.monitor.is_none()
+            // Cleaning up between tasks needs `openat2`.
+            && !launch.forbids_setuid
             // A reused sandbox starts its tasks as root, and writes their files where they start.
             && !launch.selects_user()
             && launch.program.as_ref().is_some_and(|it| matches!(&*it.cwd, "" | "/work"))

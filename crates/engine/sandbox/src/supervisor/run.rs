@@ -116,6 +116,8 @@ pub struct Run {
     pub process_settings: Option<Box<prism_runtime::ProcessSettings>>,
     /// Whether it has volumes or devices, for its execs.
     pub uses_host_files: bool,
+    /// Applies to its commands too.
+    pub forbids_setuid: bool,
     /// Total CPU time of its finished commands.
     pub exec_cpu_us: u64,
     /// Highest peak resident size of its finished commands, in bytes.

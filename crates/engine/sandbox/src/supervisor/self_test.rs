@@ -407,6 +407,7 @@ fn launch(test_dir: &Path, on_disk: bool) -> Result<Launch, String> {
         hostname: "trial".into(),
         logs: test_dir.join("logs"),
         lanes: 0,
+        forbids_setuid: false,
         reuses_scratch: false,
         monitor: None,
         lease: None,

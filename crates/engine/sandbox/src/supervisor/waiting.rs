@@ -368,6 +368,7 @@ mod tests {
             hostname: String::new(),
             logs: "/".into(),
             lanes: slots,
+            forbids_setuid: false,
             reuses_scratch: false,
             monitor: None,
             lease: None,

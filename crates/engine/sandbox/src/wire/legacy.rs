@@ -58,6 +58,8 @@ impl<'a> LegacyLaunch<'a> {
             logs,
             lanes,
             reuses_scratch: _,
+            // Version 4 cannot enforce this, and keeps running such work as it did before.
+            forbids_setuid: _,
             monitor: _,
             lease,
         } = launch;

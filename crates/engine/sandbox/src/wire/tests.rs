@@ -62,6 +62,7 @@ fn launch() -> Launch {
         hostname: "h".into(),
         logs: "/o".into(),
         lanes: 8,
+        forbids_setuid: false,
         reuses_scratch: false,
         monitor: None,
         lease: Some(BootMs(9)),

@@ -143,6 +143,7 @@ impl Node {
     pub fn sandbox(&self, name: &str) -> Launch {
         Launch {
             lanes: 0,
+            forbids_setuid: false,
             reuses_scratch: false,
             monitor: None,
             lease: None,

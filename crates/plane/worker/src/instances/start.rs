@@ -312,6 +312,7 @@ fn stage(
     Ok(StagedInstance {
         layers: staged.layers,
         volumes: staged.volumes,
+        forbids_setuid: staged.forbids_setuid,
         devices: staged.devices,
         disks: crate::storage::stage(shared, record)?,
         secret_dir: (!attached.secrets.is_empty()).then(|| secrets::dir(&shared.config, id.0)),

@@ -45,6 +45,7 @@ pub(crate) struct StagedInputs {
     pub ingress: Option<prism_network::IngressAccess>,
     pub layers: Vec<PathBuf>,
     pub volumes: Vec<Volume>,
+    pub forbids_setuid: bool,
     pub devices: Vec<PathBuf>,
     pub network: Option<PathBuf>,
     pub service: Option<ServiceLink>,
@@ -63,6 +64,7 @@ impl StagedInputs {
     pub(crate) fn add_to(&self, launch: &mut Launch) {
         launch.layers.extend(self.layers.iter().cloned());
         launch.volumes.extend_from_slice(&self.volumes);
+        launch.forbids_setuid |= self.forbids_setuid;
         launch.devices.extend_from_slice(&self.devices);
         if self.network.is_some() {
             launch.network.clone_from(&self.network);

@@ -1,7 +1,7 @@
-//! Keeps work from giving the node's other accounts a setuid-root program.
+//! Finds the offered directories in which the node's other accounts could run a setuid program.
 //!
-//! On a root node, the files that work creates in a volume belong to root, and work chooses their
-//! modes and capabilities. Its own `nosuid` mount does not affect the host's view of them.
+//! Files that work creates in a volume belong to the daemon's account. The sandbox's own `nosuid`
+//! mount does not affect the host's view of them.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -9,26 +9,27 @@ use std::{fs, io};
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
-/// Checks that work without host rights may write to a directory that the node offers.
-pub(super) fn check_writable(dir: &Path) -> io::Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return Ok(());
-    }
-    let dir = dir.canonicalize()?;
-    if has_private_ancestor(&dir) || ignores_setuid(&dir)? {
-        return Ok(());
-    }
-    Err(io::Error::other(format!(
-        "work could leave setuid-root programs in {}; use the volume read-only, mount it \
-         nosuid on the node, or move it below a directory that only root can enter",
-        dir.display()
-    )))
+use crate::OfferConfig;
+
+/// A directory that cannot be examined counts as exposed.
+pub(super) fn is_exposed(dir: &Path, offers: &OfferConfig) -> bool {
+    !dir.canonicalize().is_ok_and(|dir| {
+        has_private_ancestor(&dir, offers) || ignores_setuid(&dir).unwrap_or(false)
+    })
 }
 
-/// The directory's own mode is no protection, because work can change it.
-fn has_private_ancestor(dir: &Path) -> bool {
+/// Modes within writable volumes are no protection, because work can change them.
+fn has_private_ancestor(dir: &Path, offers: &OfferConfig) -> bool {
+    let writable: Vec<_> = offers
+        .volumes
+        .values()
+        .filter(|(_, read_only)| !read_only)
+        .filter_map(|(path, _)| path.canonicalize().ok())
+        .collect();
+    let own = rustix::process::geteuid().as_raw();
     dir.ancestors().skip(1).any(|ancestor| {
-        fs::metadata(ancestor).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o011 == 0)
+        !writable.iter().any(|volume| ancestor.starts_with(volume))
+            && fs::metadata(ancestor).is_ok_and(|it| it.uid() == own && it.mode() & 0o011 == 0)
     })
 }
 

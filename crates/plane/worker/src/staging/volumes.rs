@@ -301,8 +301,7 @@ pub(super) fn stage(
         };
         let read_only = read_only || volume.read_only == Some(true);
         if volume.managed.is_none() && !read_only {
-            super::setuid_guard::check_writable(&path)
-                .map_err(|e| io::Error::other(format!("cannot mount {}: {e}", volume.name)))?;
+            staged.forbids_setuid |= super::setuid_guard::is_exposed(&path, &config.offers);
         }
         let subpath = volume.subpath.as_deref().unwrap_or_default();
         let path = if volume.managed.is_some() && !subpath.is_empty() {

@@ -5,7 +5,6 @@
 export PRISM_PRESSURE_THRESHOLD=1 PRISM_TIMEOUT=60s PRISM_VOLUME=shared=$PWD/outside
 export PRISM_VM_DRIVER=false PRISM_MICROVM_DRIVER=false
 trap 'echo "${BASH_SOURCE[0]}:$LINENO: failed: $BASH_COMMAND" >&2' ERR
-if [ $UID = 0 ]; then chmod 700 .; fi
 mkdir -m 777 outside
 
 use() { export XDG_CONFIG_HOME=$PWD/$1; }

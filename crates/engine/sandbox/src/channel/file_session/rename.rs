@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt, lchown, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::Path;
 
 use super::contents::INODE_BYTES;
@@ -55,6 +55,8 @@ impl FileSession<'_> {
             symlink(fs::read_link(from)?, to)?;
             return copy_owner(&meta, to);
         }
+        // The destination may be a volume in which the host honours setuid and setgid files.
+        let mode = meta.mode() & if meta.is_dir() { 0o7777 } else { 0o1777 };
         let copy = if meta.is_dir() {
             fs::create_dir(to)?;
             for entry in fs::read_dir(from)? {
@@ -64,14 +66,14 @@ impl FileSession<'_> {
             File::open(to.join("."))?
         } else {
             let (mut source, mut copy) = (FixedSizeReader::open(from, 0)?, File::create_new(to)?);
-            copy.set_permissions(meta.permissions())?;
+            copy.set_permissions(fs::Permissions::from_mode(mode))?;
             io::copy(&mut source, &mut copy)?;
             source.check()?;
             copy
         };
         set_attributes(to, None, &attributes(from))?;
         copy_owner(&meta, to)?;
-        copy.set_permissions(meta.permissions())?;
+        copy.set_permissions(fs::Permissions::from_mode(mode))?;
         copy.set_modified(meta.modified()?)
     }
 }

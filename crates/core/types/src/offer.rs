@@ -55,6 +55,9 @@ pub struct NodeOffers {
     /// The rights given with `prismd --allow`. The legacy formats drop them too.
     #[serde(skip_serializing_if = "is_default")]
     pub rights: crate::Rights,
+    /// The ports of Prism's own listeners, open or not. The legacy formats drop them too.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub reserved_ports: BTreeSet<u16>,
 }
 
 /// The health and capabilities of one driver on a node.
@@ -102,6 +105,7 @@ impl Default for NodeOffers {
             drivers: BTreeMap::new(),
             storage: NodeStorage::default(),
             rights: crate::Rights::NONE,
+            reserved_ports: BTreeSet::new(),
         }
     }
 }

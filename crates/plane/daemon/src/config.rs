@@ -104,6 +104,14 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// A copy with the address that the API has bound.
+    pub(crate) fn with_api(&self, api: SocketAddr) -> Box<Self> {
+        Box::new(Self {
+            api,
+            ..self.clone()
+        })
+    }
+
     /// Whether a listener needs the API certificate.
     pub(crate) fn serves_tls(&self) -> bool {
         self.api_tls || self.grpc.is_some()

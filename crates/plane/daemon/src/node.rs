@@ -215,7 +215,8 @@ async fn start_on(
     let token_name = config.token_name.filter(|_| starting.number() == 1);
     let proxy = services::proxy_client(config, identity.id, starting.exposure()).await?;
     let mut parts = start_leader(config, &store, dialer.clone(), identity.id).await?;
-    let (worker, runtime) = open_worker_async(config, &identity, proxy.clone()).await?;
+    let bound = config.with_api(api);
+    let (worker, runtime) = open_worker_async(&bound, &identity, proxy.clone()).await?;
     starting
         .init_cluster(data, &parts.leader_watch, &identity)
         .await?;
@@ -506,6 +507,7 @@ fn open_worker(
     settings.capacity = config.capacity;
     settings.granted = config.granted_capacity.clone();
     settings.offers = config.offers.clone();
+    settings.reserved_ports = services::reserved_ports(config);
     settings.cache_dir = config.cache_dir.clone().unwrap_or(settings.cache_dir);
     settings.rights = config.rights.or_all(config.allow_unsandboxed);
     if config.unsandboxed_fallback {

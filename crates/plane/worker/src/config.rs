@@ -35,6 +35,8 @@ pub struct Config {
     pub may_have_runs: fn(&std::path::Path) -> bool,
     /// The volumes, devices, registries and bucket that this node makes available.
     pub offers: crate::OfferConfig,
+    /// The ports of the node's own listeners.
+    pub reserved_ports: Vec<u16>,
     /// The directories for the disks of VMs.
     pub storage_pools: BTreeMap<Name, PathBuf>,
     /// The resources available for scheduling. `None` means all of the machine's resources.
@@ -92,6 +94,7 @@ impl Config {
             may_have_runs: |_| false,
             cache_dir: data_dir.clone(),
             offers: crate::OfferConfig::default(),
+            reserved_ports: Vec::new(),
             storage_pools: BTreeMap::new(),
             data_dir,
             capacity: None,

@@ -88,6 +88,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         kinds,
         drivers: shared.drivers.statuses(),
         storage: shared.storage.current(),
+        reserved_ports: shared.config.reserved_ports.iter().copied().collect(),
         // The full set is reported as `allow_plain`, which every format can store.
         rights: Some(shared.config.rights)
             .filter(|it| !it.covers(prism_types::Rights::NODE))

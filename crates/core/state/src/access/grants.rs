@@ -167,6 +167,16 @@ impl fmt::Display for NamespaceGrants {
 }
 
 impl State {
+    /// Whether Prism itself uses `port` on some node. Borrowed machines cannot reserve ports.
+    pub(crate) fn is_reserved_port(&self, port: u16) -> bool {
+        let suffix = format!(":{port}");
+        self.servers()
+            .any(|it| !it.gone && it.address.ends_with(&suffix))
+            || self.nodes().any(|it| {
+                it.record.pool.is_none() && it.record.offers.reserved_ports.contains(&port)
+            })
+    }
+
     /// Whether any part of `address` is granted to a namespace other than `namespace`.
     pub(crate) fn is_granted_elsewhere(
         &self,

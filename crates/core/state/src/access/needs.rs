@@ -182,6 +182,12 @@ impl<'a> AccessNeeds<'a> {
         let Some(address) = need.address else {
             return missing;
         };
+        if matches!(address, ServedAddress::Port(port @ 1..) if state.is_reserved_port(port)) {
+            let message = format!(
+                "{why}, which Prism reserves for routes, its API or cluster traffic; use another port, a route, or a token created with `--allow-plain`"
+            );
+            return Some(Rejection::new(Reason::Forbidden, message));
+        }
         if state
             .namespace(namespace)
             .is_some_and(|it| it.grants.covers(address))

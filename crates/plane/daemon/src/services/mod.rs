@@ -47,6 +47,20 @@ impl Default for ServiceSettings {
     }
 }
 
+/// The node's own ports. Work could bind them while no route needs them, or during a restart.
+pub(crate) fn reserved_ports(config: &NodeConfig) -> Vec<u16> {
+    let services = &config.services;
+    [config.api, services.http_listen, services.https_listen]
+        .into_iter()
+        .chain(config.cluster_listen)
+        .chain(config.grpc)
+        .chain(services.proxy_listen)
+        .map(|address| address.port())
+        .chain(tunnel::saved_port(&config.data_dir))
+        .filter(|port| *port != 0)
+        .collect()
+}
+
 /// Creates the proxy's client. A node without an extension has none.
 pub(crate) async fn proxy_client(
     config: &NodeConfig,

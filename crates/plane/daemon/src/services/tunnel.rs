@@ -77,13 +77,20 @@ fn needs(flag: &str) -> NodeError {
     ))
 }
 
+/// The port that [`stable_port`] has chosen, if any.
+pub(super) fn saved_port(data: &Path) -> Option<u16> {
+    fs::read_to_string(data.join(PORT_FILE))
+        .ok()?
+        .trim()
+        .parse()
+        .ok()
+}
+
 /// Replaces port 0 with the saved port, or at the first start with `preferred` or any free port.
 /// The saved port is not probed: the running proxy may hold it, and a change restarts the proxy.
 pub fn stable_port(data: &Path, listen: SocketAddr, preferred: u16) -> u16 {
     let path = data.join(PORT_FILE);
-    let saved: Option<u16> = fs::read_to_string(&path)
-        .ok()
-        .and_then(|text| text.trim().parse().ok());
+    let saved = saved_port(data);
     let probe = |port: u16| {
         Some(
             TcpListener::bind((listen.ip(), port))

@@ -83,6 +83,7 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
                 let number = candidates.next().ok_or_else(|| ports_exhausted(ranges))?;
                 port.outside.set_port(number);
                 if !used.contains(&number)
+                    && !state.is_reserved_port(number)
                     && !state.is_granted_elsewhere(&namespace, ServedAddress::Port(number))
                     && !state.nodes().any(|node| node.port_in_use(port))
                 {

@@ -15,7 +15,8 @@ after(() => provider.stop());
 async function configure() {
   await provider.start(`${proxy.url}/ui/login/callback`);
   fs.writeFileSync(`${server.directory}/client-secret`, CLIENT.client_secret);
-  await server.ctl("oidc", "set", "--issuer", provider.url, "--client-id", CLIENT.client_id, "--secret-file", "client-secret");
+  await server.ctl("oidc", "set", "--issuer", provider.url, "--client-id", CLIENT.client_id, "--secret-file", "client-secret",
+    "--redirect-uri", `${proxy.url}/ui/login/callback`);
   await server.ctl("oidc", "map", "team", "--role", "submitter", "--namespaces", "default");
 }
 

@@ -3,6 +3,7 @@
 import base64
 import hmac
 import json
+import ssl
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -18,6 +19,7 @@ def ctl(command, succeeds=True):
 
 
 ADMIN = json.loads(ctl("context ls -o json").stdout)[0]
+CALLBACK = ADMIN["api"] + "/ui/login/callback"
 
 
 def post(path, body, token=""):
@@ -43,10 +45,12 @@ def encode(data):
 
 class MockProvider(BaseHTTPRequestHandler):
     def reply(self, **fields):
+        body = json.dumps(fields).encode()
         self.send_response(200)
+        self.send_header("content-length", str(len(body)))
         self.send_header("content-type", "application/json")
         self.end_headers()
-        self.wfile.write(json.dumps(fields).encode())
+        self.wfile.write(body)
 
     def do_GET(self):
         self.reply(
@@ -77,14 +81,32 @@ def token_login():
     assert caller["token"] not in str(tokens), tokens
 
 
-def user_login():
+def start_provider():
+    """Serves HTTPS with the CA in root.pem, and returns the `oidc set` command without --ca."""
+    issue = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    leaf = "-CA root.pem -CAkey root.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    for name, flags in [("root", ""), ("web", leaf)]:
+        subprocess.run(f"{issue} -subj /CN={name} -keyout {name}.key -out {name}.pem {flags}".split(), check=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain("web.pem", "web.key")
     provider = HTTPServer(("127.0.0.1", 0), MockProvider)
-    provider.url = f"http://127.0.0.1:{provider.server_port}"
+    provider.socket = tls.wrap_socket(provider.socket, server_side=True)
+    provider.url = f"https://127.0.0.1:{provider.server_port}"
     threading.Thread(target=provider.serve_forever, daemon=True).start()
     Path("secret").write_text("s" * 32 + "\n")
-    ctl(f"oidc set --issuer {provider.url} --client-id prism --secret-file secret")
+    return f"oidc set --issuer {provider.url} --client-id prism --secret-file secret --redirect-uri {CALLBACK}"
+
+
+def private_ca():
+    configure = start_provider()
+    ctl(configure, succeeds=False)
+    ctl(f"{configure} --ca root.pem")
+
+
+def user_login():
+    ctl(f"{start_provider()} --ca root.pem")
     ctl("oidc map lab --role submitter --namespaces default")
-    callback = {"redirect_uri": ADMIN["api"] + "/ui/login/callback"}
+    callback = {"redirect_uri": CALLBACK}
     redirect = post("oidc/start", callback)
     query = dict(parse_qsl(redirect["url"].split("?")[1]))
     callback.update(secret=redirect["secret"], state=query["state"], code=query["nonce"])

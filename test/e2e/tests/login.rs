@@ -16,3 +16,8 @@ fn a_token_approves_a_login_that_logout_revokes() {
 fn revoking_a_user_ends_their_login_and_lists_their_schedules() {
     run("user_login");
 }
+
+#[test]
+fn a_providers_private_ca_is_trusted_only_when_given() {
+    run("private_ca");
+}

@@ -95,6 +95,8 @@ wire! {
         pub verbs: Option<Vec<Verb>>,
         /// Expiry time; `null` if the token never expires.
         pub expires: Option<TimeMs>,
+        /// Whether `expires` moves towards the requested time while the identity provider confirms the user.
+        pub renews: Option<bool>,
     }
 
     /// An entry in the event log.

@@ -19,6 +19,8 @@ wire! {
         pub client_id: String,
         /// Client secret, which is never returned. Empty for a public client.
         pub client_secret: Option<String>,
+        /// The dashboard's addresses, each followed by `/ui/login/callback`. Default: from `--public-url`.
+        pub redirect_uris: Option<Vec<String>>,
         /// PEM certificates to trust besides the system's. Empty for none.
         pub ca: Option<String>,
         /// Scopes to request besides the standard ones.
@@ -35,6 +37,8 @@ wire! {
         pub issuer: String,
         /// Prism's client ID.
         pub client_id: String,
+        /// The addresses at which a login can finish.
+        pub redirect_uris: Vec<String>,
         /// Additional trusted certificates.
         pub ca: Option<String>,
         /// Additional scopes.

@@ -32,6 +32,7 @@ fn provider(grants: &[GroupGrant]) -> IdentityProviderRecord {
     IdentityProviderRecord {
         issuer: ISSUER.into(),
         client_id: "prism".into(),
+        redirect_uris: Vec::new(),
         ca: None,
         scopes: Vec::new(),
         groups_claim: "groups".into(),

@@ -23,6 +23,7 @@ pub use crate::handler::direct::events::{handover, splice_events};
 pub use crate::handler::log_encoder::LogEncoder;
 pub use crate::listener::client::Client;
 pub use crate::listener::tls::TLS_REQUIRED_RESPONSE;
+pub use crate::middleware::login_credential::stored_hash;
 pub use crate::middleware::request_digest::of_json;
 pub use crate::middleware::sandbox_credential::keys::ClusterKey;
 pub use crate::middleware::sandbox_credential::{covers, read_header, write_header};

@@ -118,13 +118,18 @@ async fn create(cx: PageContext, form: FormData) -> PageResult {
                 .render(&cx, &page);
         }
     };
+    let renewal = match token.renews {
+        Some(true) => "Extended while the identity provider confirms your login",
+        _ => "",
+    };
     let page = CreatedPage {
         secret: token.token.unwrap_or_default(),
         facts: Facts::new()
             .text("Name", token.name)
             .text("Role", token.role)
             .cell("ID", Cell::code(token.id))
-            .cell("Expires", Cell::time(&cx, token.expires)),
+            .cell("Expires", Cell::time(&cx, token.expires))
+            .text("Renewal", renewal),
     };
     Layout::new("Token created").render(&cx, &page)
 }

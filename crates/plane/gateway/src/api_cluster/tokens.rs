@@ -136,7 +136,11 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
     };
-    let stored = app.control.read(|s| s.token(id).map(|t| t.expires)).await;
+    let stored = app
+        .control
+        .read(|s| s.token(id).map(|t| (t.expires, t.renews())))
+        .await;
+    let (expires, renews) = stored.unwrap_or((expires, false));
     response::json(&TokenCreated {
         id,
         // A retried request gets the original token's ID, but the secret is no longer available.
@@ -146,7 +150,8 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         namespaces: body.namespaces,
         resources: body.resources,
         verbs: body.verbs,
-        expires: stored.unwrap_or(expires),
+        expires,
+        renews: Some(renews),
     })
 }
 

@@ -89,7 +89,7 @@ impl LoginSecret {
 
 /// Earlier releases stored a session's hash unchanged, and let workloads see its cookie. Hashing
 /// again invalidates those sessions, including any that a backup restores.
-fn stored_hash(kind: LoginKind, hash: [u8; 32]) -> [u8; 32] {
+pub fn stored_hash(kind: LoginKind, hash: [u8; 32]) -> [u8; 32] {
     match kind {
         LoginKind::Link => hash,
         LoginKind::Session => Sha256::new_with_prefix("path-scoped session")

@@ -72,7 +72,7 @@ impl MockProvider {
     }
 
     pub fn settings(&self) -> Value {
-        json!({"issuer": self.issuer, "client_id": "prism", "client_secret": "hunter2"})
+        json!({"issuer": self.issuer, "client_id": "prism", "client_secret": "hunter2", "redirect_uris": [CALLBACK]})
     }
 
     fn respond(&mut self, path: &str, body: &str) -> (u16, Value) {

@@ -10,6 +10,8 @@ use mock::{MockProvider, finish_body, start_body};
 use parking_lot::Mutex;
 use prism_api::Role;
 use prism_gateway::GatewayConfig;
+use prism_gateway::internals::stored_hash;
+use prism_state::LoginKind;
 use serde_json::{Value, json};
 
 use crate::harness::{HttpResponse, Request, Server, config, without_node};
@@ -210,4 +212,18 @@ async fn an_administrator_cannot_gain_rights_through_a_mapping() {
     send(&f.server, &f.log_in().await, "PUT oidc/groups", mapping)
         .await
         .error(403);
+}
+
+#[tokio::test]
+async fn a_code_that_another_port_received_is_refused() {
+    let f = LoginFixture::start(config()).await;
+    let mut callback = f.callback().await;
+    callback["redirect_uri"] = "http://127.0.0.1:8080/ui/login/callback".into();
+    f.finish(callback).await.error(400);
+}
+
+#[test]
+fn sessions_from_earlier_releases_no_longer_match_but_links_do() {
+    assert_ne!(stored_hash(LoginKind::Session, [1; 32]), [1; 32]);
+    assert_eq!(stored_hash(LoginKind::Link, [1; 32]), [1; 32]);
 }

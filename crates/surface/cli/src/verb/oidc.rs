@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use prism_api::{GroupMapping, OIDC_CALLBACK_PATH, OidcSettings, OidcUpdate, routes};
+use prism_api::{GroupMapping, OidcSettings, OidcUpdate, routes};
 use prism_types::{Name, Right};
 
 use super::token::{RoleArg, duration_text, non_empty, words};
@@ -47,6 +47,9 @@ pub struct ProviderArgs {
     /// Read the client secret from this file [default: a public client]
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
+    /// The dashboard's URL followed by /ui/login/callback; may be repeated [default: from the server's --public-url]
+    #[arg(long = "redirect-uri", value_name = "URL")]
+    redirect_uris: Vec<String>,
     /// Also trust these CA certificates (PEM) for the provider
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -98,13 +101,18 @@ pub async fn run(command: OidcCommand, server: &Server, out: &CliOutput) -> CliR
                 issuer: args.issuer,
                 client_id: args.client_id,
                 client_secret: args.secret_file.map(read).transpose()?,
+                redirect_uris: non_empty(args.redirect_uris),
                 ca: args.ca.map(read).transpose()?,
                 scopes: non_empty(args.scopes),
                 groups_claim: args.groups_claim,
                 token_lifetime: args.token_lifetime,
             };
             server.request(routes::OidcSet.json(&body)).await?;
-            out.note(&format!("the provider is set; its redirect URI is the dashboard's address with the path {OIDC_CALLBACK_PATH}"));
+            let (settings, _) = server.fetch(routes::OidcGet).await?;
+            let uris = settings.redirect_uris.join(", ");
+            out.note(&format!(
+                "the provider is set; it must allow redirects to {uris}"
+            ));
             out.note("only groups added with `prismctl oidc map` have access");
         }
         OidcCommand::Map(args) => {

@@ -15,6 +15,11 @@ impl TokenRecord {
             .filter(|at| *at != UNLIMITED)
     }
 
+    /// Whether renewal can still extend the token.
+    pub fn renews(&self) -> bool {
+        self.renewed_until > self.expires
+    }
+
     /// Moves the expiry to the user's. Small extensions are skipped to save writes.
     pub(super) fn renewed(&self, user_expires: TimeMs, lifetime: Millis) -> Option<Self> {
         let (old, end) = (self.expires?, self.renewed_until?);

@@ -12,6 +12,8 @@ pub struct IdentityProviderRecord {
     pub issuer: String,
     /// Prism's client ID.
     pub client_id: String,
+    /// The only addresses whose authorization codes are accepted.
+    pub redirect_uris: Vec<String>,
     /// Additional trusted certificates, as PEM.
     pub ca: Option<String>,
     /// Additional scopes.

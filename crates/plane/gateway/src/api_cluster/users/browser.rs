@@ -28,18 +28,13 @@ pub(super) async fn options(app: &App) -> ApiResult<Response<Body>> {
     response::json(&LoginOptions { provider })
 }
 
-fn attempt(app: &App, secret: &str, redirect_uri: String) -> ApiResult<LoginAttempt> {
-    let public = app.config.frontends.iter().find_map(|it| it.public_url());
-    let public = public.and_then(|base| Url::parse(&format!("{base}/")).ok());
-    let is_callback = Url::parse(&redirect_uri).is_ok_and(|url| {
-        // Other ports of the dashboard's host may belong to workloads.
-        let is_other_port =
-            public.is_some_and(|it| it.host() == url.host() && it.origin() != url.origin());
-        url.path().ends_with(OIDC_CALLBACK_PATH) && !is_other_port
-    });
-    if !is_callback || redirect_uri.len() > 2048 {
+async fn attempt(app: &App, secret: &str, redirect_uri: String) -> ApiResult<LoginAttempt> {
+    // Some providers ignore the port, and other ports of the dashboard's host may belong to workloads.
+    let allowed = provider::record(app).await?.redirect_uris;
+    if !allowed.contains(&redirect_uri) {
+        let addresses = allowed.join(" or ").replace(OIDC_CALLBACK_PATH, "");
         return Err(ApiError::invalid(format!(
-            "redirect_uri must be the dashboard's public URL with the path {OIDC_CALLBACK_PATH}"
+            "open the dashboard at {addresses} to log in, or add this address with `prismctl oidc set --redirect-uri`"
         )));
     }
     let derive = |purpose: &str| hex::encode(Sha256::digest(format!("{purpose} {secret}")));
@@ -54,7 +49,7 @@ fn attempt(app: &App, secret: &str, redirect_uri: String) -> ApiResult<LoginAtte
 pub(super) async fn start(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let body: OidcStart = request.json()?;
     let secret = hex::encode(auth::random_secret()?);
-    let attempt = attempt(app, &secret, body.redirect_uri)?;
+    let attempt = attempt(app, &secret, body.redirect_uri).await?;
     let settings = provider::with_secret(&provider::record(app).await?, String::new());
     let url =
         provider::call_limited(app, move |client| client.login_url(&settings, attempt)).await?;
@@ -63,7 +58,7 @@ pub(super) async fn start(app: &App, request: &ApiRequest) -> ApiResult<Response
 
 pub(super) async fn finish(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let body: OidcCallback = request.json()?;
-    let attempt = attempt(app, &body.secret, body.redirect_uri)?;
+    let attempt = attempt(app, &body.secret, body.redirect_uri).await?;
     if body.secret.len() != 64 || attempt.state != body.state {
         let message = "this login was started in another browser or has expired; log in again";
         return Err(ApiError::new(Reason::Unauthenticated, message));

@@ -2,9 +2,10 @@
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{GroupMapping, OidcSettings, OidcUpdate, Op};
+use prism_api::{GroupMapping, OIDC_CALLBACK_PATH, OidcSettings, OidcUpdate, Op};
 use prism_state::{GroupGrant, IdentityProviderRecord, State, UserCommand};
 use prism_types::{Millis, Reason, Rights, Scope, parse_duration};
+use url::Url;
 
 use super::provider;
 use crate::api_cluster::logins::caller;
@@ -29,6 +30,7 @@ pub(super) async fn get(app: &App) -> ApiResult<Response<Body>> {
     response::json(&OidcSettings {
         issuer: record.issuer,
         client_id: record.client_id,
+        redirect_uris: record.redirect_uris,
         ca: record.ca,
         scopes: record.scopes,
         groups_claim: record.groups_claim,
@@ -90,6 +92,25 @@ fn parse_lifetime(text: &str) -> ApiResult<Millis> {
     })
 }
 
+/// Validates and normalises redirect URIs, which default to the public URL's.
+fn redirect_uris(app: &App, mut given: Vec<String>) -> ApiResult<Vec<String>> {
+    if given.is_empty() {
+        let public = app.config.frontends.iter().find_map(|it| it.public_url());
+        given.extend(public.map(|base| format!("{base}{OIDC_CALLBACK_PATH}")));
+    }
+    let parse = |text: &String| {
+        let url = Url::parse(text).ok()?;
+        let is_valid =
+            matches!(url.scheme(), "http" | "https") && text.ends_with(OIDC_CALLBACK_PATH);
+        is_valid.then(|| url.to_string())
+    };
+    let parsed: Option<Vec<String>> = given.iter().map(parse).collect();
+    parsed.filter(|all| !all.is_empty()).ok_or_else(|| {
+        let message = format!("give the dashboard's URL followed by {OIDC_CALLBACK_PATH} as a redirect URI (--redirect-uri)");
+        ApiError::invalid(message).detail("field", "redirect_uris")
+    })
+}
+
 async fn set(app: &App, body: OidcUpdate) -> ApiResult<UserCommand> {
     check_text("issuer", &body.issuer)?;
     check_text("client_id", &body.client_id)?;
@@ -108,6 +129,7 @@ async fn set(app: &App, body: OidcUpdate) -> ApiResult<UserCommand> {
     let mut record = old.unwrap_or_else(|| IdentityProviderRecord {
         issuer: body.issuer,
         client_id: String::new(),
+        redirect_uris: Vec::new(),
         ca: None,
         scopes: Vec::new(),
         groups_claim: "groups".to_owned(),
@@ -115,6 +137,7 @@ async fn set(app: &App, body: OidcUpdate) -> ApiResult<UserCommand> {
         groups: Vec::new(),
     });
     record.client_id = body.client_id;
+    record.redirect_uris = redirect_uris(app, body.redirect_uris.unwrap_or(record.redirect_uris))?;
     record.ca = body.ca.or(record.ca).filter(|pem| !pem.is_empty());
     record.scopes = body.scopes.unwrap_or(record.scopes);
     record.scopes.retain(|scope| !scope.is_empty());

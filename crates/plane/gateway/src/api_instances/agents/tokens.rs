@@ -59,6 +59,7 @@ pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Respons
         id,
         // A retried request cannot recover the secret.
         token: (id == minted).then_some(secret.text),
+        renews: Some(stored.renews()),
         name: stored.name,
         role,
         namespaces: to_list(stored.scope.namespaces.as_ref()),

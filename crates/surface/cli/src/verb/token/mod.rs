@@ -160,6 +160,11 @@ pub(crate) fn print_created(response: &Value, out: &CliOutput) -> Result<(), Fai
         "token {} ({}, {}); it is shown only once",
         t.id, t.name, t.role
     ));
+    if t.renews == Some(true) {
+        out.note("it works only while the identity provider keeps confirming your login");
+    } else if let Some(at) = t.expires {
+        out.note(&format!("it expires at {}", human::timestamp(at)));
+    }
     out.print(&format!("{text}\n"))
 }
 

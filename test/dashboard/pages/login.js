@@ -77,3 +77,13 @@ browserTest("a new login ends the browser's previous session", async (tab) => {
   await tab.page.goto(link);
   await until("the session to end", async () => (await tab.page.request.get(previous, { maxRedirects: 0 })).status() === 303);
 }, { direct: true });
+
+browserTest("another account's session replaces the current one only with consent", async (tab) => {
+  await tab.open("/ui/jobs");
+  const token = await server.ctl("token", "create", "stranger", "--role", "viewer");
+  const login = await tab.page.request.post(`${tab.base}/ui/login`, { form: { token, next: "/ui/nodes" }, maxRedirects: 0 });
+  // Playwright dismisses the question.
+  await tab.page.goto(tab.base + login.headers().location, { waitUntil: "commit" });
+  await tab.see("h1", "Overview");
+  assert.doesNotMatch(await tab.page.locator(".account").innerText(), /stranger/);
+}, { direct: true });

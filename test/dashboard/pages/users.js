@@ -98,6 +98,7 @@ userTest("a renewed session keeps its user and schedules when the email address 
   await logIn(tab, "/ui/jobs");
   await createSchedule(tab, "before-renaming");
   account.email = "renamed@example.test";
+  tab.page.on("dialog", (dialog) => dialog.accept());
   await reloadWithoutSession(tab);
   await tab.see(".account", account.email);
   const { items } = await server.api("/users");

@@ -173,3 +173,22 @@ fn failed_logins_are_limited_without_locking_out_valid_ones() {
     assert!((0..50).any(|_| stranger.post("/ui/login", "token=wrong").status == 429));
     Visitor::log_in(server.api()).get("/").expect(200);
 }
+
+#[test]
+fn a_download_without_a_session_fails_instead_of_saving_the_form() {
+    let server = SERVER.get();
+    let visitor = Visitor::anonymous(server.api());
+    let redirect = visitor.get("/ui/jobs/a/file?path=b").expect(303);
+    visitor
+        .get(redirect.header("location").unwrap())
+        .expect(401);
+}
+
+#[test]
+fn another_port_cannot_approve_a_device() {
+    let server = SERVER.get();
+    let headers = [("sec-fetch-site", "same-site")];
+    Visitor::log_in(server.api())
+        .send("POST", "/ui/device", &headers, "code=A&decision=approve")
+        .expect(403);
+}

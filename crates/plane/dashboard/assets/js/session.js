@@ -4,6 +4,7 @@
 export const basePath = new URL("../../../", import.meta.url).pathname;
 
 const STORAGE_KEY = `prism-session:${basePath}`;
+const ACCOUNT_KEY = `prism-account:${basePath}`;
 const pagePath = /^ui\/s\/[0-9a-f]{32}\//.exec(location.pathname.slice(basePath.length))?.[0];
 
 /** Unlike cookies, storage is separate for each port. */
@@ -30,6 +31,25 @@ function rememberPath(path) {
     const url = `${basePath}${previous}ui/logout`;
     fetch(url, { method: "POST", redirect: "manual", keepalive: true }).catch(console.warn);
   }
+}
+
+/** Another port can plant its own session's cookie, so a change of account needs consent. */
+function acceptAccount() {
+  const account = document.querySelector(".account [title]")?.getAttribute("title") ?? "";
+  try {
+    const previous = localStorage.getItem(ACCOUNT_KEY) ?? account;
+    const question = `Switch from "${previous}" to "${account}"? Cancel unless you have just logged in.`;
+    if (previous !== account && storedPath() !== pagePath && !confirm(question)) return false;
+    localStorage.setItem(ACCOUNT_KEY, account);
+  } catch {
+    // Without storage, there is no previous account.
+  }
+  return true;
+}
+
+/** Called when the login page itself starts a login, which may be for any account. */
+export function forgetAccount() {
+  localStorage.removeItem(ACCOUNT_KEY);
 }
 
 /**
@@ -77,8 +97,10 @@ window.addEventListener("submit", ({ target, submitter }) => {
 
 if (pagePath) {
   // Only the pages of a valid session have this class.
-  if (document.body.classList.contains("app")) rememberPath(pagePath);
+  const isLoggedIn = document.body.classList.contains("app");
   history.replaceState(history.state, "", location.href.replace(pagePath, ""));
+  if (isLoggedIn && acceptAccount()) rememberPath(pagePath);
+  else if (isLoggedIn) location.replace(inSession(basePath));
 }
 
 // A bookmark or reload arrives without the cookie, and so reaches the login page.

@@ -46,6 +46,12 @@ pub(super) async fn show(incoming: &IncomingRequest) -> Result<Response, AuthErr
     if code.is_empty() {
         return Ok(match Session::find(incoming).await? {
             Some(_) => redirect(incoming, &resume.next),
+            // "Save link as" has no session. The status keeps it from saving the form as the file.
+            None if resume.is_download() => (
+                StatusCode::UNAUTHORIZED,
+                form(incoming, &resume, "", "").await,
+            )
+                .into_response(),
             None => form(incoming, &resume, "", "").await,
         });
     }

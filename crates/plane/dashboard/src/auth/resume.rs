@@ -17,6 +17,15 @@ use super::{AuthError, headers, is_page};
 pub(super) const FORM_MAX: usize = 256 << 10;
 /// Receives the login form again, within the new session, and sends the form saved in it.
 pub(super) const RESUME_PATH: &str = "/ui/resume";
+const DOWNLOAD_SUFFIXES: [&str; 7] = [
+    "/archive",
+    "/download",
+    "/file",
+    "/link",
+    "/results",
+    "/value",
+    ".csv",
+];
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What to do after login.
@@ -60,6 +69,14 @@ impl Resume {
             resume.form = URL_SAFE_NO_PAD.encode(body);
         }
         Ok(resume)
+    }
+
+    /// Whether `next` is a file instead of a page.
+    pub(super) fn is_download(&self) -> bool {
+        let path = self.next.split('?').next().unwrap_or_default();
+        DOWNLOAD_SUFFIXES
+            .iter()
+            .any(|suffix| path.ends_with(suffix))
     }
 
     pub(super) fn has_form(&self) -> bool {

@@ -22,6 +22,7 @@ pub(in crate::libvirt) struct SidecarPlan {
     pub sockets: Vec<PathBuf>,
     pub forwards: BTreeSet<PortForward>,
     shares: Vec<SharedDirectory>,
+    forbids_setuid: bool,
     publish: Vec<PublishedPort>,
     service: Option<ServiceLink>,
     cpu: MilliCpu,
@@ -41,6 +42,7 @@ impl SidecarPlan {
             service: plan.staged.service.clone().filter(|_| !forwards.is_empty()),
             forwards,
             shares: plan.shares.clone(),
+            forbids_setuid: plan.staged.forbids_setuid,
             publish: plan.spec.attached.publish.clone(),
             cpu: plan.spec.resources.cpu,
             memory: plan.spec.resources.memory,
@@ -73,6 +75,7 @@ impl SidecarPlan {
         Ok(Launch {
             network,
             service: self.service.clone(),
+            forbids_setuid: self.forbids_setuid,
             ..jail.launch(RunId::sandbox(id), &logs, LOG_BYTES, Millis(0))
         })
     }

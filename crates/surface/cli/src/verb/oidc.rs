@@ -160,6 +160,7 @@ fn fields(settings: OidcSettings) -> Table {
     let mut table = Table::fields();
     table.row_uncut(["issuer", settings.issuer.as_str()]);
     table.row_uncut(["client id", settings.client_id.as_str()]);
+    table.row_uncut(["redirect uris", joined(settings.redirect_uris).as_str()]);
     table.row(["custom ca", settings.ca.map_or("no", |_| "yes")]);
     table.row(["extra scopes", joined(settings.scopes).as_str()]);
     table.row(["groups claim", settings.groups_claim.as_str()]);

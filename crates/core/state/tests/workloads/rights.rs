@@ -218,3 +218,27 @@ fn an_older_data_format_refuses_rights_and_grants() {
         Reason::WrongState
     );
 }
+
+fn world_with_reserved_ports(rights: impl Into<Rights>) -> World {
+    let mut w = world(rights);
+    let mut node = registration(1, 2);
+    node.offers.reserved_ports = [443, 8000].into();
+    w.ok(ClusterCommand::RegisterNode(Box::new(node)));
+    w
+}
+
+#[test]
+fn a_reserved_port_needs_all_rights_even_within_a_grant() {
+    for port in [443, 8000] {
+        let mut w = world_with_reserved_ports(Right::Publish);
+        assert_eq!(ask(&mut w, publish(port)).unwrap_err(), Reason::Forbidden);
+        ask(&mut world_with_reserved_ports(Rights::ALL), publish(port)).unwrap();
+    }
+}
+
+#[test]
+fn a_free_port_is_never_a_reserved_one() {
+    let mut w = world_with_reserved_ports(Rights::NONE);
+    ask(&mut w, publish(0)).unwrap();
+    assert_eq!(workload(&w).published[0].outside.port(), 8001);
+}

@@ -26,6 +26,7 @@ const RETAINED_MAX: usize = 8_192;
 const SAVE_DELAY: Duration = Duration::from_millis(200);
 
 /// Keeps the last readings of instances' runs until a leader has recorded them.
+#[derive(Debug)]
 pub struct RunMeter {
     retained: Mutex<BTreeMap<MeteredRun, MeterReading>>,
     /// Locked during a write.

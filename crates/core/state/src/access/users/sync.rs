@@ -79,7 +79,7 @@ pub(super) fn update_tokens(
         id,
         name: user.name.clone(),
         role: grant.role,
-        scope: grant.scope,
+        scope: grant.scope.clone(),
         // Secrets are hexadecimal, so none has this hash.
         hash: Sha256::digest(format!("user {id}")).into(),
         created: state.token(id).map_or(d.now, |old| old.created),

@@ -48,10 +48,16 @@ fn a_link_from_another_site_needs_confirmation() {
 }
 
 #[test]
-fn open_passes_the_link_to_the_browser() {
+fn open_passes_the_link_to_the_browser_outside_its_command_line() {
     SERVER.get().bash(
-        r#"printf '#!/bin/sh\necho "$1" > opened\n' > browser; chmod +x browser
+        r#"cat > browser <<'END'
+#!/bin/sh
+echo "$@" > arguments
+curl -s --noproxy '*' -w '%{redirect_url}\n' "$1" > opened
+END
+chmod +x browser
 BROWSER=./browser prismctl open > printed; soon cmp opened printed
+grep -qx 'http://127.0.0.1:[0-9]*/login' arguments
 prismctl open > printed 2> note; grep -q 'code=ps_' printed; grep -q 'no display' note"#,
     );
 }

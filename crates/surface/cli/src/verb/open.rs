@@ -1,5 +1,7 @@
 //! `open`: open the dashboard with a single-use login link.
 
+mod redirect;
+
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -12,6 +14,8 @@ use serde_json::json;
 use crate::exit::{CliResult, Exit};
 use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
+
+const BROWSER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Open the dashboard in a browser, logged in with your token's permissions.
 #[derive(Args, Debug)]
@@ -57,21 +61,31 @@ async fn launch(url: &str) -> io::Result<()> {
     let display = variable("DISPLAY").or(variable("WAYLAND_DISPLAY"));
     let program = variable("BROWSER").or(display.map(|_| "xdg-open".to_owned()));
     let program = program.ok_or_else(|| io::Error::other("no display is available"))?;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let mut child = Command::new(&program)
-        .arg(url)
+        .arg(format!("http://{}/login", listener.local_addr()?))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .process_group(0)
         .spawn()
         .map_err(|error| io::Error::other(format!("{program}: {error}")))?;
-    // A newly started browser keeps running, so wait only for an early failure.
-    for _ in 0..50 {
-        match child.try_wait()? {
-            Some(status) if status.success() => break,
-            Some(status) => return Err(io::Error::other(format!("{program}: {status}"))),
-            None => tokio::time::sleep(Duration::from_millis(20)).await,
+    // A launcher may exit successfully before the browser connects.
+    let failure = async {
+        loop {
+            match child.try_wait()? {
+                Some(status) if !status.success() => {
+                    return Err::<(), _>(io::Error::other(format!("{program}: {status}")));
+                }
+                _ => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        }
+    };
+    tokio::select! {
+        result = redirect::serve_once(&listener, url) => result,
+        result = failure => result,
+        () = tokio::time::sleep(BROWSER_TIMEOUT) => {
+            Err(io::Error::other(format!("{program} did not request the link")))
         }
     }
-    Ok(())
 }

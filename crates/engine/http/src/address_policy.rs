@@ -17,11 +17,30 @@ use url::Url;
 pub enum AddressPolicy {
     /// Every address.
     Any,
+    /// Every address except link-local ones and those of cloud metadata services.
+    NoMetadata,
     /// Public addresses other than this machine's, for users without the `private-network` right.
     PublicOnly,
-    /// For a target that this server chose: no link-local address, and loopback only if the server
+    /// For a target that this server chose: like `NoMetadata`, and loopback only if the server
     /// is on loopback too.
     RedirectFrom(Url),
+}
+
+/// Alibaba, Azure and Oracle, and AWS and Google over IPv6, also use addresses that are not link-local.
+fn is_metadata(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => matches!(
+            address.octets(),
+            [169, 254, ..] | [100, 100, 100, 200] | [168, 63, 129, 16] | [192, 0, 0, 192]
+        ),
+        IpAddr::V6(address) => {
+            address.is_unicast_link_local()
+                || matches!(
+                    address.segments(),
+                    [0xfd00, 0xec2, 0, ..] | [0xfd20, 0xce, 0, ..]
+                )
+        }
+    }
 }
 
 fn addresses_of(url: &Url) -> Vec<IpAddr> {
@@ -43,7 +62,9 @@ impl AddressPolicy {
     pub fn check(&self, url: &Url) -> io::Result<()> {
         let found = match self {
             Self::PublicOnly => addresses_of(url),
-            Self::Any | Self::RedirectFrom(_) => Vec::from_iter(crate::address_of(url)),
+            Self::Any | Self::NoMetadata | Self::RedirectFrom(_) => {
+                Vec::from_iter(crate::address_of(url))
+            }
         };
         if found.iter().all(|it| self.allows(*it, crate::is_loopback)) {
             return Ok(());
@@ -70,6 +91,7 @@ impl AddressPolicy {
         let address = address.to_canonical();
         match self {
             Self::Any => true,
+            Self::NoMetadata => !is_metadata(address),
             // Only an address of this machine can be bound.
             Self::PublicOnly => {
                 !prism_types::is_private(address) && UdpSocket::bind((address, 0)).is_err()
@@ -77,8 +99,7 @@ impl AddressPolicy {
             Self::RedirectFrom(server) => match address {
                 _ if address.is_loopback() => is_loopback(server),
                 _ if address.is_unspecified() => false,
-                IpAddr::V4(address) => !address.is_link_local(),
-                IpAddr::V6(address) => !address.is_unicast_link_local(),
+                _ => !is_metadata(address),
             },
         }
     }
@@ -86,6 +107,8 @@ impl AddressPolicy {
     fn refusal(&self) -> io::Error {
         let message = if matches!(self, Self::PublicOnly) {
             "the host resolves to a private address or to the server itself, which needs the private-network right"
+        } else if matches!(self, Self::NoMetadata) {
+            "the host has a link-local or cloud metadata address, which is not allowed"
         } else {
             "the URL leads to a local address, which is not allowed"
         };
@@ -121,6 +144,23 @@ mod tests {
 
     fn url(host: &str) -> Url {
         Url::parse(&format!("http://{host}/")).unwrap()
+    }
+
+    #[test]
+    fn metadata_addresses_are_told_apart_from_other_private_ones() {
+        for (address, expected) in [
+            ("10.0.0.1", true),
+            ("127.0.0.1", true),
+            ("fd00::1", true),
+            ("169.254.0.1", false),
+            ("::ffff:169.254.0.1", false),
+            ("100.100.100.200", false),
+            ("fd00:ec2::254", false),
+            ("fe80::1", false),
+        ] {
+            let allowed = AddressPolicy::NoMetadata.allows(address.parse().unwrap(), |_| false);
+            assert_eq!(allowed, expected, "{address}");
+        }
     }
 
     #[test]

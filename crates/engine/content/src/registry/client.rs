@@ -66,7 +66,7 @@ impl Repository {
         let open = || {
             let mut roots = docker_config::roots(&self.host);
             let policy = if url.origin() == self.base.origin() {
-                AddressPolicy::Any
+                AddressPolicy::NoMetadata
             } else {
                 roots.extend(docker_config::roots(host_and_port(url)));
                 AddressPolicy::RedirectFrom(self.base.clone())
@@ -184,6 +184,7 @@ impl Repository {
     }
 
     fn send(&self, url: &Url, offset: u64) -> io::Result<Response> {
+        AddressPolicy::NoMetadata.check(url)?;
         let session = self.session(url);
         let mut request = session.agent.get(url.as_str()).header("accept", ACCEPT);
         if let Some(authorization) = &session.authorization {

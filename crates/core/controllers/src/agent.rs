@@ -4,7 +4,9 @@
 //! The agent table determines the desired state. Ordinary steps and waiting agents trigger no reconciliation.
 
 use prism_agents::{AgentChange, AgentCommand, ProcessWant, Record, StepWait};
-use prism_state::{AgentStateCommand, Command, PENDING_RUNS_MAX, StartQueue, State};
+use prism_state::{
+    AgentStateCommand, AllowanceCheck, Command, PENDING_RUNS_MAX, StartQueue, State,
+};
 use prism_types::{AgentId, JobId, TimeMs};
 
 use crate::{ParentId, Reconciled};
@@ -40,13 +42,18 @@ pub(crate) fn affected(state: &State, change: &AgentChange) -> Vec<ParentId> {
 
 pub(crate) fn reconcile_backlog(state: &State, queue: StartQueue, now: TimeMs) -> Reconciled {
     // Runs that wait for an allowance must not keep other users' agents in the backlog.
-    let free =
-        (PENDING_RUNS_MAX + state.held_runs(queue)).saturating_sub(state.pending_runs(queue));
+    // They have a cap of their own, because every scheduling round visits them.
+    let held = state.held_runs(queue);
+    let (check, skips_held) = (AllowanceCheck::new(state), held >= PENDING_RUNS_MAX);
+    let free = (PENDING_RUNS_MAX + held).saturating_sub(state.pending_runs(queue));
     let mut result = Reconciled::default();
-    if state.has_allowances() && state.agent_backlog(queue).nth(free).is_some() {
+    if state.has_allowances() && state.agent_backlog(queue).next().is_some() {
         result.wake_at = Some(now.after(crate::workload::allowance::ALLOWANCE_POLL));
     }
-    for agent in state.agent_backlog(queue).take(free) {
+    let startable = state
+        .agent_backlog(queue)
+        .filter(|agent| !(skips_held && check.holds_agent(agent)));
+    for agent in startable.take(free) {
         match agent.process_want(now) {
             ProcessWant::Start(at) if at > now => {
                 result.wake_at = Some(result.wake_at.map_or(at, |other| other.min(at)))

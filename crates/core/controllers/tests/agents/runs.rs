@@ -140,10 +140,14 @@ fn agents_that_fit_nowhere_do_not_delay_others() {
 }
 
 #[test]
-fn runs_that_wait_for_an_allowance_do_not_block_the_backlog() {
+fn agents_that_wait_for_an_allowance_stay_in_the_backlog_until_it_rises() {
     let mut c = TestCluster::new(&[4]);
     c.run(crate::allowances::cpu_hours(0.0));
     (1..=70).for_each(|n| c.run(create(n, "")));
     c.advance(30);
-    assert_eq!(c.state.instances_pending().count(), 70);
+    assert_eq!(c.state.instances_pending().count(), PENDING_RUNS_MAX);
+    c.register(1, 400);
+    c.run(crate::allowances::cpu_hours(1000.0));
+    c.advance(30);
+    assert_eq!(c.state.agents().count(AgentState::Running), 70);
 }

@@ -124,6 +124,22 @@ impl<'a> AllowanceCheck<'a> {
             && !self.state.continues_service(instance)
     }
 
+    /// Whether the next run of an agent in a backlog would have to wait. `false` if its queue has
+    /// no pending run to take the resources from.
+    pub fn holds_agent(&self, agent: &prism_agents::AgentRecord) -> bool {
+        self.state.agent_placement(agent).is_some_and(|run| {
+            let gpu = run.spec.resources.gpu.0;
+            let mut records = self
+                .of(&run.spec.namespace, agent.id.0)
+                .into_iter()
+                .flatten();
+            records.any(|it| {
+                self.state.spent_limit(it, gpu > 0).is_some()
+                    || (gpu > 0 && self.gpus_left(it).is_some_and(|left| gpu > left))
+            })
+        })
+    }
+
     pub(super) fn reason(&self, records: AllowancePair<'_>, gpu: MilliGpu) -> Option<String> {
         records.into_iter().flatten().find_map(|record| {
             let holder = || self.state.holder_name(&record.holder);

@@ -16,6 +16,7 @@ use prism_types::{Backoff, Millis, RunId, RunNotes, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
 use super::limits::format_size;
+use super::mapped_files;
 use super::run::RunKind;
 use super::state::{MAX_RUNS, Supervisor};
 use super::write_blocking::{self, DiskFullPhase};
@@ -60,6 +61,7 @@ pub struct DiskAccount {
     dir: PathBuf,
     bytes: u64,
     max_files: u64,
+    is_isolated: bool,
     /// Mount points of host volumes in the sandbox. The limit does not apply to them.
     volumes: Vec<PathBuf>,
     /// The bytes and files found by the last scan.
@@ -79,6 +81,7 @@ impl DiskAccount {
                 dir: dir.clone(),
                 bytes: bytes.0,
                 max_files: file_count_limit(bytes.0),
+                is_isolated: launch.isolation.is_isolated(),
                 volumes: launch.volumes.iter().map(|it| it.at.clone()).collect(),
                 last_usage: (0, 0),
                 next_scan: None,
@@ -185,6 +188,8 @@ struct ScanJob {
     volumes: Vec<PathBuf>,
     /// The root PIDs of the run's process trees.
     roots: Vec<u32>,
+    /// The sandbox's first process. `None` for an unsandboxed run.
+    init: Option<u32>,
 }
 
 impl Supervisor {
@@ -236,6 +241,7 @@ impl Supervisor {
                 },
                 volumes: account.volumes.clone(),
                 roots: roots.collect(),
+                init: account.is_isolated.then_some(run.pid),
             });
         }
         self.disks.due = next_scan;
@@ -348,7 +354,11 @@ fn scan_all(batch: &[ScanJob], results: &[Entry]) {
     for job in batch {
         let (mut bytes, files) = scan_tree(&job.dir, job.limit);
         if bytes <= job.limit.0 {
-            bytes += deleted_open_bytes(&job.roots, &job.volumes);
+            let mounts = job
+                .init
+                .map(mapped_files::scratch_mounts)
+                .unwrap_or_default();
+            bytes += deleted_open_bytes(&job.roots, &job.volumes, &mounts);
         }
         results[job.index].set_exited(0, bytes, files);
     }
@@ -409,8 +419,9 @@ fn open(at: impl std::os::fd::AsFd, name: impl rustix::path::Arg) -> Option<Dir>
     Dir::new(fd).ok()
 }
 
-/// Bytes used by deleted files that are still open in these process trees, excluding files in `volumes`.
-fn deleted_open_bytes(roots: &[u32], volumes: &[PathBuf]) -> u64 {
+/// Bytes used by deleted files that these process trees have open, or have mapped from `mounts`.
+/// Excludes files in `volumes`.
+fn deleted_open_bytes(roots: &[u32], volumes: &[PathBuf], mounts: &[u64]) -> u64 {
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     let mut checked = 0;
@@ -421,12 +432,12 @@ fn deleted_open_bytes(roots: &[u32], volumes: &[PathBuf]) -> u64 {
         let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else {
             continue;
         };
-        for descriptor in descriptors.flatten() {
+        let links = descriptors.flatten().map(|descriptor| descriptor.path());
+        for at in links.chain(mapped_files::deleted(pid, mounts)) {
             checked += 1;
             if checked > SCANNED_FDS_MAX {
                 return bytes;
             }
-            let at = descriptor.path();
             let Ok(target) = fs::read_link(&at) else {
                 continue;
             };

@@ -23,6 +23,7 @@ mod leases;
 pub(crate) mod leftover_processes;
 mod limits;
 mod lock_holder;
+mod mapped_files;
 mod missing_program;
 mod oom_kills;
 mod orphan_reaper;

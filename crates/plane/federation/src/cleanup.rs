@@ -1,8 +1,9 @@
 //! Deletes the job copies and secrets that this cluster created when it sent jobs to a remote cluster.
 
 use hyper::Method;
-use prism_state::{CopyRecord, FederationCommand};
-use prism_types::Reason;
+use prism_gateway::remote::SecretCleanup;
+use prism_state::{CopyRecord, FederationCommand, State};
+use prism_types::{Name, Reason};
 
 use crate::error::ignoring;
 use crate::{ClusterLink, Federation, LinkError, send};
@@ -10,17 +11,54 @@ use crate::{ClusterLink, Federation, LinkError, send};
 /// These rejections mean that our token can no longer access the remote object, so a retry cannot help.
 const INACCESSIBLE: &[Reason] = &[Reason::NotFound, Reason::Expired, Reason::Forbidden];
 
+async fn delete_secrets(link: &ClusterLink, copy: &CopyRecord) -> Result<(), LinkError> {
+    for position in 0..copy.secrets {
+        let (name, namespace) = (copy.secret_name(position), &copy.namespace);
+        let target = format!("/secrets/{name}?namespace={namespace}");
+        ignoring(link.act(Method::DELETE, target).await, INACCESSIBLE)?;
+    }
+    Ok(())
+}
+
+/// Cleans up a copy that no longer has a record, so nothing retries this.
+pub(crate) async fn withdraw_secrets(link: &ClusterLink, copy: &CopyRecord) {
+    let withdraw = async {
+        delete_secrets(link, copy).await?;
+        let Some(job) = send::find(link, copy).await?.pop() else {
+            return Ok(());
+        };
+        let cancelled = link.act(Method::POST, format!("/jobs/{}/cancel", job.id));
+        ignoring(cancelled.await, &[Reason::WrongState])
+    };
+    if let Err(error) = withdraw.await {
+        tracing::warn!(cluster = %copy.cluster, job = %copy.key.job, %error, "a job's secrets may remain on a removed cluster");
+    }
+}
+
 impl Federation {
+    pub(crate) async fn secret_cleanup(&self, cluster: &Name) -> Option<SecretCleanup> {
+        let link = self.link(cluster).await.ok()?;
+        let with_secrets = |state: &State| -> Vec<CopyRecord> {
+            state
+                .copies()
+                .filter(|it| it.cluster == *cluster && it.secrets > 0)
+                .cloned()
+                .collect()
+        };
+        let copies = self.control.read(with_secrets).await;
+        Some(prism_spawn::boxed(async move {
+            for copy in copies {
+                withdraw_secrets(&link, &copy).await;
+            }
+        }))
+    }
+
     pub(crate) async fn remove_secrets(
         &self,
         link: &ClusterLink,
         copy: &CopyRecord,
     ) -> Result<(), LinkError> {
-        for position in 0..copy.secrets {
-            let (name, namespace) = (copy.secret_name(position), &copy.namespace);
-            let target = format!("/secrets/{name}?namespace={namespace}");
-            ignoring(link.act(Method::DELETE, target).await, INACCESSIBLE)?;
-        }
+        delete_secrets(link, copy).await?;
         self.propose(FederationCommand::SecretsRemoved(copy.key))
             .await
     }

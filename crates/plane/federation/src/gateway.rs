@@ -8,7 +8,8 @@ use hyper::{Method, Response};
 use prism_api::CallerView;
 use prism_control::Control;
 use prism_gateway::remote::{
-    ClusterHealth, ClusterSummary, LinkError, LinkFuture, RemoteClusters, RemoteLink, RemoteRequest,
+    ClusterHealth, ClusterSummary, LinkError, LinkFuture, RemoteClusters, RemoteLink,
+    RemoteRequest, SecretCleanup,
 };
 use prism_state::ClusterRecord;
 use prism_types::{JobId, Name};
@@ -56,6 +57,10 @@ impl RemoteClusters for Federation {
 
     fn outage<'a>(&'a self, cluster: &'a Name) -> BoxFuture<'a, LinkError> {
         Box::pin(Federation::outage(self, cluster))
+    }
+
+    fn prepare_removal<'a>(&'a self, cluster: &'a Name) -> BoxFuture<'a, Option<SecretCleanup>> {
+        Box::pin(self.secret_cleanup(cluster))
     }
 
     fn refresh(&self, job: JobId) -> BoxFuture<'_, ()> {

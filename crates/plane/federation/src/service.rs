@@ -168,7 +168,14 @@ impl Federation {
     async fn perform(&self, step: CopyStep, copy: &CopyRecord) -> Result<(), LinkError> {
         let link = self.link(&copy.cluster).await?;
         match step {
-            CopyStep::Send => self.send(&link, copy).await,
+            CopyStep::Send => {
+                let sent = self.send(&link, copy).await;
+                // The cluster may have been removed during the upload.
+                if copy.secrets > 0 && self.control.read(|s| s.copy(copy.key).is_none()).await {
+                    crate::cleanup::withdraw_secrets(&link, copy).await;
+                }
+                sent
+            }
             CopyStep::Sync => self.sync(&link, copy.key).await,
             CopyStep::RemoveSecrets => self.remove_secrets(&link, copy).await,
             CopyStep::Discard => self.discard(&link, copy).await,

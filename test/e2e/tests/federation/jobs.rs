@@ -125,3 +125,28 @@ fn secrets_travel_only_on_request_and_leave_nothing_behind() {
         (items(&sites.other, "secrets") == before).then_some(())
     });
 }
+
+#[test]
+fn a_forced_removal_deletes_exported_secrets() {
+    let sites = Sites::start();
+    sites.hold_other(true);
+    sites
+        .home
+        .api()
+        .send("PUT", "/api/v1/secrets/key", &[], "ours".as_bytes())
+        .expect(200);
+    let job = sites.home.submit(&json!({
+        "job": "secret",
+        "command": "true",
+        "cluster": "b",
+        "secrets": [{"name": "key", "env": "KEY"}],
+        "export_secrets": true,
+    }));
+    sites.until_accepted(&job);
+    let exported = || items(&sites.other, "secrets?namespace=guests").len();
+    assert_eq!(exported(), 1);
+    sites.home.ctl(&["cluster", "rm", "b", "--force"]).expect(0);
+    until("the cleanup", || {
+        (exported() == 0 && sites.jobs_there()[0]["status"] == "CANCELLED").then_some(())
+    });
+}

@@ -9,7 +9,9 @@ use hyper::body::Incoming;
 use prism_state::ClusterRecord;
 use prism_types::{JobId, Name};
 
-use super::{ClusterHealth, LinkError, LinkFuture, RemoteClusters, RemoteLink, RemoteRequest};
+use super::{
+    ClusterHealth, LinkError, LinkFuture, RemoteClusters, RemoteLink, RemoteRequest, SecretCleanup,
+};
 
 const REFUSAL: &str = "a local run cannot use other clusters; start a server with `prismd dev`";
 
@@ -45,6 +47,10 @@ impl RemoteClusters for NoRemoteClusters {
 
     fn outage<'a>(&'a self, _: &'a Name) -> BoxFuture<'a, LinkError> {
         Box::pin(ready(LinkError::Local(REFUSAL.to_owned())))
+    }
+
+    fn prepare_removal<'a>(&'a self, _: &'a Name) -> BoxFuture<'a, Option<SecretCleanup>> {
+        Box::pin(ready(None))
     }
 
     fn refresh(&self, _: JobId) -> BoxFuture<'_, ()> {

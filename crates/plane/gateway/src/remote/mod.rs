@@ -62,9 +62,15 @@ pub trait RemoteClusters: std::fmt::Debug + Send + Sync {
     /// Waits until a later check fails or the cluster is removed.
     fn outage<'a>(&'a self, cluster: &'a Name) -> BoxFuture<'a, LinkError>;
 
+    /// Call this before removing a cluster, while its token and the records of its secrets exist.
+    fn prepare_removal<'a>(&'a self, cluster: &'a Name) -> BoxFuture<'a, Option<SecretCleanup>>;
+
     /// Updates an active job's status now, if its cluster responds quickly.
     fn refresh(&self, job: JobId) -> BoxFuture<'_, ()>;
 }
+
+/// Deletes the secrets exported to a removed cluster, and cancels the jobs that hold them.
+pub type SecretCleanup = BoxFuture<'static, ()>;
 
 /// A client that tests a cluster's settings before they are stored.
 pub trait RemoteLink: Send + Sync {

@@ -1,5 +1,7 @@
 //! Adds and removes other clusters.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{RemoteClusterBody, Role};
@@ -11,6 +13,9 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 use crate::remote::{LinkError, RemoteLink};
+
+/// How long a removal waits for the other cluster to delete exported secrets.
+const CLEANUP_WAIT: Duration = Duration::from_secs(5);
 
 fn name_of(request: &ApiRequest) -> ApiResult<Name> {
     let parsed = request.param("name")?.parse();
@@ -99,7 +104,12 @@ async fn verify(app: &App, link: &dyn RemoteLink, namespace: Option<&Name>) -> A
 
 pub(super) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (name, force) = (name_of(request)?, request.query.flag("force"));
+    let cleanup = app.federation.prepare_removal(&name).await;
     let command = FederationCommand::RemoveCluster { name, force };
     app.propose(request, Command::Federation(command)).await?;
+    if let Some(cleanup) = cleanup {
+        let _continues_if_late =
+            tokio::time::timeout(CLEANUP_WAIT, prism_spawn::task(cleanup)).await;
+    }
     Ok(response::no_content())
 }

@@ -3,8 +3,9 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Addresses share a fixed number of counters.
 const BUCKETS: usize = 1024;
@@ -36,7 +37,7 @@ impl FailedLogins {
             IpAddr::V6(address) => self.hasher.hash_one(address.to_bits() >> 64),
         };
         let index = usize::try_from(hash >> 32).unwrap_or_default() % BUCKETS;
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.buckets.lock();
         let (start, count) = buckets[index]
             .filter(|(start, _)| now.duration_since(*start) < WINDOW)
             .unwrap_or((now, 0));

@@ -107,7 +107,7 @@ pub struct AgentRecord {
     pub files: Option<Box<crate::AgentFiles>>,
     /// The [`crate::JournalArchive`] blobs that hold the rest of the journal.
     #[serde(rename = "a", default, skip_serializing_if = "is_default")]
-    pub archives: Vec<BlobRef>,
+    pub archives: Box<[BlobRef]>,
     /// The result of a completed agent.
     #[serde(rename = "re", default, skip_serializing_if = "is_default")]
     pub result: Option<Box<Payload>>,

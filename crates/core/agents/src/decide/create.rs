@@ -146,7 +146,7 @@ impl Draft<'_> {
             due: TimeMs(0),
             directory: None,
             files: None,
-            archives: Vec::new(),
+            archives: Box::default(),
             result: None,
             sequence: 0,
             counts: RecordCounts::default(),

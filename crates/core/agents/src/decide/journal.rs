@@ -114,8 +114,7 @@ impl Draft<'_> {
             self.remove(record.key());
         }
         self.update(id, |agent| {
-            agent.archives.reserve_exact(1);
-            agent.archives.push(blob);
+            agent.archives = agent.archives.iter().copied().chain([blob]).collect();
             agent.counts.archived_steps += archive.steps.len() as u32;
         });
         Ok(())
@@ -128,7 +127,8 @@ impl Draft<'_> {
                 self.put(record);
             }
             self.update(id, |agent| {
-                agent.archives.retain(|other| *other != blob);
+                let others = agent.archives.iter().filter(|other| **other != blob);
+                agent.archives = others.copied().collect();
                 agent.counts.archived_steps = agent
                     .counts
                     .archived_steps

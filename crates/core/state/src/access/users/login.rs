@@ -98,6 +98,8 @@ pub(super) fn approve(
         user: approver.user,
         agent: None,
     });
+    // A device outlives the browser session that approved it, but not their principal.
+    let expires = state.token(principal).unwrap_or(approver).expires;
     let rights = state.rights(approver);
     let plain = rights == prism_types::Rights::ALL;
     issue(
@@ -105,6 +107,7 @@ pub(super) fn approve(
         TokenRecord {
             id,
             hash,
+            expires,
             rights,
             plain,
             ..approver.clone()

@@ -143,7 +143,7 @@ impl SecretUse {
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"_-.".contains(&b));
         // Do not echo the name: the user may have passed NAME=VALUE.
-        is_valid.then_some(()).ok_or_else(|| "a secret name must start with a letter and contain at most 128 letters, digits, _, - and .".to_owned())
+        is_valid.then_some(()).ok_or_else(|| "a secret name must start with a letter and contain at most 128 letters, digits, underscores, hyphens and dots".to_owned())
     }
 }
 

@@ -13,7 +13,7 @@ use crate::api_jobs::submit::unexpected;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::list::{cursor, limit, page};
+use crate::handler::list::{cursor, limit, page, to_list};
 use crate::handler::response;
 use crate::middleware::auth;
 
@@ -37,10 +37,6 @@ fn view(state: &State, record: &TokenRecord) -> TokenView {
         created: record.created,
         expires: record.expires,
     }
-}
-
-pub(crate) fn to_list<T: Clone>(entries: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
-    entries.map(|entries| entries.iter().cloned().collect())
 }
 
 /// Validates one list of a requested scope. An empty list is rejected, because it would permit nothing.

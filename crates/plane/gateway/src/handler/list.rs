@@ -339,3 +339,8 @@ impl Filter {
             && named.is_none_or(|n| n == namespace.as_str())
     }
 }
+
+/// Converts one set of a token's scope for a response.
+pub(crate) fn to_list<T: Clone>(entries: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
+    entries.map(|entries| entries.iter().cloned().collect())
+}

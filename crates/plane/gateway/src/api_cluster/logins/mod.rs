@@ -6,10 +6,10 @@ use prism_api::{CallerView, LOGIN_PATH, LoginLink, SessionCreated};
 use prism_state::{AccessCommand, Command, LoginKind, LoginRecord};
 use prism_types::{Reason, TimeMs};
 
-use crate::api_cluster::tokens::to_list;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::list::to_list;
 use crate::handler::response;
 use crate::middleware::auth::Caller;
 use crate::middleware::login_credential::LoginSecret;

@@ -14,10 +14,10 @@ use prism_state::{AccessCommand, Command, State, UserRecord};
 use prism_types::{Reason, TimeMs, TokenId};
 
 use crate::api_cluster::logins::caller;
-use crate::api_cluster::tokens::to_list;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::list::to_list;
 use crate::handler::list::{cursor, limit, page};
 use crate::handler::registry::{Handler, handlers};
 use crate::handler::response;

@@ -9,10 +9,11 @@ use url::Url;
 
 use super::provider;
 use crate::api_cluster::logins::caller;
-use crate::api_cluster::tokens::{scope_entries, to_list};
+use crate::api_cluster::tokens::scope_entries;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::list::to_list;
 use crate::handler::response;
 use crate::middleware::auth;
 

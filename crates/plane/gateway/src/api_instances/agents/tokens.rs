@@ -9,11 +9,11 @@ use prism_state::{AgentStateCommand, Command, DataFormat, NewAgentToken, Reply, 
 use prism_types::{Millis, Reason, TokenId};
 
 use super::{check_owner, find, missing};
-use crate::api_cluster::tokens::to_list;
 use crate::api_jobs::submit::unexpected;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::list::to_list;
 use crate::handler::response;
 use crate::middleware::auth;
 

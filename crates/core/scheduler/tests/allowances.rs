@@ -121,7 +121,10 @@ fn new_sandboxes_and_services_wait_with_the_reason() {
 fn with_gpu_quota() -> (World, Views) {
     let (mut w, v) = (cluster_of(0).0, views(1, 0));
     let mut node = registration(0, 8);
-    node.capacity.gpu = MilliGpu(8_000);
+    node.offers.gpus = MilliGpu(8_000);
+    node.offers
+        .kinds
+        .insert(prism_spec::ProcessSpec::KIND.to_owned());
     w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     w.ok(AllowanceCommand::Set(
         EVERYONE,

@@ -131,6 +131,7 @@ async fn a_sandbox_with_ports_and_private_rules_is_shared_with_its_namespace() {
 /// A server, and another that it knows as `far` through a token with all rights.
 async fn linked_servers() -> (Server, Server) {
     let (home, far) = (server().await, server().await);
+    home.node.data.enable();
     let (admin, stored) = (home.token(Role::Admin).await, far.token(Role::Admin).await);
     let link = json!({"url": format!("http://{}", far.address), "token": stored});
     put(&home, &admin, "clusters/far", &link).await.ok();

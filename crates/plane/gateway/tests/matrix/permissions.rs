@@ -164,6 +164,8 @@ async fn agent_tokens_reach_only_their_routes_and_their_agent() {
         }
         for (kind, other_agent, token) in &tokens {
             let (agent, expected): (&str, &[u16]) = match row.flags.contains(kind) {
+                // This route describes only the token itself.
+                true if row.name == "CallerGet" => (*kind, &[200]),
                 true => (*other_agent, &[400, 404]),
                 false => (*kind, &[403]),
             };

@@ -122,3 +122,18 @@ async fn only_a_spec_without_rights_warns_about_host_access() {
     assert!(inherits.ok().header(prism_api::WARNING_HEADER).is_some());
     assert!(declares.ok().header(prism_api::WARNING_HEADER).is_none());
 }
+
+#[tokio::test]
+async fn an_upgrade_changes_rights_only_if_it_declares_them() {
+    let absent = json!({"agent": "a", "external": true});
+    let declared = json!({"agent": "a", "external": true, "rights": {"keys": ["k"]}});
+    for (spec, code) in [(absent, json!("forbidden")), (declared, Value::Null)] {
+        let server = server().await;
+        let client = with_rights(&server, json!({})).await;
+        client.post("agents/a/upgrade", spec).await.ok();
+        client.post("agents/a/start", "").await.ok();
+        let step = json!({"name": "g", "get": {"key": "k"}});
+        let reply = client.post("agents/a/step?fence=2", step).await;
+        assert_eq!(reply.ok().json()["error"]["code"], code);
+    }
+}

@@ -41,7 +41,18 @@ pub(crate) fn upgrade(
         );
         return Err(Rejection::new(Reason::Invalid, message));
     }
-    admit(d, to.program, program)?;
+    let (mut to, mut program) = (to.clone(), Arc::clone(program));
+    // Omitting `rights` must not lift the agent's limits.
+    if program.rights.is_none()
+        && let Some(rights) = d
+            .state
+            .agent_program(agent)
+            .and_then(|old| old.rights.clone())
+    {
+        Arc::make_mut(&mut program).rights = Some(rights);
+        to.program = program.digest();
+    }
+    admit(d, to.program, &program)?;
     // A program submits jobs with its owner's rights, which another token must not inherit.
     if d.actor.as_ref() != d.state.owner(id.0) {
         d.changes.extend(
@@ -50,7 +61,7 @@ pub(crate) fn upgrade(
                 .map(|owner| Change::Access(AccessChange::Owner(id.0, owner))),
         );
     }
-    super::run(d, &AgentCommand::Upgrade(id, Box::new(to.clone()))).map(Reply::Agent)
+    super::run(d, &AgentCommand::Upgrade(id, Box::new(to))).map(Reply::Agent)
 }
 
 fn admit(

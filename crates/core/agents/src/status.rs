@@ -89,6 +89,8 @@ prism_types::named_enum! {
         StartFailed = "start_failed",
         /// The program called `fail`.
         ProgramFailed = "program_failed",
+        /// A step needs to submit a job, but the owner's token was revoked or has expired.
+        Orphaned = "orphaned",
     }
 }
 

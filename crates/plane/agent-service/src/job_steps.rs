@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use prism_agents::{
-    AgentChange, AgentCommand, AgentRecord, BeginStep, CommandReply, ProgramCall, StepAction,
-    decide,
+    AgentChange, AgentCommand, AgentReason, AgentRecord, BeginStep, CommandReply, ProgramCall,
+    StepAction, decide,
 };
 use prism_api::agent::Json;
 use prism_spec::WireKind;
 use prism_state::{AgentStateCommand, Command, JobStep, Submission};
-use prism_types::{JobId, Outcome, Reason, Rejection, TokenId};
+use prism_types::{AgentId, JobId, Outcome, Reason, Rejection, TokenId};
 
 use crate::{AgentService, CallContext, Result};
 
@@ -68,10 +68,17 @@ impl AgentService {
         let Some(id) = new_job else {
             return self.propose(command).await;
         };
+        if self.park_if_orphaned(context.caller.agent).await? {
+            return Ok(CommandReply::Held);
+        }
         match self.submit_job(context, step, id, spec).await {
             Err(error)
                 if error.reason == Reason::Forbidden && error.outcome == Outcome::NotApplied =>
             {
+                // The token may have been revoked during admission.
+                if self.park_if_orphaned(context.caller.agent).await? {
+                    return Ok(CommandReply::Held);
+                }
                 let action = StepAction::Rejected(step.action.kind(), error.into());
                 self.propose(begin(BeginStep {
                     action,
@@ -81,6 +88,22 @@ impl AgentService {
             }
             other => other,
         }
+    }
+
+    /// Parks an agent without a valid owner. Its step stays unrecorded, and runs after a takeover.
+    async fn park_if_orphaned(&self, id: AgentId) -> Result<bool> {
+        let now = self.control.now();
+        let is_orphaned = self.control.read(|s| s.agent_needs_takeover(id, now)).await;
+        if is_orphaned {
+            let message = "cannot submit a job because its owner's token was revoked or has expired; take it over with `prismctl agent upgrade`";
+            self.propose(AgentCommand::Park(
+                id,
+                AgentReason::Orphaned,
+                message.into(),
+            ))
+            .await?;
+        }
+        Ok(is_orphaned)
     }
 
     async fn submit_job(

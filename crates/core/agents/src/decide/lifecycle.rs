@@ -132,6 +132,15 @@ impl Draft<'_> {
                 agent.request = upgrade.request.short();
             }
         });
+        // An upgrade also gives the agent a new owner.
+        let reason = self
+            .agent(id)
+            .phase_cause
+            .as_ref()
+            .map(|cause| cause.reason);
+        if reason == Some(AgentReason::Orphaned) {
+            self.unpark(id);
+        }
         Ok(())
     }
 

@@ -54,6 +54,12 @@ impl Draft<'_> {
         for step in self.steps_to_resolve(id, resume)? {
             self.resolve(step, resume.resolution.as_ref())?;
         }
+        self.unpark(id);
+        Ok(())
+    }
+
+    /// Activates the agent, unless a step still needs a decision.
+    pub fn unpark(&mut self, id: AgentId) {
         let remaining = self
             .open_steps(id)
             .iter()
@@ -65,7 +71,6 @@ impl Draft<'_> {
         };
         self.set_phase(id, phase, remaining);
         self.update(id, |agent| agent.failed_starts = 0);
-        Ok(())
     }
 
     fn steps_to_resolve(&self, id: AgentId, resume: &Resume) -> Result<Vec<StepRecord>> {

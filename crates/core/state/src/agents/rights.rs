@@ -3,9 +3,9 @@
 
 use prism_agents::AgentRecord;
 use prism_spec::{AgentRights, JobSpec};
-use prism_types::{Reason, Rejection, Rights, TokenId};
+use prism_types::{AgentId, Reason, Rejection, Rights, TimeMs, TokenId};
 
-use crate::{AccessNeeds, State};
+use crate::{AccessNeeds, DataFormat, State};
 
 /// The named object of an action that needs a right.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +47,22 @@ impl State {
         self.agent_rights(agent)
             .map(AgentRights::host_rights)
             .fold(Rights::ALL, Rights::intersection)
+    }
+
+    /// The token of an agent's owner, if it is still valid.
+    pub fn agent_owner_token(&self, id: AgentId, now: TimeMs) -> Option<TokenId> {
+        let token = self.token(self.owner(id.0)?.token)?;
+        token.expires.is_none_or(|at| at > now).then_some(token.id)
+    }
+
+    /// Whether an agent's job steps must wait for a new owner. A cancelled agent cannot be taken over.
+    pub fn agent_needs_takeover(&self, id: AgentId, now: TimeMs) -> bool {
+        self.data_format() >= DataFormat::Volumes
+            && self.agent_owner_token(id, now).is_none()
+            && self
+                .agents
+                .agent(id)
+                .is_some_and(|agent| !agent.is_ending())
     }
 
     /// Whether a token has run an external agent of this agent's tree.

@@ -25,7 +25,7 @@ async fn another_submitter_cannot_drive_or_upgrade_an_agent() {
 }
 
 #[tokio::test]
-async fn job_steps_fail_between_a_revocation_and_a_takeover() {
+async fn a_job_step_parks_an_orphaned_agent_and_runs_once_after_a_takeover() {
     let server = server().await;
     let (id, token) = server.scoped_token(Role::Submitter, Scope::default()).await;
     Client {
@@ -43,16 +43,18 @@ async fn job_steps_fail_between_a_revocation_and_a_takeover() {
         server: &server,
         token: server.token(Role::Admin).await,
     };
-    let job = |name: &str| json!({"name": name, "job": {"command": ["x"]}});
-    assert_eq!(
-        admin.step(job("before")).await["error"]["code"],
-        "forbidden"
-    );
+    let job = |wait: bool| json!({"name": "j", "job": {"command": ["x"]}, "wait": wait});
+    let held = admin.call("step", job(false)).await;
+    assert_eq!(held.error(409)["details"]["state"], "PARKED");
+    assert_eq!(admin.get("agents/a").await.json()["reason"], "orphaned");
     admin
         .post("agents/a/upgrade", json!({"agent": "a", "external": true}))
         .await
         .ok();
-    assert_eq!(admin.step(job("after")).await["state"], "COMPLETED");
+    admin.post("agents/a/start", "").await.ok();
+    let step = admin.post("agents/a/step?fence=2", job(true)).await;
+    assert_eq!(step.ok().json()["state"], "COMPLETED");
+    assert_eq!(server.control.read(|s| s.jobs().count()).await, 1);
 }
 
 #[tokio::test]

@@ -8,8 +8,8 @@ pub(crate) mod removal;
 pub(crate) mod runs;
 
 use prism_agents::{
-    AgentChange, AgentCommand, AgentRecord, AgentState, CommandReply, Decision, Record, RecordKey,
-    StepRecord, StepWait,
+    AgentChange, AgentCommand, AgentReason, AgentRecord, AgentState, CommandReply, Decision,
+    Record, RecordKey, StepRecord, StepWait,
 };
 use prism_types::{AgentId, Reason, Rejection};
 
@@ -41,6 +41,12 @@ pub(crate) fn command(
             if let Some(program) = state.agent_program(known(state, *id)?) {
                 crate::access::decide::token::check_instance_host_access(d, &program.instance)?;
             }
+        }
+        // A takeover or cancellation can overtake the request to park.
+        AgentCommand::Park(id, AgentReason::Orphaned, _)
+            if !state.agent_needs_takeover(*id, d.now) =>
+        {
+            return Ok(Reply::Agent(CommandReply::Done));
         }
         AgentCommand::JobFinished(job, ..) if state.agent_job_usage.contains_key(job) => {
             d.push(AgentStateChange::JobUsageRemoved(*job));

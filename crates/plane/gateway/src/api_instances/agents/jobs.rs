@@ -91,11 +91,10 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
         )
     };
     let now = app.control.now();
-    let valid_owner = |s: &State| {
-        let token = s.token(s.owner(agent.id.0)?.token)?;
-        token.expires.is_none_or(|at| at > now).then_some(token.id)
-    };
-    let owner = app.control.read(valid_owner).await;
+    let owner = app
+        .control
+        .read(|s| s.agent_owner_token(agent.id, now))
+        .await;
     let owner = owner.ok_or_else(|| forbidden("its owner's token was revoked or has expired; take it over with `prismctl agent upgrade`"))?;
     let mut rights = Rights::ALL;
     for token in std::iter::once(owner).chain(request.token) {

@@ -39,6 +39,10 @@ pub(super) fn next_step(agent: &AgentView) -> Option<String> {
             "check whether the step took effect, then run one of:\n{resume} --result JSON   # it did\n{resume} --retry   # run only this step\n{}   # run it and all later steps",
             command("release", agent)
         ),
+        AgentState::Parked if agent.reason.as_deref() == Some("orphaned") => format!(
+            "{} -- COMMAND   # or upgrade it with its spec file",
+            command("upgrade", agent)
+        ),
         AgentState::Parked | AgentState::Failed if agent.needs_decision => {
             format!(
                 "decide the step with one of:\n{resume} --retry\n{resume} --result JSON\n{resume} --fail"

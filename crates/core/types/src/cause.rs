@@ -42,6 +42,10 @@ pub enum FailureCause {
     ClusterUnreachable,
     /// Uploaded files are still being copied to other servers; repeat the request.
     FilesCopying,
+    /// The token's role or scope does not allow the request.
+    TokenRestricted,
+    /// The role or namespaces that a user's groups give do not allow the request.
+    UserRestricted,
     /// A cause added by a later version.
     #[serde(other)]
     Unknown,
@@ -67,6 +71,8 @@ impl FailureCause {
         Self::ImagePulling,
         Self::ClusterUnreachable,
         Self::FilesCopying,
+        Self::TokenRestricted,
+        Self::UserRestricted,
     ];
 
     /// Whether the node cannot run the work until someone changes the node or the work.

@@ -338,7 +338,12 @@ impl Server {
             } else {
                 failure
             };
-        failure.or_next(self.advice(reason, context))
+        let advice = match reason {
+            Reason::Forbidden if context.noun == "token" => None,
+            Reason::Forbidden | Reason::Overloaded => refusal_advice(&failure).map(str::to_owned),
+            _ => self.advice(reason, context),
+        };
+        failure.or_next(advice)
     }
 
     fn advice(&self, reason: Reason, context: &ErrorContext) -> Option<String> {
@@ -364,18 +369,32 @@ impl Server {
             Reason::Unauthenticated => {
                 "run `prismctl login`, or set PRISM_TOKEN to a token from an administrator (`prismctl token create NAME`); if a local server wrote this context, restart that server to renew the token".to_owned()
             }
-            Reason::Forbidden if context.noun == "token" => return None,
-            Reason::Forbidden => {
-                "ask an administrator for a token with this permission: prismctl token create NAME --role ROLE".to_owned()
-            }
             Reason::NoPlacement | Reason::Pressure | Reason::Lost => "prismctl node top".to_owned(),
-            Reason::Overloaded => "try again shortly; check resource usage with: prismctl info".to_owned(),
             Reason::NotLeader => "try again; check the server's health with: prismctl info".to_owned(),
             Reason::Timeout => "try again".to_owned(),
             Reason::Unsupported => unsupported_advice(noun)?.to_owned(),
             Reason::Internal => "search the server's log for the request ID, or run prismctl doctor".to_owned(),
             _ => return None,
         })
+    }
+}
+
+/// Advice for a missing permission or a reached limit. Other refusals name their remedy in the message.
+fn refusal_advice(failure: &Failure) -> Option<&'static str> {
+    if failure.has_cause(FailureCause::TokenRestricted) {
+        Some(
+            "ask an administrator for a token with this permission: prismctl token create NAME --role ROLE",
+        )
+    } else if failure.has_cause(FailureCause::UserRestricted) {
+        Some(
+            "ask an administrator to give your group this permission with `prismctl oidc map`, then run: prismctl login",
+        )
+    } else if failure.reason() == Some(Reason::Overloaded)
+        && !failure.has_cause(FailureCause::QuotaExceeded)
+    {
+        Some("try again shortly; check resource usage with: prismctl info")
+    } else {
+        None
     }
 }
 
@@ -511,6 +530,22 @@ mod tests {
             body: Box::new(body),
         }
         .into()
+    }
+
+    #[test]
+    fn advice_for_a_refusal_follows_its_cause() {
+        use FailureCause::{QuotaExceeded, TokenRestricted, UserRestricted};
+        let forbidden = |cause| refusal_advice(&api(Reason::Forbidden).with_cause(cause));
+        assert!(forbidden(Some(TokenRestricted)).unwrap().contains("--role"));
+        assert!(
+            forbidden(Some(UserRestricted))
+                .unwrap()
+                .contains("oidc map")
+        );
+        assert_eq!(forbidden(None), None);
+        let overloaded = |cause| refusal_advice(&api(Reason::Overloaded).with_cause(cause));
+        assert!(overloaded(None).unwrap().contains("try again"));
+        assert_eq!(overloaded(Some(QuotaExceeded)), None);
     }
 
     #[test]

@@ -178,7 +178,12 @@ fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Ap
             )
         }
     };
-    let error = ApiError::new(Reason::Forbidden, message).detail("role", role.as_str());
+    let mut error = ApiError::new(Reason::Forbidden, message).detail("role", role.as_str());
+    error.rejection.cause = match (record.agent, record.user) {
+        (Some(_), _) => None,
+        (None, Some(_)) => Some(prism_types::FailureCause::UserRestricted),
+        (None, None) => Some(prism_types::FailureCause::TokenRestricted),
+    };
     match why {
         Denied::Role(needed) => error.detail("needed", needed.as_str()),
         Denied::Scope => error

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use prism_types::service_net::ALLOCATED_PORTS;
-use prism_types::{PublishedPort, Reason, Rejection};
+use prism_types::{FailureCause, PublishedPort, Reason, Rejection};
 
 use super::{WorkloadOverlay, conflicts};
 use crate::access::grants::ServedAddress;
@@ -99,10 +99,10 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
 fn ports_exhausted(ranges: &[PortGrant]) -> Rejection {
     let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
     let message = format!(
-        "all ports in {} are in use; state the port to publish",
+        "all ports in {} are in use; free one, or ask an administrator to grant more with `prismctl namespace grant`",
         ranges.join(", ")
     );
-    Rejection::new(Reason::Overloaded, message)
+    Rejection::new(Reason::Overloaded, message).with_cause(FailureCause::QuotaExceeded)
 }
 
 /// Restores the `earlier` ports and routes. If those are now taken, keeps the current ones and

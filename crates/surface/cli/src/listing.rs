@@ -129,7 +129,10 @@ pub async fn show_json(
 ) -> Result<(), Failure> {
     // The last path segment names the listed resource.
     let path = request.route().path;
-    let noun = path.rsplit('/').next().unwrap_or("items").replace('-', " ");
+    let noun = match path.rsplit('/').next().unwrap_or("items") {
+        "usage" => "usage records".to_owned(),
+        plural => plural.replace('-', " "),
+    };
     print_or_watch(out, watch, async || {
         let (mut rows, mut lines, mut all) = (table(&[])?, String::new(), Vec::new());
         let mut is_empty = true;

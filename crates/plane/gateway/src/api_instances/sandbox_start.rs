@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_spec::parse_sandbox_wire;
-use prism_state::{Command, InstanceCommand, Reply, State};
+use prism_state::{AllowanceCheck, Command, InstanceCommand, Reply, State};
 use prism_types::{InstanceId, InstanceState, Reason};
 
 use crate::api_data::admission::AdmissionRequest;
@@ -102,6 +102,16 @@ pub(crate) fn default_disk(
 
 /// Waits until a sandbox is no longer pending or starting, or until the configured timeout. Returns its state.
 pub(crate) async fn wait_until_started(app: &App, id: InstanceId) -> Option<InstanceState> {
+    // A spent allowance outlasts the timeout, so waiting would only delay the explanation.
+    let is_held = |s: &State| {
+        s.sandbox(id).is_some_and(|sandbox| {
+            sandbox.state == InstanceState::Pending
+                && AllowanceCheck::new(s).holds_instance(sandbox)
+        })
+    };
+    if app.control.read(is_held).await {
+        return Some(InstanceState::Pending);
+    }
     wait_until_not_in(app, id, &[InstanceState::Pending, InstanceState::Starting]).await
 }
 

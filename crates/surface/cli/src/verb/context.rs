@@ -259,7 +259,8 @@ fn listing(all: &Contexts) -> Table {
             (None, Some(_)) => "certificate",
             (None, None) => "no",
         };
-        let namespace = c.namespace.as_ref().map_or("default", Name::as_str);
+        // Without a saved namespace, the server chooses one from the token's scope.
+        let namespace = c.namespace.as_ref().map_or("-", Name::as_str);
         t.row([mark, name.as_str(), &c.api, namespace, token]);
     }
     t

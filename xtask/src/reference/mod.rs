@@ -1,15 +1,21 @@
 //! Generates the reference pages from the binaries' help, the OpenAPI document, the list of spec
-//! fields and the error pages. The output does not depend on the machine or the environment.
+//! fields, the error pages and the source code. The output does not depend on the machine or the
+//! environment.
 
 mod cli;
 mod configuration;
+mod constants;
+mod dashboard;
 mod errors;
 mod help;
 mod http_api;
+mod limits;
 mod markdown;
+mod metrics;
 mod openapi;
 mod permissions;
 mod spec;
+mod template;
 
 use std::path::Path;
 
@@ -33,6 +39,7 @@ pub fn write(repo: &Repo) -> Result<std::process::ExitCode> {
 pub fn pages(repo: &Repo, binaries: &Path) -> Result<Vec<(String, String)>> {
     let fields = repo.read(spec::FIELDS)?;
     let document = openapi::fetch(binaries)?;
+    let sources = repo.texts(&[".rs"])?;
     let pages = [
         ("cli", "prismctl's help", cli::page(binaries)?),
         (
@@ -72,6 +79,13 @@ pub fn pages(repo: &Repo, binaries: &Path) -> Result<Vec<(String, String)>> {
             "the source code",
             permissions::page(repo, &document)?,
         ),
+        (
+            "dashboard-actions",
+            "the source code",
+            dashboard::page(&sources, &document)?,
+        ),
+        ("limits", limits::TEMPLATE, limits::page(repo, &sources)?),
+        ("metrics", metrics::TEMPLATE, metrics::page(repo)?),
         ("errors", "docs/errors", errors::page(repo)?),
     ];
     Ok(Vec::from(pages.map(|(name, source, text)| {

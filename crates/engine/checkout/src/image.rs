@@ -13,6 +13,8 @@ use crate::program::ProgramRunner;
 use crate::{DiskFiles, RunLimits, directory};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(3600);
+const MAX_BUILD_BYTES: u64 = 32 << 30;
 
 /// Builds images on one Docker engine.
 #[derive(Clone, Debug)]
@@ -40,7 +42,7 @@ impl ImageBuilder {
         Self {
             program: "docker".into(),
             host,
-            limits: RunLimits::new(Duration::from_secs(3600), 32 << 30),
+            limits: RunLimits::new(BUILD_TIMEOUT, MAX_BUILD_BYTES),
         }
     }
 

@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+const MAX_CONNECTIONS: usize = 65_536;
+const MAX_FLOWS: usize = 16_384;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum QuotaScope {
     Total,
@@ -39,8 +42,8 @@ impl ProxyLimits {
     /// Divides the descriptors. A connection takes two; the remainder is for listeners and control.
     pub(crate) fn new(open_files: usize) -> Self {
         Self {
-            connections: SharedQuota::new((open_files / 3).min(65_536)),
-            flows: SharedQuota::new((open_files / 8).min(16_384)),
+            connections: SharedQuota::new((open_files / 3).min(MAX_CONNECTIONS)),
+            flows: SharedQuota::new((open_files / 8).min(MAX_FLOWS)),
             queries: SharedQuota::new((open_files / 16).min(4_096)),
         }
     }

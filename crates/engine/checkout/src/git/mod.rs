@@ -17,6 +17,9 @@ use crate::program::ProgramRunner;
 use crate::{DiskFiles, RunLimits, directory};
 use reference::FetchTarget;
 
+const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
+const MAX_FETCH_BYTES: u64 = 1 << 30;
+
 /// The settings of a [`fetch`].
 #[derive(Clone, Debug)]
 pub struct GitRequest {
@@ -37,7 +40,7 @@ impl GitRequest {
             url,
             reference,
             host_access: false,
-            limits: RunLimits::new(Duration::from_secs(300), 1 << 30),
+            limits: RunLimits::new(FETCH_TIMEOUT, MAX_FETCH_BYTES),
         }
     }
 }

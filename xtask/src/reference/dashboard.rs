@@ -46,7 +46,7 @@ pub fn page(sources: &[TextFile], document: &Value) -> Result<String> {
     Ok(format!(
         "# Dashboard actions\n\n\
          The [dashboard](../how-to/dashboard.md) offers an action only if your [role](roles-and-rights.md) allows it.\n\
-         Each action calls a route of the [API](http-api.md), which may have more options.\n\n{}",
+         These actions change something. Each calls a route of the [API](http-api.md), which may have more options.\n\n{}",
         table(["Page", "Action", "Minimum role"], rows)
     ))
 }

@@ -30,6 +30,8 @@ wire! {
         pub user: Option<TokenId>,
         /// Whether a login created the token.
         pub from_login: Option<bool>,
+        /// For a user in several groups, the access that each gives. It adds to the fields above.
+        pub groups: Option<Vec<crate::GroupMapping>>,
     }
 
     /// A link that logs one browser in to the dashboard.
@@ -60,7 +62,7 @@ wire! {
 }
 
 impl CallerView {
-    /// Whether the caller's role and scope allow an operation.
+    /// Whether the caller's role and scope allow an operation in any namespace.
     pub fn may(&self, op: Op) -> bool {
         let scope = Scope {
             namespaces: self.namespaces.clone().map(FromIterator::from_iter),
@@ -68,5 +70,12 @@ impl CallerView {
             verbs: self.verbs.clone().map(FromIterator::from_iter),
         };
         Route::of(op).authorize(self.role, &scope).is_ok()
+            || self.groups.iter().flatten().any(|group| {
+                let scope = Scope {
+                    namespaces: group.namespaces.clone().map(FromIterator::from_iter),
+                    ..Scope::default()
+                };
+                Route::of(op).authorize(group.role, &scope).is_ok()
+            })
     }
 }

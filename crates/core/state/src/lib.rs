@@ -48,6 +48,7 @@ pub use access::login::{LoginKind, LoginRecord};
 pub use access::namespace::{NamespaceRecord, Quota, QuotaHeadroom, Usage};
 pub use access::needs::{AccessNeeds, missing_right};
 pub use access::owner::OwnerRecord;
+pub use access::permissions::TokenPermissions;
 pub use access::record::{JoinTokenRecord, Role, TokenRecord};
 pub use access::secret::{SecretRecord, VaultSource};
 pub use access::users::command::UserCommand;

@@ -214,3 +214,17 @@ fn a_lasting_token_is_refused_without_a_refresh_token() {
     });
     assert_eq!(w.err(create(&w, 2, 3, 40)).reason, Reason::Forbidden);
 }
+
+#[test]
+fn each_namespace_has_the_role_and_rights_of_its_own_groups() {
+    let (strong, weak) = (
+        grant(Admin, "a", Rights::ALL),
+        grant(Submitter, "b", Rights::NONE),
+    );
+    let held = provider(&[strong.clone(), weak]).permissions(&groups());
+    let within = |name: &str| held.grant_in(Some(&name.parse().unwrap()));
+    assert_eq!(within("a"), Some(strong));
+    assert_eq!(within("b"), Some(grant(Submitter, "a b", Rights::NONE)));
+    assert_eq!(within("c"), None);
+    assert_eq!(held.grant_in(None), None);
+}

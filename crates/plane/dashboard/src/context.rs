@@ -177,6 +177,7 @@ impl PageContext {
                 allow: None,
                 user: None,
                 from_login: None,
+                groups: None,
                 role: prism_api::Role::Admin,
                 namespaces: None,
                 resources: None,

@@ -57,7 +57,7 @@ impl PageContext {
     /// The namespace of a token that is limited to one.
     pub(crate) fn only_namespace(&self) -> Option<&str> {
         match self.caller().namespaces.as_deref() {
-            Some([name]) => Some(name.as_str()),
+            Some([name]) if self.caller().groups.is_none() => Some(name.as_str()),
             _ => None,
         }
     }

@@ -209,7 +209,10 @@ impl App {
 
     /// The namespace that a request operates in.
     pub(crate) async fn namespace(&self, request: &ApiRequest) -> ApiResult<prism_types::Name> {
-        let visibility = request.visibility();
+        let mut visibility = request.visibility();
+        visibility.within = visibility
+            .within
+            .or_else(|| request.caller.as_ref()?.home_namespace());
         Ok(self
             .control
             .read(|s| {

@@ -29,10 +29,13 @@ pub struct OwnedAutomation {
 }
 
 impl OwnedAutomation {
-    /// Whether its token was revoked or has expired.
+    /// Whether its token was revoked, has expired, or may no longer submit in its namespace.
     pub fn is_orphaned(&self, state: &State, now: TimeMs) -> bool {
         let mut tokens = self.tokens.iter().filter_map(|id| state.token(*id));
-        tokens.all(|token| token.expires.is_some_and(|at| at <= now))
+        tokens.all(|token| {
+            token.expires.is_some_and(|at| at <= now)
+                || !state.permissions(token).can_submit(self.namespace.as_ref())
+        })
     }
 }
 

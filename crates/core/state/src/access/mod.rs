@@ -15,6 +15,7 @@ pub(crate) mod login;
 pub(crate) mod namespace;
 pub(crate) mod needs;
 pub(crate) mod owner;
+pub(crate) mod permissions;
 pub(crate) mod record;
 pub(crate) mod secret;
 pub(crate) mod users;

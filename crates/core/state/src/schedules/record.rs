@@ -11,7 +11,7 @@ use prism_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::view::not_found;
-use crate::{Change, Job, OwnerRecord, Role, ScheduleRecordChange, State, Submission, Visibility};
+use crate::{Change, Job, OwnerRecord, ScheduleRecordChange, State, Submission, Visibility};
 
 /// Maximum number of runs in a schedule's history.
 pub const SCHEDULE_RUNS_KEPT: usize = 50;
@@ -190,8 +190,7 @@ impl State {
             .filter(|token| token.expires.is_none_or(|at| at > now));
         let message = match valid {
             Some(token)
-                if token.role >= Role::Submitter
-                    && token.scope.allows_namespace(namespace)
+                if self.permissions(token).can_submit(Some(namespace))
                     && token.scope.allows(resource_type, Verb::Create) =>
             {
                 return Ok(());

@@ -117,7 +117,7 @@ pub fn open_without_state(store: Arc<dyn Store>) -> Control {
 /// # Errors
 /// See [`open_read_only`].
 pub async fn open_credentials(store: Arc<dyn Store>) -> Result<Control, ControlError> {
-    let state = load(&*store, &["meta", "tokens/", "denied/"]).await?;
+    let state = load(&*store, &["meta", "tokens/", "denied/", "users/", "oidc/"]).await?;
     let fence = store.status().fence;
     Ok(new_control(store, state, fence).0)
 }

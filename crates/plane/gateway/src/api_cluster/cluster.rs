@@ -112,8 +112,8 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 cautions: request
                     .is_admin_everywhere()
                     .then(|| crate::api_cluster::warnings::collect(s, app.config.tls, now)),
-                allow_plain: Some(request.rights(s).is_all()),
-                allow: Some(request.rights(s).iter().collect()),
+                allow_plain: Some(request.submission_rights(s).is_all()),
+                allow: Some(request.submission_rights(s).iter().collect()),
                 revision: store.revision.0,
                 started: app.started,
                 now,

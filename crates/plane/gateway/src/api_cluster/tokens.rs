@@ -176,6 +176,20 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     if app.control.read(hidden).await {
         return Err(ApiError::not_found(format!("there is no token {id}")));
     }
+    let reaches_further = |s: &State| {
+        s.token(id)
+            .zip(request.caller.as_ref())
+            .is_some_and(|(token, caller)| {
+                s.permissions(token)
+                    .grants()
+                    .iter()
+                    .any(|it| !caller.scope.covers(&it.scope))
+            })
+    };
+    if app.control.read(reaches_further).await {
+        let why = "this user also has access outside your namespaces; ask an administrator of the whole cluster";
+        return Err(ApiError::new(prism_types::Reason::Forbidden, why));
+    }
     // All tokens descend from the server's root token, which administrators often revoke once they
     // have their own. So its descendants are kept by default.
     let is_root = |s: &State| s.token(id).is_some_and(|t| s.is_root_token(t));

@@ -107,14 +107,21 @@ impl ApiRequest {
         Err(ApiError::new(Reason::Conflict, why))
     }
 
-    /// The rights of the caller's token.
+    /// The rights that the caller has throughout the request's scope.
     pub(crate) fn rights(&self, state: &prism_state::State) -> Rights {
         let Some(caller) = &self.caller else {
             return Rights::ALL;
         };
-        state
-            .token(caller.token)
-            .map_or(Rights::NONE, |token| state.rights(token))
+        state.token(caller.token).map_or(Rights::NONE, |token| {
+            state.permissions(token).rights_across(&caller.scope)
+        })
+    }
+
+    /// The rights that the caller has wherever they may submit. For display only.
+    pub(crate) fn submission_rights(&self, state: &prism_state::State) -> Rights {
+        let groups = self.caller.as_ref().and_then(|it| it.groups.as_ref());
+        let grant = groups.and_then(|it| it.widest(prism_state::Role::Submitter, Rights::NONE));
+        grant.map_or_else(|| self.rights(state), |it| it.rights)
     }
 
     /// Identifies the caller for audit events.

@@ -7,8 +7,8 @@ use prism_api::agent::AgentTokenKind;
 use prism_api::{Denied, Role, Route};
 use prism_control::Control;
 use prism_frontend::{NewToken, new_token, read_token};
-use prism_state::TokenRecord;
-use prism_types::{Reason, Scope, TimeMs, TokenId};
+use prism_state::{TokenPermissions, TokenRecord};
+use prism_types::{Reason, Rights, Scope, TimeMs, TokenId};
 
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::listener::client::Client;
@@ -36,6 +36,8 @@ pub(crate) struct Caller {
     pub(crate) name: String,
     pub(crate) role: Role,
     pub(crate) scope: Arc<Scope>,
+    /// Set for a user in several groups, whose `role` and `scope` are chosen for each request.
+    pub(crate) groups: Option<Arc<TokenPermissions>>,
     pub(crate) expires: Option<TimeMs>,
     /// The only agent for which the token is valid.
     pub(crate) agent: Option<prism_types::AgentId>,
@@ -68,7 +70,7 @@ pub(crate) async fn check(
                 "the certificate has expired; get a new one with `prismctl ca issue`",
             ));
         }
-        let caller = authorize(&record, route, now)?;
+        let caller = authorize(control, record, route).await?;
         return Ok(Caller {
             client: Some(Arc::new(client.clone())),
             ..caller
@@ -103,7 +105,7 @@ pub(crate) async fn check(
     // The comparison runs for an unknown id as well, so that time tells nothing about which ids exist.
     let stored = record.as_ref().map_or([0; 32], |r| r.hash);
     match record {
-        Some(record) if constant_time_eq(&stored, &hash) => authorize(&record, route, now),
+        Some(record) if constant_time_eq(&stored, &hash) => authorize(control, record, route).await,
         _ => Err(unauthenticated(
             "the token is not known to this cluster, or was revoked; get a new one with `prismctl token create` or `prismctl login`",
         )),
@@ -125,14 +127,26 @@ pub(crate) async fn reauthorize(
     }
     let record = control.read(|state| state.token(token).cloned()).await;
     let record = record.ok_or_else(|| unauthenticated("the token was revoked or has expired"))?;
-    authorize(&record, route, control.now())
+    authorize(control, record, route).await
 }
 
-fn authorize(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Caller> {
+async fn authorize(control: &Control, mut record: TokenRecord, route: &Route) -> ApiResult<Caller> {
+    let now = control.now();
     if record.expires.is_some_and(|at| at <= now) {
         return Err(unauthenticated(
             "the token has expired; get a new one with `prismctl token create` or `prismctl login`",
         ));
+    }
+    let mut groups = None;
+    if record.user.is_some() {
+        let held = control.read(|s| s.permissions(&record)).await;
+        groups = (held.grants().len() > 1).then(|| Arc::new(held));
+    }
+    if let Some(grant) = groups
+        .as_ref()
+        .and_then(|held| super::grant::for_route(held, route))
+    {
+        (record.role, record.scope) = (grant.role, grant.scope);
     }
     let role = wire_role(record.role);
     let effective_role = match record.agent {
@@ -152,13 +166,14 @@ fn authorize(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Call
             name: record.name.clone(),
             role,
             scope: Arc::new(record.scope.clone()),
+            groups,
             expires: record.expires,
             agent: record.agent,
             client: None,
             login: None,
             is_anonymous: false,
         }),
-        Err(why) => Err(forbidden(record, route, role, why)),
+        Err(why) => Err(forbidden(&record, route, role, why)),
     }
 }
 
@@ -204,7 +219,10 @@ pub(crate) async fn is_still_valid(control: &Control, caller: &Caller) -> bool {
     }
     let record = |s: &prism_state::State| {
         s.token(token)
-            .filter(|t| wire_role(t.role) >= caller.role && t.scope.covers(&caller.scope))
+            .filter(|t| {
+                s.permissions(t)
+                    .allows(state_role(caller.role), &caller.scope, Rights::NONE)
+            })
             .is_some_and(|t| t.expires.is_none_or(|at| at > now))
     };
     control.read(record).await

@@ -3,6 +3,7 @@
 pub(crate) mod auth;
 pub(crate) mod body;
 pub(crate) mod conditions;
+mod grant;
 pub(crate) mod heartbeat;
 pub(crate) mod idempotency;
 pub(crate) mod login_credential;

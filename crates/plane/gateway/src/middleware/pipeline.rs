@@ -372,7 +372,7 @@ async fn serve(
         }
         _ => (None, None),
     };
-    let api_request = ApiRequest {
+    let mut api_request = ApiRequest {
         route,
         params,
         query,
@@ -380,12 +380,14 @@ async fn serve(
         memory: permit,
         key,
         effect,
-        caller: caller.clone(),
+        caller,
         from: from.to_owned(),
         request_id: request_id.to_owned(),
         legacy_digest: digest_of_bytes,
         headers: parts.headers,
     };
+    let caller = super::grant::select(app, &api_request).await?;
+    api_request.caller.clone_from(&caller);
     if matches!(route.request, Payload::Empty) && route.op != Op::Health {
         api_request.no_body()?;
     }
@@ -455,7 +457,9 @@ async fn caller(
     };
     let hint = &app.config.token_hint;
     let caller = auth::check(&app.control, (&headers, client), route, hint).await?;
-    if url_token.is_some() && caller.role > Role::Submitter {
+    let grants = caller.groups.iter().flat_map(|it| it.grants());
+    let highest = grants.map(|it| auth::wire_role(it.role)).max();
+    if url_token.is_some() && highest.unwrap_or(caller.role) > Role::Submitter {
         let why = "access_token does not accept operator or administrator tokens, because URLs are often logged; use a viewer token: prismctl token create NAME --role viewer";
         return Err(ApiError::new(Reason::Forbidden, why));
     }

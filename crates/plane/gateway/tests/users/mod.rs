@@ -1,6 +1,7 @@
 //! Tests logins through a mock identity provider, and their renewal.
 
 mod devices;
+mod groups;
 pub mod mock;
 
 use std::sync::Arc;

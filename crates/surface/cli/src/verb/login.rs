@@ -209,6 +209,9 @@ pub async fn whoami(server: &Server, out: &CliOutput) -> CliResult {
             table.row_wrapped([name, value.as_str()]);
         }
     }
+    for group in caller.groups.into_iter().flatten() {
+        table.row_wrapped(["group", super::oidc::describe(group).as_str()]);
+    }
     out.doc(&json, || table)?;
     Ok(Exit::Ok)
 }

@@ -145,7 +145,7 @@ fn read(path: PathBuf) -> Result<String, Failure> {
     Ok(text.trim().to_owned())
 }
 
-fn describe(mapping: GroupMapping) -> String {
+pub(super) fn describe(mapping: GroupMapping) -> String {
     let namespaces = mapping
         .namespaces
         .map_or("all namespaces".to_owned(), joined);

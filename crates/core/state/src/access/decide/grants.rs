@@ -32,7 +32,7 @@ pub(crate) fn update(
     let (state, add) = (d.state, &change.add);
     state.require_format_4("grants")?;
     let old = state.find_namespace(name.as_str(), &Visibility::everything())?;
-    let held = super::token::caller_rights(d);
+    let held = super::token::caller_rights(d, name);
     for (right, count) in [
         (Right::Routes, add.hosts.len()),
         (Right::Publish, add.ports.len()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_spec::{InstanceSpec, JobSpec};
-use prism_types::{Millis, Reason, Rejection, Rights, TimeMs, TokenId};
+use prism_types::{Millis, Name, Reason, Rejection, Rights, TimeMs, TokenId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{AccessChange, AccessNeeds, Change, Reply, Role, Subject, TokenRecord, Visibility};
@@ -80,14 +80,14 @@ pub(crate) fn remove_expired(d: &mut ChangeBuilder<'_>) {
         .extend(expired.map(|t| Change::Access(AccessChange::TokenRemoved(t.id))));
 }
 
-/// The rights of the command's token. The cluster's own commands have all.
-pub(crate) fn caller_rights(d: &ChangeBuilder<'_>) -> Rights {
+/// The rights of the command's token in a namespace. The cluster's own commands have all.
+pub(crate) fn caller_rights(d: &ChangeBuilder<'_>, namespace: &Name) -> Rights {
     let Some(actor) = &d.actor else {
         return Rights::ALL;
     };
-    d.state
-        .token(actor.token)
-        .map_or(Rights::NONE, |token| d.state.rights(token))
+    d.state.token(actor.token).map_or(Rights::NONE, |token| {
+        d.state.permissions(token).rights_in(namespace)
+    })
 }
 
 /// Rejects a job that needs a right or grant that the caller lacks.
@@ -95,7 +95,7 @@ pub(crate) fn check_job_host_access(
     d: &ChangeBuilder<'_>,
     spec: &JobSpec,
 ) -> Result<(), Rejection> {
-    AccessNeeds::of_job(spec).check(d.state, caller_rights(d))
+    AccessNeeds::of_job(spec).check(d.state, caller_rights(d, &spec.namespace))
 }
 
 /// Rejects an instance that needs a right or grant that the caller lacks.
@@ -103,7 +103,7 @@ pub(crate) fn check_instance_host_access(
     d: &ChangeBuilder<'_>,
     spec: &InstanceSpec,
 ) -> Result<(), Rejection> {
-    AccessNeeds::of_instance(spec).check(d.state, caller_rights(d))
+    AccessNeeds::of_instance(spec).check(d.state, caller_rights(d, &spec.namespace))
 }
 
 /// Describes a token's permissions for events, which outlive the token's record.
@@ -154,7 +154,8 @@ fn check_creator(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Resul
             "only a valid administrator token can create tokens",
         ));
     };
-    if !creator.scope.covers(&new.scope) {
+    let held = d.state.permissions(creator);
+    if !held.allows(Role::Admin, &new.scope, Rights::NONE) {
         return Err(Rejection::new(
             Reason::Forbidden,
             "the new token would have a wider scope than yours; limit it to namespaces, resources and verbs that your token covers",
@@ -163,7 +164,7 @@ fn check_creator(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Resul
     let missing = new
         .rights
         .or_all(new.plain)
-        .without(d.state.rights(creator));
+        .without(held.rights_across(&new.scope));
     if !missing.is_empty() {
         let message = format!(
             "your token cannot grant rights that it lacks ({missing}); use a server's own token"

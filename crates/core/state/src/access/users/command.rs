@@ -87,7 +87,8 @@ fn set_provider(
         .users()
         .filter(|user| state.token(user.principal()).is_some())
     {
-        let access = |it: &IdentityProviderRecord| (it.grant(&user.groups), it.token_lifetime);
+        let access =
+            |it: &IdentityProviderRecord| (it.permissions(&user.groups), it.token_lifetime);
         match old {
             Some(old) if access(old) == access(new) => {}
             Some(_) => drop(sync::update_tokens(d, new, user)?),

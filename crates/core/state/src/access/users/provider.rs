@@ -3,7 +3,7 @@
 use prism_types::{Millis, Name, Rights, Scope};
 use serde::{Deserialize, Serialize};
 
-use crate::Role;
+use crate::{Role, TokenPermissions};
 
 /// The OpenID Connect provider, stored under `oidc/provider`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl GroupGrant {
         self.role >= other.role && self.rights.covers(other.rights)
     }
 
-    pub(super) fn covers(&self, other: &Self) -> bool {
+    fn covers(&self, other: &Self) -> bool {
         self.is_as_strong_as(other) && self.scope.covers(&other.scope)
     }
 }
@@ -53,9 +53,15 @@ impl IdentityProviderRecord {
         (crate::access::namespace::default_name(), ".oidc")
     }
 
-    /// The permissions of a member of `groups`, if they have any.
+    /// The permissions of a member of `groups`.
+    pub fn permissions(&self, groups: &[String]) -> TokenPermissions {
+        let matching = self.groups.iter().filter(|(name, _)| groups.contains(name));
+        TokenPermissions(matching.map(|(_, grant)| grant.clone()).collect())
+    }
+
+    /// The part of [`Self::permissions`] that is stored in the member's token records.
     ///
-    /// A token has one role and one set of rights. The strongest group decides them, and another
+    /// A record has one role and one set of rights. The strongest group decides them, and another
     /// group adds its namespaces only if it gives at least as much there.
     pub fn grant(&self, groups: &[String]) -> Option<GroupGrant> {
         let matching = self.groups.iter().filter(|(name, _)| groups.contains(name));

@@ -6,7 +6,9 @@ use sha2::{Digest, Sha256};
 use crate::access::decide::token;
 use crate::cluster::decide::join;
 use crate::decide::draft::ChangeBuilder;
-use crate::{AccessChange, GroupGrant, IdentityProviderRecord, State, TokenRecord, UserRecord};
+use crate::{
+    AccessChange, IdentityProviderRecord, Role, State, TokenPermissions, TokenRecord, UserRecord,
+};
 
 /// Above this number, a user's record keeps only the mapped groups.
 const GROUPS_MAX: usize = 200;
@@ -48,12 +50,12 @@ fn revoke_descendants(
     Ok(())
 }
 
-fn permissions(state: &State, token: &TokenRecord) -> GroupGrant {
-    GroupGrant {
-        role: token.role,
-        scope: token.scope.clone(),
-        rights: state.rights(token),
-    }
+fn covers(state: &State, held: &TokenPermissions, token: &TokenRecord) -> bool {
+    state.permissions(token).grants().iter().all(|it| {
+        // An agent's client token is stored as a viewer's, but it can send messages.
+        let role = token.agent.map_or(it.role, |_| Role::Submitter);
+        held.allows(role, &it.scope, it.rights)
+    })
 }
 
 /// Updates the permissions and expiry of a user's principal and logins, and revokes other tokens
@@ -68,7 +70,8 @@ pub(super) fn update_tokens(
         return revoke(d, user).map(|()| None);
     };
     let login_of = |token: &TokenRecord| token.from_login.filter(|login| login.principal == id);
-    let is_covered = |token: &TokenRecord| grant.covers(&permissions(state, token));
+    let held = provider.permissions(&user.groups);
+    let is_covered = |token: &TokenRecord| covers(state, &held, token);
     if state.token(id).is_some_and(|old| !is_covered(old)) {
         revoke_descendants(d, user, &|token| {
             login_of(token).is_some() || is_covered(token)

@@ -80,7 +80,7 @@ fn admit(
         if let Some(creator) = creator
             && let Some(right) = rights
                 .host_rights()
-                .without(state.rights(creator))
+                .without(state.permissions(creator).rights_in(&spec.namespace))
                 .iter()
                 .next()
         {

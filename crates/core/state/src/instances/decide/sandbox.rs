@@ -154,7 +154,7 @@ pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
         (_, Some(node)) if sandbox.is_kept() => node,
         _ => return Err(wrong_state(sandbox, "its files no longer exist")),
     };
-    let held = crate::access::decide::token::caller_rights(d);
+    let held = crate::access::decide::token::caller_rights(d, &sandbox.spec.namespace);
     crate::AccessNeeds::of_sandbox_use(&sandbox.spec).check(d.state, held)?;
     match sandbox.is_parked() {
         true => {

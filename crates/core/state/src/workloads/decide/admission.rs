@@ -54,7 +54,7 @@ pub(super) fn check_change(
     }
     AccessNeeds::of_instance(target)
         .with_policy(&new.policy)
-        .check(d.state, caller_rights(d))?;
+        .check(d.state, caller_rights(d, &new.namespace))?;
     // If the rollout fails, the additional instances run the stable revision.
     if grows
         && let Some(stable) = new

@@ -49,7 +49,7 @@ fn create_or_update(
     has_lost_data: bool,
 ) -> Result<Reply, WorkloadRefusal> {
     AccessNeeds::of_workload(spec)
-        .check_fields(d.state, caller_rights(d))
+        .check_fields(d.state, caller_rights(d, &spec.instance.namespace))
         .map_err(|(field, why)| WorkloadRefusal::new(id, field, why))?;
     let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) else {
         if let Some(expected) = expected {

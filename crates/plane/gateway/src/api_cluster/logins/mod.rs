@@ -18,10 +18,18 @@ pub(crate) async fn get_caller(app: &App, request: &ApiRequest) -> ApiResult<Res
     let caller = caller(request)?;
     let read = |s: &prism_state::State| {
         s.token(caller.token)
-            .map(|it| (s.rights(it), it.user, it.from_login))
+            .map(|it| (request.rights(s), it.user, it.from_login))
     };
     let (rights, user, login) = app.control.read(read).await.unwrap_or_default();
+    let groups = |s: &prism_state::State| -> Option<Vec<_>> {
+        let user = s.user(user.filter(|_| caller.groups.is_some())?)?;
+        let all = s.identity_provider()?.groups.iter();
+        let own = all.filter(|(name, _)| user.groups.contains(name)).cloned();
+        Some(own.map(super::users::settings::mapping_view).collect())
+    };
+    let groups = app.control.read(groups).await;
     response::json(&CallerView {
+        groups,
         token: caller.token,
         name: caller.name.clone(),
         role: caller.role,

@@ -5,7 +5,7 @@ mod device;
 pub(crate) mod pending;
 mod provider;
 pub(crate) mod renewal;
-mod settings;
+pub(super) mod settings;
 
 use axum::body::Body;
 use axum::http::Response;

@@ -17,17 +17,18 @@ use crate::handler::list::to_list;
 use crate::handler::response;
 use crate::middleware::auth;
 
+pub(crate) fn mapping_view((group, grant): (String, GroupGrant)) -> GroupMapping {
+    GroupMapping {
+        group,
+        role: auth::wire_role(grant.role),
+        namespaces: to_list(grant.scope.namespaces.as_ref()),
+        allow: Some(grant.rights.iter().collect()),
+    }
+}
+
 pub(super) async fn get(app: &App) -> ApiResult<Response<Body>> {
     let record = provider::record(app).await?;
-    let groups = record
-        .groups
-        .into_iter()
-        .map(|(group, grant)| GroupMapping {
-            group,
-            role: auth::wire_role(grant.role),
-            namespaces: to_list(grant.scope.namespaces.as_ref()),
-            allow: Some(grant.rights.iter().collect()),
-        });
+    let groups = record.groups.into_iter().map(mapping_view);
     response::json(&OidcSettings {
         issuer: record.issuer,
         client_id: record.client_id,

@@ -100,8 +100,13 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
     for token in std::iter::once(owner).chain(request.token) {
         auth::reauthorize(&app.control, token, None, route)
             .await
+            .and_then(|caller| caller.in_namespace(&agent.namespace, route))
             .map_err(|why| forbidden(&why.rejection.message))?;
-        let held = |s: &State| s.token(token).map_or(Rights::NONE, |token| s.rights(token));
+        let held = |s: &State| {
+            s.token(token).map_or(Rights::NONE, |token| {
+                s.permissions(token).rights_in(&agent.namespace)
+            })
+        };
         rights = rights.intersection(app.control.read(held).await);
     }
     Ok(rights)

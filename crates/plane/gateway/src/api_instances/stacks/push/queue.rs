@@ -174,6 +174,7 @@ async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -
         route,
     )
     .await;
+    let caller = caller.and_then(|caller| caller.in_namespace(&key.namespace, route));
     let caller = caller.map_err(|mut error| {
         error.rejection.message = format!(
             "a push needs the rights of the last `prismctl stack up`, so run that again: {}",

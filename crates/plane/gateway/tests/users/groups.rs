@@ -1,0 +1,148 @@
+//! Tests users who are in several groups.
+
+use serde_json::{Value, json};
+
+use super::{LoginFixture, send};
+use crate::harness::config;
+
+async fn map(f: &LoginFixture, mapping: Value) {
+    send(&f.server, &f.admin, "PUT oidc/groups", mapping)
+        .await
+        .ok();
+}
+
+/// A user who views everything and has `role` in namespace `a`.
+async fn member(role: &str) -> (LoginFixture, String) {
+    let f = LoginFixture::start(config()).await;
+    f.server.namespace("a").await;
+    f.server.namespace("b").await;
+    map(
+        &f,
+        json!({"group": "lab", "role": role, "namespaces": ["a"]}),
+    )
+    .await;
+    map(&f, json!({"group": "staff", "role": "viewer"})).await;
+    f.provider.lock().userinfo["groups"] = json!(["lab", "staff"]);
+    let token = f.log_in().await;
+    (f, token)
+}
+
+fn job() -> Value {
+    json!({"job": "j", "command": ["x"]})
+}
+
+#[tokio::test]
+async fn another_teams_jobs_are_read_only() {
+    let (f, user) = member("submitter").await;
+    let theirs = send(&f.server, &f.admin, "POST jobs?namespace=b", job())
+        .await
+        .ok()
+        .json();
+    let id = theirs["id"].as_str().unwrap();
+    assert_eq!(
+        f.call(&user, "GET jobs").await.ok().json()["items"][0]["id"],
+        id
+    );
+    f.call(&user, &format!("GET jobs/{id}?namespace=a"))
+        .await
+        .ok();
+    f.call(&user, &format!("POST jobs/{id}/cancel?namespace=a"))
+        .await
+        .error(403);
+    f.call(&user, "POST jobs/j/cancel").await.error(404);
+    send(&f.server, &user, "POST jobs?namespace=b", job())
+        .await
+        .error(403);
+}
+
+#[tokio::test]
+async fn the_teams_namespace_is_implied() {
+    let (f, user) = member("submitter").await;
+    send(&f.server, &user, "POST jobs", job()).await.ok();
+    send(&f.server, &f.admin, "POST jobs?namespace=b", job())
+        .await
+        .ok();
+    assert_eq!(
+        f.call(&user, "GET jobs/j").await.ok().json()["namespace"],
+        "a"
+    );
+}
+
+#[tokio::test]
+async fn created_tokens_get_only_the_rights_of_their_namespace() {
+    let (f, user) = member("admin").await;
+    map(
+        &f,
+        json!({"group": "staff", "role": "admin", "namespaces": ["b"], "allow": ["git"]}),
+    )
+    .await;
+    for (namespace, allow, is_allowed) in [
+        ("a", json!(null), true),
+        ("a", json!(["git"]), false),
+        ("b", json!(["git"]), true),
+        ("default", json!(null), false),
+    ] {
+        let body =
+            json!({"name": "ci", "role": "submitter", "namespaces": [namespace], "allow": allow});
+        let response = send(&f.server, &user, "POST tokens", body).await;
+        assert_eq!(response.status < 300, is_allowed, "{}", response.text());
+    }
+}
+
+#[tokio::test]
+async fn a_demotion_revokes_an_agents_client_token() {
+    let (f, user) = member("submitter").await;
+    send(
+        &f.server,
+        &user,
+        "PUT agents/g",
+        json!({"agent": "g", "external": true}),
+    )
+    .await
+    .ok();
+    let created = send(
+        &f.server,
+        &user,
+        "POST agents/g/tokens",
+        json!({"kind": "client"}),
+    )
+    .await
+    .ok()
+    .json();
+    let client = created["token"].as_str().unwrap();
+    map(
+        &f,
+        json!({"group": "staff", "role": "admin", "namespaces": ["b"]}),
+    )
+    .await;
+    f.call(client, "GET agents/g").await.ok();
+    map(
+        &f,
+        json!({"group": "lab", "role": "viewer", "namespaces": ["a"]}),
+    )
+    .await;
+    f.call(client, "GET agents/g").await.error(401);
+}
+
+#[tokio::test]
+async fn a_demoted_users_schedule_is_an_orphan() {
+    let (f, user) = member("submitter").await;
+    let mut schedule = job();
+    schedule["schedule"] = json!({"cron": "0 0 29 2 *"});
+    send(&f.server, &user, "PUT schedules/j", schedule)
+        .await
+        .ok();
+    assert_eq!(
+        f.call(&f.admin, "GET orphans").await.json()["items"],
+        json!([])
+    );
+    map(
+        &f,
+        json!({"group": "lab", "role": "submitter", "namespaces": ["b"]}),
+    )
+    .await;
+    assert_eq!(
+        f.call(&f.admin, "GET orphans").await.json()["items"][0]["name"],
+        "j"
+    );
+}

@@ -67,24 +67,24 @@ declare_routes! {
 
     /// Get a secret's metadata
     SecretGet() -> SecretView = get("/api/v1/secrets/{name}", Noun::Secrets)
-        .query(&[POOL])
+        .query(&[WITHIN, POOL])
         .etag();
 
     /// Set a secret to the request body
     SecretSet(Untyped) -> SecretView = put("/api/v1/secrets/{name}", Noun::Secrets)
-        .query(&[POOL])
+        .query(&[WITHIN, POOL])
         .replay(Replay::Cached)
         .etag();
 
     /// Copy a secret from Vault with the server's identity, and keep it up to date
     SecretLink(VaultSecretBody) -> SecretView = put("/api/v1/secrets/{name}/vault", Noun::Secrets)
-        .query(&[POOL])
+        .query(&[WITHIN, POOL])
         .role(Role::Admin)
         .everywhere();
 
     /// Delete a secret
     SecretRemove() = delete("/api/v1/secrets/{name}", Noun::Secrets)
-        .query(&[POOL])
+        .query(&[WITHIN, POOL])
         .etag();
 
     /// List managed volumes and the directories that nodes offer

@@ -45,9 +45,9 @@ fn a_generated_rust_client_works() {
 #[test]
 fn example_requests_are_accepted() {
     // These examples are expected to fail: the test has no archive, registry, Vault, second node (which would hold
-    // the repository), remote cluster or `--serf`.
+    // the repository), remote cluster, revoked token, identity provider or `--serf`.
     without_network(
-        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan ImageLoad SecretLink ImagePull RepositoryPut VolumeBackup VolumeRestore VolumeMove VolumeBackupSchedule StackBackupSchedule ClusterBackupSchedule NodeMoveVolumes NodeRecover RemoteClusterPut PoolApply""#,
+        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan OrphanPause OidcSet OidcGroupSet OidcLoginStart OidcLoginFinish ImageLoad SecretLink ImagePull RepositoryPut VolumeBackup VolumeRestore VolumeMove VolumeBackupSchedule StackBackupSchedule ClusterBackupSchedule NodeMoveVolumes NodeRecover RemoteClusterPut PoolApply""#,
     );
 }
 

@@ -177,6 +177,22 @@ fn backup_example(op: Op) -> Value {
         Op::VolumeBackupSchedule | Op::StackBackupSchedule | Op::ClusterBackupSchedule => {
             json!({"every": "6h", "keep": 10})
         }
+        _ => login_example(op),
+    }
+}
+
+fn login_example(op: Op) -> Value {
+    let callback = "https://prism.example:8008/ui/login/callback";
+    match op {
+        Op::OidcSet => {
+            json!({"issuer": "https://id.example", "client_id": "prism", "redirect_uris": [callback]})
+        }
+        Op::OidcGroupSet => json!({"group": "research", "role": "submitter"}),
+        Op::OidcLoginStart => json!({"redirect_uri": callback}),
+        Op::OidcLoginFinish => {
+            json!({"redirect_uri": callback, "secret": "0".repeat(64), "state": "example", "code": "example"})
+        }
+        Op::DeviceLoginPoll => json!({"hash": "0".repeat(64), "device": "laptop"}),
         _ => json!({}),
     }
 }

@@ -47,7 +47,8 @@ fn example_requests_are_accepted() {
     // These examples are expected to fail: the test has no archive, registry, Vault, second node (which would hold
     // the repository), remote cluster, revoked token, identity provider or `--serf`.
     without_network(
-        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan OrphanPause OidcSet OidcGroupSet OidcLoginStart OidcLoginFinish ImageLoad SecretLink ImagePull RepositoryPut VolumeBackup VolumeRestore VolumeMove VolumeBackupSchedule StackBackupSchedule ClusterBackupSchedule NodeMoveVolumes NodeRecover RemoteClusterPut PoolApply""#,
+        r#"token=$(prismctl token create examples --role admin --allow routes)
+$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan OrphanPause OidcSet OidcGroupSet OidcLoginStart OidcLoginFinish ImageLoad SecretLink ImagePull RepositoryPut VolumeBackup VolumeRestore VolumeMove VolumeBackupSchedule StackBackupSchedule ClusterBackupSchedule NodeMoveVolumes NodeRecover RemoteClusterPut PoolApply""#,
     );
 }
 

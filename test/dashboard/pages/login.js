@@ -43,7 +43,7 @@ browserTest("a service on another port gets neither the cookie nor its path", as
   const received = [];
   const service = http.createServer((request, response) => {
     received.push(request.url, request.headers);
-    response.writeHead(200, { "content-type": "text/html" }).end("<h1>Service</h1>");
+    response.writeHead(200, { "content-type": "text/html" }).end('<link rel="icon" href="data:,"><h1>Service</h1>');
   });
   await once(service.listen(0, "127.0.0.1"), "listening");
   const origin = `http://127.0.0.1:${service.address().port}`;

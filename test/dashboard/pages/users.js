@@ -119,6 +119,8 @@ userTest("one command revokes a user's tokens and lists their schedules", async 
   await logIn(tab, "/ui/device");
   const ctl = await logInDevice(tab);
   await createSchedule(tab, "left-behind");
+  // The server aborts a revoked token's streams.
+  tab.expectError(/ERR_INCOMPLETE_CHUNKED_ENCODING/);
   assert.match(await revoke(email), /left-behind/);
   await assert.rejects(ctl("whoami"));
   await tab.see("[role=status]", "session has ended");

@@ -211,6 +211,9 @@ fn health_metrics_and_openapi_are_served_and_valid() {
             .flatten();
         let expected = if parameters.any(|it| it["required"] == true) {
             400
+        } else if path == "/api/v1/oidc" {
+            // No provider is configured.
+            404
         } else {
             200
         };

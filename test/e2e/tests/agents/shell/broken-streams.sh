@@ -29,4 +29,4 @@ outcomes() { is_cut dies interrupted; is_cut fails failed; reads whole all compl
 outcomes; release stash; held_at stopped; outcomes
 reads reused '' running; is_cut stopped cancelled
 
-agent cancel author; settles author CANCELLED; step_has author killed .state UNKNOWN; is_cut killed interrupted
+agent cancel author; settles author CANCELLED; soon step_has author killed .state UNKNOWN; is_cut killed interrupted

@@ -289,9 +289,10 @@ fails 'no work is charged' on s1 allowance set token:typo --gpu 1
 fails 'expected a number' on s1 allowance set token:ci --cpu-hours NaN
 on s1 allowance set token:ci --cpu-hours 0; says 'used up' as ci allowance ls
 held=$(as ci job submit "${small[@]}" -- true); says 'allowance of token:ci' as ci explain "$held"
-fails 'allowance of token:ci' as ci sandbox create --name held --queue; as ci sandbox rm held
+as ci sandbox create --name held "${small[@]}" 2> held.err & creating=$!
+soon grep -q 'waiting: .*allowance of token:ci' held.err
 lacks default on s1 context ls; says 'no usage records' echo "$(on s1 usage --month 2020-01 2>&1)"
-on s1 allowance rm token:ci; as ci job wait "$held"
+on s1 allowance rm token:ci; as ci job wait "$held"; wait $creating; as ci sandbox rm held
 "#,
     );
 }

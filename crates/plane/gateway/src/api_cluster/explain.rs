@@ -10,7 +10,7 @@ use axum::http::Response;
 use prism_api::{ExplainView, RECENT_TROUBLE};
 use prism_diagnostics::error_summary::summarize_failure;
 use prism_scheduler::Explanation;
-use prism_state::{Job, RemovedRecord, State, Visibility};
+use prism_state::{AllowanceCheck, Job, RemovedRecord, State, Visibility};
 use prism_types::{
     ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
     TaskState, WorkloadId, exit_text,
@@ -34,7 +34,7 @@ const JOBS_SCANNED: usize = 1_000;
 enum Subject {
     Job(JobId),
     Task(JobId, u32),
-    Sandbox(String),
+    Sandbox(prism_types::InstanceId),
     Workload(WorkloadId),
     Agent(prism_types::AgentId),
     Instance(prism_types::InstanceId),
@@ -64,9 +64,8 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
     }
     let sandbox = state.find_sandbox(text, visibility).ok();
     if let Some(sandbox) = sandbox.or_else(|| state.last_sandbox(text, visibility)) {
-        let id = sandbox.id.to_string();
         return Ok((
-            Subject::Sandbox(id),
+            Subject::Sandbox(sandbox.id),
             sandbox.state.to_string(),
             sandbox.reason,
         ));
@@ -126,8 +125,13 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             job(app, id, with_explanation(empty_view("job"), found)).await?
         }
         Subject::Sandbox(id) => {
-            let found = app.control.explain(&id).await?;
-            with_explanation(empty_view("sandbox"), found)
+            let found = app.control.explain(&id.to_string()).await?;
+            let mut view = with_explanation(empty_view("sandbox"), found);
+            let limit = |s: &State| AllowanceCheck::new(s).instance_reason(s.sandbox(id)?);
+            if let Some(why) = app.control.read(limit).await {
+                view.details["allowance"] = Value::String(why);
+            }
+            view
         }
         Subject::Workload(id) => return response::json(&workloads::explanation(app, id).await?),
         Subject::Instance(id) => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use prism_api::{SandboxCreate, SandboxView, routes};
@@ -18,6 +18,8 @@ use crate::verb::token::duration_text;
 
 /// Extra time allowed for a start on top of the request timeout, such as for unpacking a snapshot.
 pub const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a sandbox may stay pending once no allowance holds it.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Create a sandbox and wait for it to start.
 #[derive(Args, Debug)]
@@ -119,6 +121,39 @@ pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResul
     crate::verb::image::with_progress(server, body["image"].as_str(), start).await
 }
 
+/// Prints why an allowance holds a sandbox, and waits for as long as it does. Returns the current sandbox.
+async fn await_allowance(
+    mut response: Value,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<Value, Failure> {
+    let mut view: SandboxView = typed(&response)?;
+    let id = view.id.to_string();
+    let mut last_held: Option<Instant> = None;
+    while view.status == InstanceState::Pending {
+        let explained = match server.call(routes::Explain.at(&id)).await {
+            // The caller still has to print the ID.
+            Err(_) if last_held.is_none() => break,
+            result => result?,
+        };
+        if let Some(why) = explained.details["allowance"].as_str()
+            && last_held.replace(Instant::now()).is_none()
+        {
+            out.note(&format!(
+                "waiting: {why}\nto cancel, run: prismctl sandbox rm {id}"
+            ));
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        (view, response) = server.fetch(routes::SandboxGet.at(&id)).await?;
+        if last_held.is_none_or(|at| at.elapsed() > PLACEMENT_TIMEOUT)
+            && explained.details["allowance"].is_null()
+        {
+            break;
+        }
+    }
+    Ok(response)
+}
+
 /// Prints a starting sandbox. Fails if it has already ended or, with `wait`, does not reach the running state.
 pub(super) async fn await_start(
     mut response: Value,
@@ -126,8 +161,11 @@ pub(super) async fn await_start(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
+    if wait {
+        response = await_allowance(response, server, out).await?;
+    }
     let mut view: SandboxView = typed(&response)?;
-    let since = std::time::Instant::now();
+    let since = Instant::now();
     while wait && view.status == InstanceState::Starting && since.elapsed() < START_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(200)).await;
         (view, response) = server

@@ -67,7 +67,7 @@ impl Control {
             // Images have a scope of their own, whose name no namespace can have.
             Some(digest) => {
                 scope.parse::<prism_types::Name>().is_err()
-                    && any_job(&|spec| spec.image.digest().is_some_and(|hex| digest.ends_with(hex)))
+                    && any_job(&|spec| spec.image.digest() == Some(digest))
             }
         };
         match request {

@@ -1,6 +1,6 @@
-//! Limits a borrowed node to the uploaded files that the manifests of its jobs list.
+//! Limits a borrowed node to the uploaded files and image layers that the manifests of its jobs list.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,53 +8,97 @@ use prism_protocol::{ContentQuery, DataAnswer, DataRequest, ObjectSet};
 use prism_spec::{ContentRange, Manifest, limits};
 use prism_state::State;
 use prism_types::NodeId;
+use serde::Deserialize;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
 use crate::Control;
 
 const UNUSED_TTL: Duration = Duration::from_secs(300);
+/// Limits the work for an image index with very many entries.
+const INDEX_ENTRIES_MAX: usize = 256;
 
-type TreeFiles = Arc<OnceCell<BTreeSet<String>>>;
+/// The digests that a tree's manifest, an image's manifest or an image index lists.
+#[derive(Debug)]
+struct ListedDigests {
+    files: BTreeSet<String>,
+    manifests: BTreeSet<String>,
+}
 
-/// The file digests of recently requested trees, shared by all nodes.
-#[derive(Debug, Default)]
-pub(crate) struct ManifestCache(Mutex<BTreeMap<String, (Instant, TreeFiles)>>);
+impl ListedDigests {
+    fn of_tree(bytes: &[u8]) -> Result<Self, String> {
+        let manifest = Manifest::parse(bytes)?;
+        let files = manifest
+            .files()
+            .map(|(digest, _)| digest.to_owned())
+            .collect();
+        Ok(Self {
+            files,
+            manifests: BTreeSet::new(),
+        })
+    }
 
-impl ManifestCache {
-    async fn entry(&self, tree: String) -> TreeFiles {
-        let mut trees = self.0.lock().await;
-        let files = trees
-            .remove(&tree)
-            .map(|(_, files)| files)
-            .unwrap_or_default();
-        trees.retain(|_, (used, _)| used.elapsed() < UNUSED_TTL);
-        trees.insert(tree, (Instant::now(), files.clone()));
-        files
+    fn of_image(bytes: &[u8]) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct BlobDescriptor {
+            digest: String,
+        }
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct ImageDocument {
+            manifests: Vec<BlobDescriptor>,
+            config: Option<BlobDescriptor>,
+            layers: Vec<BlobDescriptor>,
+        }
+        let image: ImageDocument = serde_json::from_slice(bytes)
+            .map_err(|_| "the image's manifest is invalid".to_owned())?;
+        let hex = |it: &BlobDescriptor| it.digest.trim_start_matches("sha256:").to_owned();
+        Ok(Self {
+            files: image.config.iter().chain(&image.layers).map(hex).collect(),
+            manifests: image.manifests.iter().map(hex).collect(),
+        })
     }
 }
 
-/// Returns the namespace and digests that a request for uploaded files names.
-fn requested_uploads(request: &DataRequest) -> Option<(&str, Vec<&str>)> {
-    let (scope, ranges) = match request {
-        DataRequest::Content(scope, None, ContentQuery::Size(digest)) => {
-            return Some((scope.as_str(), vec![digest.as_str()]));
+type CachedManifest = Arc<OnceCell<ListedDigests>>;
+
+/// Recently requested manifests by scope and digest, shared by all nodes.
+#[derive(Debug, Default)]
+pub(crate) struct ManifestCache(Mutex<BTreeMap<String, (Instant, CachedManifest)>>);
+
+impl ManifestCache {
+    async fn entry(&self, scope: &str, digest: &str) -> CachedManifest {
+        let key = format!("{scope}/{digest}");
+        let mut all = self.0.lock().await;
+        let entry = all.remove(&key).map(|(_, entry)| entry).unwrap_or_default();
+        all.retain(|_, (used, _)| used.elapsed() < UNUSED_TTL);
+        all.insert(key, (Instant::now(), entry.clone()));
+        entry
+    }
+}
+
+/// Returns the scope, image and digests that a request for content names.
+fn requested_content(request: &DataRequest) -> Option<(&str, Option<&str>, Vec<&str>)> {
+    let (scope, image, ranges) = match request {
+        DataRequest::Content(scope, image, ContentQuery::Size(digest)) => {
+            return Some((scope.as_str(), image.as_deref(), vec![digest.as_str()]));
         }
-        DataRequest::Content(scope, None, ContentQuery::Read(ranges)) => (scope, ranges),
+        DataRequest::Content(scope, image, ContentQuery::Read(ranges)) => (scope, image, ranges),
         DataRequest::Fetch(objects, _) => match &**objects {
-            ObjectSet::Content(scope, None, ranges) => (scope, ranges),
+            ObjectSet::Content(scope, image, ranges) => (scope, image, ranges),
             _ => return None,
         },
         _ => return None,
     };
     Some((
         scope.as_str(),
+        image.as_deref(),
         ranges.iter().map(|it| it.sha256.as_str()).collect(),
     ))
 }
 
 impl Control {
-    /// Checks that a node may make a request, including each uploaded file that a borrowed node names.
+    /// Checks that a node may make a request, including each digest that a borrowed node names.
     pub(crate) async fn authorize_request(
         &self,
         node: NodeId,
@@ -67,27 +111,46 @@ impl Control {
                 s.pool_of(node).is_some(),
             )
         };
-        let uploads = match self.read(check).await {
+        let content = match self.read(check).await {
             (false, _) => return Err(refusal),
             (true, false) => None,
-            (true, true) => requested_uploads(request),
+            (true, true) => requested_content(request),
         };
-        let Some((scope, mut unlisted)) = uploads else {
+        let Some((scope, image, mut unlisted)) = content else {
             return Ok(());
         };
-        let trees = self.read(|s| self.trees_on(s, node, scope)).await;
-        unlisted.retain(|digest| !trees.contains(*digest));
-        for tree in trees {
-            if unlisted.is_empty() {
-                break;
-            }
-            let entry = self.shared.manifests.entry(tree.clone()).await;
-            match entry
-                .get_or_try_init(|| self.tree_files(node, scope, &tree))
-                .await
-            {
-                Ok(files) => unlisted.retain(|digest| !files.contains(*digest)),
-                Err(why) => refusal = why,
+        let roots = match image {
+            Some(digest) => BTreeSet::from([digest.to_owned()]),
+            None => self.read(|s| self.trees_on(s, node, scope)).await,
+        };
+        unlisted.retain(|digest| !roots.contains(*digest));
+        let (mut queue, mut budget) = (VecDeque::from_iter(roots), INDEX_ENTRIES_MAX);
+        while let Some(digest) = queue.pop_front().filter(|_| !unlisted.is_empty()) {
+            let entry = self.shared.manifests.entry(scope, &digest).await;
+            let read = || self.listed_digests(node, scope, image, &digest);
+            let listed = match entry.get_or_try_init(read).await {
+                Ok(listed) => listed,
+                Err(why) => {
+                    refusal = why;
+                    continue;
+                }
+            };
+            unlisted.retain(|it| !listed.files.contains(*it) && !listed.manifests.contains(*it));
+            let children = Vec::from_iter(listed.manifests.iter().take(budget).cloned());
+            budget -= children.len();
+            for child in children {
+                // Try cached manifests first, because no node has those of most platforms.
+                if self
+                    .shared
+                    .manifests
+                    .entry(scope, &child)
+                    .await
+                    .initialized()
+                {
+                    queue.push_front(child);
+                } else {
+                    queue.push_back(child);
+                }
             }
         }
         unlisted.is_empty().then_some(()).ok_or(refusal)
@@ -103,31 +166,33 @@ impl Control {
             .collect()
     }
 
-    async fn tree_files(
+    async fn listed_digests(
         &self,
         node: NodeId,
         scope: &str,
-        tree: &str,
-    ) -> Result<BTreeSet<String>, String> {
-        let query = ContentQuery::Size(tree.to_owned());
-        let size = match self.query_holders(node, &[], scope, None, query).await? {
+        image: Option<&str>,
+        digest: &str,
+    ) -> Result<ListedDigests, String> {
+        let image = image.map(str::to_owned);
+        let query = ContentQuery::Size(digest.to_owned());
+        let size = match self
+            .query_holders(node, &[], scope, image.clone(), query)
+            .await?
+        {
             (_, DataAnswer::Size(size)) if size <= limits::MANIFEST_MAX => size,
-            _ => return Err(format!("upload {tree} is not a file manifest")),
+            _ => return Err(format!("{digest} is not a manifest")),
         };
-        let batches = Vec::from_iter(ContentRange::batches([ContentRange::rest(tree, size, 0)]));
-        let mut bytes = Vec::new();
+        let batches = Vec::from_iter(ContentRange::batches([ContentRange::rest(digest, size, 0)]));
+        let mut bytes = Vec::<u8>::new();
         for batch in batches {
             let (_, answer) = self
-                .query_holders(node, &[], scope, None, ContentQuery::Read(batch))
+                .query_holders(node, &[], scope, image.clone(), ContentQuery::Read(batch))
                 .await?;
             bytes.extend_from_slice(&answer.into_bytes());
         }
-        let parse = move || -> Result<BTreeSet<String>, String> {
-            let manifest = Manifest::parse(&bytes)?;
-            Ok(manifest
-                .files()
-                .map(|(digest, _)| digest.to_owned())
-                .collect())
+        let parse = move || match image {
+            Some(_) => ListedDigests::of_image(&bytes),
+            None => ListedDigests::of_tree(&bytes),
         };
         prism_spawn::blocking(parse)
             .await

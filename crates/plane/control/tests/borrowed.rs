@@ -4,10 +4,10 @@ use std::net::Ipv4Addr;
 
 use prism_control::Control;
 use prism_protocol::{
-    AttemptFiles, ContentQuery, DataCall, DataRequest, Readings, RedactedBytes, SnapshotPart,
-    ToControl, UploadPart,
+    AttemptFiles, ContentQuery, DataAnswer, DataCall, DataRequest, Readings, RedactedBytes,
+    SnapshotPart, ToControl, UploadPart,
 };
-use prism_spec::{WireKind, parse_pool_file, parse_wire};
+use prism_spec::{ImageRef, WireKind, parse_pool_file, parse_wire};
 use prism_state::{
     AccessCommand, ClusterCommand, Command, DataFormat, JobCommand, Join, MemberRole, PoolCommand,
     Submission,
@@ -19,6 +19,10 @@ use crate::workloads::{WEB, apply, cluster, spec, until};
 
 /// Joins node 2 as a pool's machine. Returns it with a task that is too large for node 1.
 pub async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
+    borrow_with_image(control, ImageRef::Host).await
+}
+
+async fn borrow_with_image(control: &Control, image: ImageRef) -> (FakeWorker, TaskRef) {
     let propose = async |command| control.propose(command, None).await.unwrap();
     let pool = "pool: burst\nprovider: command\ncommand: {run: [x]}\nmachine: {cpu: 100, memory: 8Gi}\nmax: 1";
     let pool = parse_pool_file("pool.yaml", pool.as_bytes()).unwrap();
@@ -32,6 +36,7 @@ pub async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
         version: "1".repeat(64),
         beam_version: None,
     });
+    spec.image = image;
     let spec = spec.into();
     propose(Command::Job(JobCommand::Submit(Submission {
         id: JobId::new(1, 1),
@@ -170,6 +175,37 @@ async fn it_can_fetch_only_the_inputs_of_its_jobs() {
         assert!(
             borrowed.request(request.clone()).await.is_err(),
             "{request:?}"
+        );
+    }
+}
+
+/// Serves index `a…`. Its manifest `b…` is unreadable, and `c…` has config `d…` and layer `e…`.
+pub fn image_content(query: &ContentQuery) -> DataAnswer {
+    let blob = |digit: &str| serde_json::json!({"digest": format!("sha256:{}", digit.repeat(64))});
+    let content = |digest: &str| match digest.chars().next() {
+        Some('a') => serde_json::json!({"manifests": [blob("b"), blob("c")]}).to_string(),
+        Some('c') => serde_json::json!({"config": blob("d"), "layers": [blob("e")]}).to_string(),
+        _ => "data".to_owned(),
+    };
+    match query {
+        ContentQuery::Size(digest) => DataAnswer::Size(content(digest).len() as u64),
+        ContentQuery::Read(ranges) => DataAnswer::bytes(content(&ranges[0].sha256).into_bytes()),
+    }
+}
+
+#[tokio::test]
+async fn it_can_fetch_only_the_layers_of_its_jobs_images() {
+    let (control, _own) = cluster().await;
+    let index = "a".repeat(64);
+    let image = ImageRef::Named(format!("registry.test/app@sha256:{index}"));
+    let (mut borrowed, _) = borrow_with_image(&control, image).await;
+    for digit in ["a", "c", "d", "e", "f"] {
+        let query = ContentQuery::Size(digit.repeat(64));
+        let request = DataRequest::Content("_images".into(), Some(index.clone()), query);
+        assert_eq!(
+            borrowed.request(request).await.is_ok(),
+            digit != "f",
+            "{digit}"
         );
     }
 }

@@ -180,6 +180,9 @@ impl BusyNode {
                 self.key.get_or_init(|| key.0.clone());
                 DataAnswer::Done
             }
+            DataCall::Content(scope, query) if scope == "_images" => {
+                crate::borrowed::image_content(query)
+            }
             DataCall::Content(_, prism_protocol::ContentQuery::Size(_)) => {
                 DataAnswer::Size(manifest().len() as u64)
             }

@@ -95,7 +95,7 @@ impl AgentService {
         let now = self.control.now();
         let is_orphaned = self.control.read(|s| s.agent_needs_takeover(id, now)).await;
         if is_orphaned {
-            let message = "cannot submit a job because its owner's token was revoked or has expired; take it over with `prismctl agent upgrade`";
+            let message = "cannot submit a job because its owner's token was revoked or has expired, or may no longer submit here; take it over with `prismctl agent upgrade`";
             self.propose(AgentCommand::Park(
                 id,
                 AgentReason::Orphaned,

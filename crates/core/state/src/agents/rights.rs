@@ -49,10 +49,13 @@ impl State {
             .fold(Rights::ALL, Rights::intersection)
     }
 
-    /// The token of an agent's owner, if it is still valid.
+    /// The token of an agent's owner, if it is still valid and its user was not demoted.
     pub fn agent_owner_token(&self, id: AgentId, now: TimeMs) -> Option<TokenId> {
         let token = self.token(self.owner(id.0)?.token)?;
-        token.expires.is_none_or(|at| at > now).then_some(token.id)
+        let namespace = &self.agents.agent(id)?.namespace;
+        let is_demoted =
+            token.user.is_some() && !self.permissions(token).can_submit(Some(namespace));
+        (!is_demoted && token.expires.is_none_or(|at| at > now)).then_some(token.id)
     }
 
     /// Whether an agent's job steps must wait for a new owner. A cancelled agent cannot be taken over.

@@ -146,3 +146,27 @@ async fn a_demoted_users_schedule_is_an_orphan() {
         "j"
     );
 }
+
+#[tokio::test]
+async fn a_submitter_can_take_over_a_demoted_users_agent() {
+    let (f, user) = member("submitter").await;
+    let spec = || json!({"agent": "g", "external": true});
+    send(&f.server, &user, "PUT agents/g", spec()).await.ok();
+    let body = json!({"name": "ci", "role": "submitter", "namespaces": ["a"]});
+    let created = send(&f.server, &f.admin, "POST tokens", body)
+        .await
+        .ok()
+        .json();
+    let other = created["token"].as_str().unwrap();
+    send(&f.server, other, "POST agents/g/upgrade", spec())
+        .await
+        .error(403);
+    map(
+        &f,
+        json!({"group": "lab", "role": "viewer", "namespaces": ["a"]}),
+    )
+    .await;
+    send(&f.server, other, "POST agents/g/upgrade", spec())
+        .await
+        .ok();
+}

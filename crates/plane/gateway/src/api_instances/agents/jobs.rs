@@ -95,7 +95,7 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
         .control
         .read(|s| s.agent_owner_token(agent.id, now))
         .await;
-    let owner = owner.ok_or_else(|| forbidden("its owner's token was revoked or has expired; take it over with `prismctl agent upgrade`"))?;
+    let owner = owner.ok_or_else(|| forbidden("its owner's token was revoked or has expired, or may no longer submit here; take it over with `prismctl agent upgrade`"))?;
     let mut rights = Rights::ALL;
     for token in std::iter::once(owner).chain(request.token) {
         auth::reauthorize(&app.control, token, None, route)

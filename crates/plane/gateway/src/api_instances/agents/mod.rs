@@ -92,10 +92,8 @@ async fn check_owner(
     let now = app.control.now();
     let other_owner = |s: &State| {
         let (caller, owner) = (request.caller.as_ref()?, s.owner(agent.id.0));
-        let token = owner
-            .and_then(|owner| s.token(owner.token))
-            .filter(|token| token.expires.is_none_or(|at| at > now));
-        let is_owner = token.is_some_and(|token| token.id == s.principal(caller.token));
+        let token = s.agent_owner_token(agent.id, now);
+        let is_owner = token == Some(s.principal(caller.token));
         let takes_over = allow_takeover && (token.is_none() || caller.role >= Role::Operator);
         (!is_owner && !takes_over)
             .then(|| owner.map_or_else(String::new, |owner| format!(" ({:?})", owner.name)))

@@ -295,3 +295,25 @@ fn deleting_a_namespace_does_not_reset_its_usage() {
         900
     );
 }
+
+#[test]
+fn a_sampled_run_counts_once_after_its_worker_is_upgraded() {
+    let (mut w, id, run) = running_sandbox();
+    let started = w.now.after(Millis(1));
+    report(&mut w, 0, after(MeteredRun::Sampled { id, started }, 30));
+    assert_eq!(total(&w).cpu_us, 3_000);
+    w.now = w.now.after(Millis(20));
+    report(&mut w, 0, after(run, 50));
+    assert_eq!((total(&w).cpu_us, total(&w).memory_mib_ms), (5_000, 100));
+}
+
+#[test]
+fn each_sampled_run_of_an_instance_counts_in_full() {
+    let (mut w, id, _) = running_sandbox();
+    for ms in [30, 50] {
+        let started = w.now;
+        w.now = started.after(Millis(ms));
+        report(&mut w, 0, after(MeteredRun::Sampled { id, started }, ms));
+    }
+    assert_eq!(total(&w).cpu_us, 8_000);
+}

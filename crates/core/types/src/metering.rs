@@ -16,6 +16,13 @@ pub enum MeteredRun {
         /// The start time, by the node's clock.
         started: TimeMs,
     },
+    /// A run that the leader samples, because its worker is too old to report readings.
+    Sampled {
+        /// The instance.
+        id: InstanceId,
+        /// The start time in the instance's record, which may differ from the node's.
+        started: TimeMs,
+    },
 }
 
 /// A run's counters. They are cumulative, so a reading may be lost or repeated.

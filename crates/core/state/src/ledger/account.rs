@@ -44,10 +44,12 @@ impl State {
     pub(super) fn attribution(&self, run: MeteredRun) -> Option<RunAttribution> {
         match run {
             MeteredRun::Task(task) => self.task_attribution(task),
-            MeteredRun::Instance { id, .. } => match self.instances.get(&id) {
-                Some(instance) => Some(self.instance_attribution(instance)),
-                None => Some(self.ledger.removed.get(&id)?.attribution.clone()),
-            },
+            MeteredRun::Instance { id, .. } | MeteredRun::Sampled { id, .. } => {
+                match self.instances.get(&id) {
+                    Some(instance) => Some(self.instance_attribution(instance)),
+                    None => Some(self.ledger.removed.get(&id)?.attribution.clone()),
+                }
+            }
         }
     }
 

@@ -120,6 +120,7 @@ pub(super) fn record(d: &mut ChangeBuilder<'_>, reports: &[(NodeId, Vec<MeterRea
         let mut marks = BTreeMap::from_iter(old.iter().map(|mark| (mark.reading.run, *mark)));
         for reading in readings {
             let before = marks.get(&reading.run).map(|mark| mark.reading);
+            let before = before.or_else(|| take_sampled_mark(&mut marks, reading, at));
             if let Some(reading) = charges.add_reading(d, *node, before, *reading) {
                 marks.insert(reading.run, RunMark { reading, at });
             }
@@ -132,6 +133,32 @@ pub(super) fn record(d: &mut ChangeBuilder<'_>, reports: &[(NodeId, Vec<MeterRea
     charges.write(d);
 }
 
+/// Finds the sampled mark that `reading` continues, because an upgraded worker identifies the same
+/// run differently. Also removes a sampled mark that a later run replaces.
+fn take_sampled_mark(
+    marks: &mut BTreeMap<MeteredRun, RunMark>,
+    reading: &MeterReading,
+    now: TimeMs,
+) -> Option<MeterReading> {
+    let (id, is_sampled) = match reading.run {
+        MeteredRun::Task(_) => return None,
+        MeteredRun::Instance { id, .. } => (id, false),
+        MeteredRun::Sampled { id, .. } => (id, true),
+    };
+    let key = |ms: u64| MeteredRun::Sampled {
+        id,
+        started: TimeMs(ms),
+    };
+    let mark = *marks.range(key(0)..=key(u64::MAX)).next()?.1;
+    // A final reading may arrive late or lack its counters, so it cannot be compared.
+    let is_same_run = reading.is_final
+        || (reading.cpu_us >= mark.reading.cpu_us && reading.wall > now.since(mark.at));
+    if is_same_run || is_sampled {
+        marks.remove(&mark.reading.run);
+    }
+    is_same_run.then_some(mark.reading)
+}
+
 /// An instance keeps the mark of its last run, because a restarted worker may find that exit again.
 fn needed_marks(state: &State, marks: BTreeMap<MeteredRun, RunMark>, now: TimeMs) -> Vec<RunMark> {
     let (mut needed, mut previous) = (Vec::new(), None);
@@ -140,7 +167,7 @@ fn needed_marks(state: &State, marks: BTreeMap<MeteredRun, RunMark>, now: TimeMs
             MeteredRun::Instance { id, .. } => {
                 previous.replace(id) != Some(id) && state.instance(id).is_some()
             }
-            MeteredRun::Task(_) => false,
+            MeteredRun::Task(_) | MeteredRun::Sampled { .. } => false,
         };
         let is_settled = mark.reading.is_final && now.since(mark.at) > FINAL_MARK_RETENTION;
         if is_last_run || (!is_settled && state.attribution(run).is_some()) {

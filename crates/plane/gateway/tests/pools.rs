@@ -340,3 +340,20 @@ async fn a_pool_warns_until_the_readable_secret_is_removed() {
     f.request("DELETE", SHARED_SECRET).await.ok();
     assert!(f.request("GET", PATH).await.ok().json()["warning"].is_null());
 }
+
+#[tokio::test]
+async fn errors_do_not_show_the_stored_name_of_a_pools_secret() {
+    let f = pool_with_secrets(&[OWN_SECRET]).await;
+    let missing = "/api/v1/secrets/other?pool=burst";
+    for (method, path, status) in [
+        ("DELETE", OWN_SECRET, 409),
+        ("DELETE", missing, 404),
+        ("GET", missing, 404),
+    ] {
+        let error = f.request(method, path).await.error(status);
+        assert!(
+            !error["message"].as_str().unwrap().contains(".pool."),
+            "{error}"
+        );
+    }
+}

@@ -67,6 +67,14 @@ fn set_secret(server: &Server, name: &str, value: &str) {
     server.place.ctl_with(value.as_bytes(), &args).expect(0);
 }
 
+#[test]
+fn setting_a_secret_mentions_a_missing_pool() {
+    let server = start_server();
+    let args = ["secret", "set", "cloud", "--pool=typo"];
+    let output = server.place.ctl_with(b"value", &args);
+    assert!(output.expect(0).stderr.contains("no pool typo yet"));
+}
+
 fn pool(server: &Server) -> Value {
     server.api().get(POOL).expect(200).json()
 }

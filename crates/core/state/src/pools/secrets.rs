@@ -8,6 +8,10 @@ use crate::{PoolRecord, SecretRecord, State};
 
 const PREFIX: &str = ".pool.";
 
+fn split_name(stored: &str) -> Option<(&str, &str)> {
+    stored.strip_prefix(PREFIX)?.split_once('.')
+}
+
 impl PoolRecord {
     /// The namespace and name under which a pool's own secret is stored.
     pub fn secret_key(pool: &Name, name: &str) -> (Name, String) {
@@ -21,7 +25,29 @@ impl PoolRecord {
 impl SecretRecord {
     /// For a pool's own secret, the pool and the name that its spec uses.
     pub fn pool_and_name(&self) -> Option<(&str, &str)> {
-        self.name.strip_prefix(PREFIX)?.split_once('.')
+        split_name(&self.name)
+    }
+
+    /// A stored name as messages show it: `cloud`, or `cloud of pool burst`.
+    pub fn display_name(stored: &str) -> String {
+        match split_name(stored) {
+            Some((pool, name)) => format!("{name} of pool {pool}"),
+            None => stored.to_owned(),
+        }
+    }
+
+    /// The message for a stored name that does not exist.
+    pub fn missing_message(namespace: &Name, stored: &str) -> String {
+        match split_name(stored) {
+            Some((pool, name)) => format!("pool {pool} has no secret {name}"),
+            None => format!("there is no secret {stored} in namespace {namespace}"),
+        }
+    }
+
+    /// Whether this may be `used` itself, or the original from which it was moved.
+    pub fn may_expose(&self, used: &Self) -> bool {
+        // A refresh from Vault changes the time.
+        self.updated <= used.updated || self.vault.is_some()
     }
 
     /// Whether this is one of the pool's own secrets.
@@ -42,7 +68,11 @@ impl State {
     /// The pool's secrets that submitters can read, including copies left behind after a move.
     pub fn exposed_pool_secrets<'a>(&self, spec: &'a PoolSpec) -> Vec<&'a str> {
         let mut names = spec.provider.secrets();
-        names.retain(|name| self.secret(&spec.secret_namespace, name).is_some());
+        names.retain(|name| {
+            self.secret(&spec.secret_namespace, name)
+                .zip(self.pool_secret(spec, name))
+                .is_some_and(|(shared, used)| shared.may_expose(used))
+        });
         names
     }
 }

@@ -91,11 +91,10 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         .control
         .read(|s| s.secret(&namespace, &name).map(view))
         .await;
-    response::json(&found.ok_or_else(|| {
-        ApiError::not_found(format!(
-            "there is no secret {name} in namespace {namespace}"
-        ))
-    })?)
+    response::json(
+        &found
+            .ok_or_else(|| ApiError::not_found(SecretRecord::missing_message(&namespace, &name)))?,
+    )
 }
 
 pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use prism_api::{SecretView, VaultSecretBody, routes};
 use prism_local::secrets::Secrets;
 use prism_spec::{SecretUse, limits};
+use prism_types::Reason;
 use serde_json::json;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -119,6 +120,7 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
         (Some(server), Some(value)) => {
             let request = routes::SecretSet.at(&name).maybe("pool", pool);
             server.request(request.bytes(value)).await?;
+            note_missing_pool(server, pool, out).await;
         }
         (Some(server), None) => {
             let request = routes::SecretRemove.at(&name).maybe("pool", pool);
@@ -131,10 +133,23 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
             .and_then(|all| all.remove(&name))
             .map_err(failed)?,
     }
-    out.note(&format!(
-        "secret {name} is {action}; this applies to work that starts from now on"
-    ));
+    out.note(&match pool {
+        Some(pool) => format!("secret {name} of pool {pool} is {action}"),
+        None => format!("secret {name} is {action}; this applies to work that starts from now on"),
+    });
     Ok(Exit::Ok)
+}
+
+/// A pool's secrets are set before it is applied, so a missing pool is not an error.
+async fn note_missing_pool(server: &Server, pool: Option<&str>, out: &CliOutput) {
+    if let Some(pool) = pool
+        && let Err(error) = server.request(routes::PoolGet.at(pool)).await
+        && error.reason() == Some(Reason::NotFound)
+    {
+        out.note(&format!(
+            "there is no pool {pool} yet; check the name, or create it with `prismctl pool apply`"
+        ));
+    }
 }
 
 async fn link(
@@ -153,6 +168,7 @@ async fn link(
     server
         .request(request.extra_timeout(std::time::Duration::from_secs(30)))
         .await?;
+    note_missing_pool(server, pool, out).await;
     out.note(&format!(
         "secret {name} is set from {} and is refreshed every minute",
         body.vault

@@ -35,7 +35,7 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &SecretRecord) -> Result<Reply
         "secret.set",
         Subject::Namespace(namespace.clone()),
         None,
-        format!("secret {name} set"),
+        format!("secret {} set", SecretRecord::display_name(name)),
     );
     d.push(AccessChange::Secret(new.clone()));
     Ok(Reply::Ok)
@@ -61,11 +61,17 @@ pub(crate) fn refresh(
                 "secret.set",
                 subject,
                 None,
-                format!("secret {name} changed in Vault"),
+                format!(
+                    "secret {} changed in Vault",
+                    SecretRecord::display_name(name)
+                ),
             );
         }
         Err(error) if source.error.is_none() => {
-            let message = format!("secret {name} keeps its last value: {error}");
+            let message = format!(
+                "secret {} keeps its last value: {error}",
+                SecretRecord::display_name(name)
+            );
             d.event("secret.refresh_failed", subject, None, message);
         }
         _ => {}
@@ -82,12 +88,12 @@ pub(crate) fn remove(
     namespace: &Name,
     name: &str,
 ) -> Result<Reply, Rejection> {
-    if d.state.secret(namespace, name).is_none() {
+    let Some(record) = d.state.secret(namespace, name) else {
         return Err(Rejection::new(
             Reason::NotFound,
-            format!("there is no secret {name} in namespace {namespace}"),
+            SecretRecord::missing_message(namespace, name),
         ));
-    }
+    };
     let mut used = d.state.route_secrets();
     if let Some((workload, _)) =
         used.find(|(w, secret)| w.namespace == *namespace && *secret == name)
@@ -99,6 +105,7 @@ pub(crate) fn remove(
         return Err(Rejection::new(Reason::Conflict, message));
     }
     if let Some(pool) = d.state.pool_using_secret(namespace, |used| used == name) {
+        let name = record.pool_and_name().map_or(name, |(_, own)| own);
         let message = format!(
             "pool {} needs the secret {name} to remove its machines; change or remove the pool first",
             pool.spec.name
@@ -109,7 +116,7 @@ pub(crate) fn remove(
         "secret.removed",
         Subject::Namespace(namespace.clone()),
         None,
-        format!("secret {name} removed"),
+        format!("secret {} removed", SecretRecord::display_name(name)),
     );
     d.push(AccessChange::SecretRemoved(
         namespace.clone(),

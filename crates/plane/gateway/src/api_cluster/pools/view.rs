@@ -36,7 +36,7 @@ fn secrets_warning(state: &State, pool: &PoolRecord) -> Option<String> {
     let (name, namespace) = (&pool.spec.name, &pool.spec.secret_namespace);
     (!exposed.is_empty()).then(|| {
         format!(
-            "submitters in namespace {namespace} can read {exposed}; for each secret, run `prismctl secret set NAME --pool {name}`, then `prismctl secret rm NAME --namespace {namespace}`"
+            "submitters in namespace {namespace} can read {exposed}; if such a secret holds this pool's credentials, store them with `prismctl secret set NAME --pool {name}`, then run `prismctl secret rm NAME --namespace {namespace}`"
         )
     })
 }

@@ -3,8 +3,8 @@
 use prism_types::{Name, Noun, TimeMs, TokenId};
 
 use crate::{
-    AccessCommand, AgentStateCommand, Command, ScheduleChange, ScheduleCommand, State,
-    WebhookRecord,
+    AccessCommand, AccessNeeds, AgentStateCommand, Command, ScheduleChange, ScheduleCommand,
+    ScheduleRecord, State, WebhookRecord,
 };
 
 /// A webhook, schedule, agent or backup hook, with its owner.
@@ -26,16 +26,19 @@ pub struct OwnedAutomation {
     pub tokens: Vec<TokenId>,
     /// Whether it is paused.
     pub paused: bool,
+    /// Whether it fails because its user has lost a right.
+    pub lacks_right: bool,
 }
 
 impl OwnedAutomation {
-    /// Whether its token was revoked, has expired, or may no longer submit in its namespace.
+    /// Whether its token was revoked, has expired, lost a needed right, or may no longer submit in its namespace.
     pub fn is_orphaned(&self, state: &State, now: TimeMs) -> bool {
         let mut tokens = self.tokens.iter().filter_map(|id| state.token(*id));
-        tokens.all(|token| {
-            token.expires.is_some_and(|at| at <= now)
-                || !state.permissions(token).can_submit(self.namespace.as_ref())
-        })
+        self.lacks_right
+            || tokens.all(|token| {
+                token.expires.is_some_and(|at| at <= now)
+                    || !state.permissions(token).can_submit(self.namespace.as_ref())
+            })
     }
 }
 
@@ -55,6 +58,9 @@ impl State {
                 owner: hook.owner.clone(),
                 tokens: self.webhook_tokens(hook),
                 paused: hook.paused,
+                lacks_right: hook.allow_private
+                    && hook.progress.last_error.is_some()
+                    && !self.webhook_allows_private(hook),
             });
         let schedules = self.schedules().filter_map(|schedule| {
             let owner = schedule.owner.as_ref()?;
@@ -71,6 +77,7 @@ impl State {
                 owner: owner.name.to_string(),
                 tokens: vec![owner.token],
                 paused: schedule.paused,
+                lacks_right: self.schedule_lacks_right(schedule, owner.token),
             })
         });
         let agents = self.agents.agents().filter_map(|agent| {
@@ -87,12 +94,23 @@ impl State {
                 owner: owner.name.to_string(),
                 tokens: vec![owner.token],
                 paused: agent.pause.is_some(),
+                lacks_right: false,
             })
         });
         webhooks
             .chain(schedules)
             .chain(agents)
             .chain(self.backup_hooks())
+    }
+
+    fn schedule_lacks_right(&self, schedule: &ScheduleRecord, owner: TokenId) -> bool {
+        let token = self.token(owner).filter(|token| token.user.is_some());
+        token
+            .zip(self.scheduled_spec(schedule.id))
+            .is_some_and(|(token, spec)| {
+                let held = self.permissions(token).rights_in(&schedule.namespace);
+                AccessNeeds::of_job(spec).check(self, held).is_err()
+            })
     }
 
     fn backup_hooks(&self) -> impl Iterator<Item = OwnedAutomation> {
@@ -107,6 +125,7 @@ impl State {
                 owner: owner.name.to_string(),
                 tokens: vec![owner.token],
                 paused: policy.hook_paused,
+                lacks_right: false,
             })
         })
     }

@@ -1,9 +1,9 @@
 //! Webhook records, each with a stored position in the event log.
 
-use prism_types::{Id, Labels, Name, TimeMs};
+use prism_types::{Id, Labels, Name, Right, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::State;
+use crate::{Role, State};
 
 /// A webhook subscription, stored under `webhooks/NAMESPACE/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +74,22 @@ pub struct Delivery {
 }
 
 impl State {
+    /// Whether a webhook may reach private addresses now. A user can lose that right after setting it.
+    pub fn webhook_allows_private(&self, hook: &WebhookRecord) -> bool {
+        let owner = hook.owner_token.and_then(|id| self.token(id));
+        hook.allow_private
+            && owner
+                .filter(|token| token.user.is_some())
+                .is_none_or(|token| {
+                    let held = self.permissions(token);
+                    held.rights_in(&hook.namespace)
+                        .contains(Right::PrivateNetwork)
+                        || held
+                            .grant_in(None)
+                            .is_some_and(|it| it.role >= Role::Operator)
+                })
+    }
+
     /// Looks up a webhook by namespace and name.
     pub fn webhook(&self, namespace: &Name, name: &Name) -> Option<&WebhookRecord> {
         self.webhooks.get(&(namespace.clone(), name.clone()))

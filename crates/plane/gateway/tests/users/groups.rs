@@ -170,3 +170,43 @@ async fn a_submitter_can_take_over_a_demoted_users_agent() {
         .await
         .ok();
 }
+
+async fn set_rights(f: &LoginFixture, allow: &[&str]) {
+    map(
+        f,
+        json!({"group": "lab", "role": "operator", "namespaces": ["a"], "allow": allow}),
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_webhook_loses_private_access_with_its_user() {
+    let (f, user) = member("operator").await;
+    set_rights(&f, &["private-network"]).await;
+    let body = json!({"url": format!("http://{}/hook", f.server.address)});
+    send(&f.server, &user, "PUT webhooks/w?namespace=a", body)
+        .await
+        .ok();
+    let test = "POST webhooks/w/test?namespace=a";
+    let before = f.call(&f.admin, test).await.ok().json();
+    set_rights(&f, &[]).await;
+    let after = f.call(&f.admin, test).await.ok().json();
+    assert_ne!(before["error"], after["error"]);
+}
+
+#[tokio::test]
+async fn a_schedule_that_needs_a_lost_right_is_an_orphan() {
+    let (f, user) = member("operator").await;
+    set_rights(&f, &["unsandboxed"]).await;
+    let mut schedule = job();
+    schedule["schedule"] = json!({"cron": "0 0 29 2 *"});
+    schedule["isolation"] = json!("none");
+    send(&f.server, &user, "PUT schedules/j", schedule)
+        .await
+        .ok();
+    set_rights(&f, &[]).await;
+    assert_eq!(
+        f.call(&f.admin, "GET orphans").await.json()["items"][0]["name"],
+        "j"
+    );
+}

@@ -78,7 +78,8 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
         ("webhook-timestamp", time),
         ("webhook-signature", format!("v1,{signature}")),
     ];
-    let endpoint = destination(&hook.url, hook.allow_private).await?;
+    let allow_private = app.control.read(|s| s.webhook_allows_private(hook)).await;
+    let endpoint = destination(&hook.url, allow_private).await?;
     // Use a dedicated thread, because shutdown would wait for the runtime's blocking threads.
     let (sender, receiver) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()

@@ -62,6 +62,21 @@ wire! {
 }
 
 impl CallerView {
+    /// Like [`Self::may`], for a resource in a namespace that the caller can see.
+    pub fn may_in(&self, op: Op, namespace: &str) -> bool {
+        let Some(groups) = &self.groups else {
+            return self.may(op);
+        };
+        groups.iter().any(|group| {
+            let names = group.namespaces.as_ref();
+            self.may(op)
+                && names.is_none_or(|all| all.iter().any(|name| name.as_str() == namespace))
+                && Route::of(op)
+                    .authorize(group.role, &Scope::default())
+                    .is_ok()
+        })
+    }
+
     /// Whether the caller's role and scope allow an operation in any namespace.
     pub fn may(&self, op: Op) -> bool {
         let scope = Scope {

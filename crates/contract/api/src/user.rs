@@ -149,11 +149,27 @@ wire! {
         pub role: Option<Role>,
         /// Allowed namespaces; `null` means all.
         pub namespaces: Option<Vec<Name>>,
+        /// For a user in several groups, the access that each gives. It adds to `role` and `namespaces`.
+        pub access: Option<Vec<GroupMapping>>,
         /// Time of the last login.
         pub last_login: TimeMs,
         /// When access ends unless it is renewed; `null` if it has ended.
         pub expires: Option<TimeMs>,
         /// Whether Prism can renew access without another login.
         pub renews: bool,
+    }
+}
+
+impl UserView {
+    /// The namespaces of a user in several groups, with their roles: `a (submitter); all (viewer)`.
+    pub fn access_summary(&self) -> Option<String> {
+        let parts = self.access.as_ref()?.iter().map(|group| {
+            let namespaces = match &group.namespaces {
+                Some(names) => Vec::from_iter(names.iter().map(Name::as_str)).join(", "),
+                None => "all".to_owned(),
+            };
+            format!("{namespaces} ({})", group.role)
+        });
+        Some(Vec::from_iter(parts).join("; "))
     }
 }

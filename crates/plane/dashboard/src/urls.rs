@@ -54,6 +54,13 @@ impl PageContext {
         self.query("namespace").or(self.only_namespace())
     }
 
+    /// The namespace of new work whose spec names none.
+    pub(crate) fn submission_namespace(&self) -> &str {
+        self.namespace().unwrap_or_else(|| {
+            prism_types::implied_namespace(self.caller().namespaces.iter().flatten())
+        })
+    }
+
     /// The namespace of a token that is limited to one.
     pub(crate) fn only_namespace(&self) -> Option<&str> {
         match self.caller().namespaces.as_deref() {

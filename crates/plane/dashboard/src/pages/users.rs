@@ -35,7 +35,10 @@ async fn list(cx: PageContext) -> PageResult {
         let cells = vec![
             Cell::text(&user.name).note(&user.subject),
             Cell::optional(user.role),
-            Cell::optional(user.namespaces.as_ref().map(format::join)),
+            Cell::optional(
+                user.access_summary()
+                    .or_else(|| user.namespaces.as_ref().map(format::join)),
+            ),
             Cell::text(user.groups.join(", ")),
             Cell::ago(&cx, user.last_login),
             Cell::action(revoke.confirm(question)),

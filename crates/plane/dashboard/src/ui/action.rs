@@ -52,6 +52,12 @@ impl Action {
         self
     }
 
+    /// Hides the action unless the user's role in the resource's namespace allows it.
+    pub(crate) fn within(mut self, cx: &PageContext, namespace: &str) -> Self {
+        self.visible &= cx.caller().may_in(self.op, namespace);
+        self
+    }
+
     /// Asks before submitting.
     pub(crate) fn confirm(mut self, question: impl ToString) -> Self {
         self.question = Some(question.to_string());

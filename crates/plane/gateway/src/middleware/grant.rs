@@ -134,6 +134,7 @@ fn exists_in(s: &State, route: &Route, name: &str, namespace: &Name) -> bool {
         Noun::Sandboxes => s.find_kept_sandbox(name, &only).is_ok(),
         Noun::Workloads => s.find_workload(name, &only).is_ok(),
         Noun::Schedules => s.find_schedule(name, &only).is_ok(),
+        Noun::Explain => crate::api_cluster::explain::names_work(s, name, &only),
         Noun::Agents => matches!(s.search_agent(name, &only), Ok(Some(_))),
         _ => false,
     }

@@ -210,3 +210,32 @@ async fn a_schedule_that_needs_a_lost_right_is_an_orphan() {
         "j"
     );
 }
+
+#[tokio::test]
+async fn explain_prefers_the_teams_namespace() {
+    let (f, user) = member("submitter").await;
+    for request in ["POST jobs?namespace=a", "POST jobs?namespace=b"] {
+        send(&f.server, &f.admin, request, job()).await.ok();
+    }
+    f.call(&user, "GET explain/j").await.ok();
+}
+
+#[tokio::test]
+async fn the_user_list_shows_the_access_of_each_group() {
+    let (f, _) = member("submitter").await;
+    let list = f.call(&f.admin, "GET users").await.ok().json();
+    let user: prism_api::UserView = serde_json::from_value(list["items"][0].clone()).unwrap();
+    assert_eq!(
+        user.access_summary().unwrap(),
+        "a (submitter); all (viewer)"
+    );
+}
+
+#[tokio::test]
+async fn actions_are_offered_only_in_the_teams_namespace() {
+    let (f, user) = member("submitter").await;
+    let body = f.call(&user, "GET caller").await.ok().json();
+    let caller: prism_api::CallerView = serde_json::from_value(body).unwrap();
+    let offered = ["a", "b"].map(|name| caller.may_in(prism_api::Op::JobCancel, name));
+    assert_eq!(offered, [true, false]);
+}

@@ -100,11 +100,12 @@ fn listing(users: Vec<UserView>) -> Table {
         ("groups", Column::Extra),
     ]);
     for user in users {
+        let access = user.access_summary();
         table.row([
             user.id.to_string(),
             user.name,
             user.role.map_or("none", prism_api::Role::as_str).to_owned(),
-            user.namespaces.map_or("all".to_owned(), joined),
+            access.unwrap_or_else(|| user.namespaces.map_or("all".to_owned(), joined)),
             human::age(user.last_login, now()),
             if user.renews { "yes" } else { "no" }.to_owned(),
             joined(user.groups),

@@ -22,12 +22,17 @@ pub(super) fn add_buttons(cx: &PageContext, agent: &AgentView, mut layout: Layou
     if can_resume && needs_form && cx.can(Op::AgentResume) {
         layout = layout.link("Resume…", url("/resume"));
     }
-    let resume = Action::new(cx, Op::AgentResume, "Resume", url("/resume"));
-    let pause = Action::new(cx, Op::AgentPause, "Pause", url("/pause"));
-    let cancel = Action::new(cx, Op::AgentCancel, "Cancel", url("/cancel")).confirm(format!(
-        "Cancel {name} with its sub-agents and jobs? It cannot be resumed."
-    ));
+    let resume =
+        Action::new(cx, Op::AgentResume, "Resume", url("/resume")).within(cx, &agent.namespace);
+    let pause =
+        Action::new(cx, Op::AgentPause, "Pause", url("/pause")).within(cx, &agent.namespace);
+    let cancel = Action::new(cx, Op::AgentCancel, "Cancel", url("/cancel"))
+        .within(cx, &agent.namespace)
+        .confirm(format!(
+            "Cancel {name} with its sub-agents and jobs? It cannot be resumed."
+        ));
     let remove = Action::new(cx, Op::AgentDelete, "Remove", url("/remove"))
+        .within(cx, &agent.namespace)
         .with_impact(cx, agent.id)
         .confirm(format!(
             "Stop {name} and its sub-agents, and delete their steps and files?"

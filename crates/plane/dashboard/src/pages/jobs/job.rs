@@ -128,8 +128,9 @@ pub(super) fn missing(cx: &PageContext, error: PageError) -> PageResult {
 
 fn layout(cx: &PageContext, job: &JobView) -> Layout {
     let id = job.id.to_string();
-    let action =
-        |op: Op, label: &str, suffix: &str| Action::new(cx, op, label, job_url(cx, job, suffix));
+    let action = |op: Op, label: &str, suffix: &str| {
+        Action::new(cx, op, label, job_url(cx, job, suffix)).within(cx, &job.namespace)
+    };
     let is_active = !job.status.is_final();
     let mut layout = Layout::new(&job.name)
         .badge(state_badge(job))

@@ -110,9 +110,14 @@ fn layout(cx: &PageContext, job: &JobView, task: &TaskView) -> Layout {
         .crumb(&job.name, job_url(cx, job, ""))
         .subtitle(task.name.as_deref().unwrap_or_default())
         .badge(Badge::state(task.status))
-        .action(Action::new(cx, Op::JobRetry, "Retry", url("retry")).when(can_retry))
+        .action(
+            Action::new(cx, Op::JobRetry, "Retry", url("retry"))
+                .within(cx, &job.namespace)
+                .when(can_retry),
+        )
         .action(
             Action::new(cx, Op::JobCancel, "Cancel", url("cancel"))
+                .within(cx, &job.namespace)
                 .when(!task.status.is_final())
                 .confirm(format!("Cancel task {index} of {}?", job.name)),
         )

@@ -25,6 +25,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     let (name, is_kept) = (title(&sandbox), sandbox.kept == Some(true));
     let action = |op: Op, label: &str, suffix: &str| {
         Action::new(&cx, op, label, sandbox_url(&cx, &sandbox, suffix))
+            .within(&cx, &sandbox.namespace)
     };
     let stop = action(Op::SandboxStop, "Stop", "/stop")
         .confirm(format!("Stop all processes in {name}? Its files are kept."))

@@ -36,6 +36,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     };
     let action = |op: Op, label: &str, suffix: &str| {
         Action::new(&cx, op, label, schedule_url(&cx, &schedule, suffix))
+            .within(&cx, schedule.namespace.as_str())
     };
     // Resuming also takes over a schedule whose owner's token is no longer valid.
     let can_resume = schedule.paused || schedule.warning.is_some();

@@ -53,7 +53,7 @@ impl SubmitPage {
         self.command_url = cx.url("/ui/submit/command");
         self.spec_url = cx.url("/ui/submit");
         self.text_url = cx.url("/ui/submit/text");
-        let namespace = cx.namespace().unwrap_or("default");
+        let namespace = cx.submission_namespace();
         Layout::new("Submit")
             .subtitle(format!(
                 "Runs in namespace {namespace}, unless the spec names another."

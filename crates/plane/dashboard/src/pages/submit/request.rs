@@ -71,8 +71,7 @@ impl SpecRequest {
         let namespace = self
             .namespace
             .as_deref()
-            .or(cx.namespace())
-            .unwrap_or("default");
+            .unwrap_or_else(|| cx.submission_namespace());
         for body in self.uploads() {
             routes::ContentWrite
                 .query("namespace", namespace)

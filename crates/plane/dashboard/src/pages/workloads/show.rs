@@ -69,6 +69,7 @@ fn layout(cx: &PageContext, workload: &WorkloadView) -> Layout {
     let name = &workload.name;
     let action = |op: Op, label: &str, suffix: &str, applies: bool| {
         Action::new(cx, op, label, workload_url(cx, workload, suffix))
+            .within(cx, &workload.namespace)
             .when(applies && workload.status != WorkloadState::Deleting)
     };
     let restart = action(

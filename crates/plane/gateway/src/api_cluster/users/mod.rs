@@ -38,7 +38,16 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
 fn view(state: &State, user: &UserRecord, now: TimeMs) -> UserView {
     let principal = state.token(user.principal());
     let valid = principal.filter(|token| token.expires > Some(now));
+    let mapped = state
+        .identity_provider()
+        .into_iter()
+        .flat_map(|it| &it.groups);
+    let own = mapped
+        .filter(|(name, _)| user.groups.contains(name))
+        .cloned();
+    let access = Vec::from_iter(own.map(settings::mapping_view));
     UserView {
+        access: (valid.is_some() && access.len() > 1).then_some(access),
         id: user.principal(),
         name: user.name.clone(),
         issuer: user.issuer.clone(),

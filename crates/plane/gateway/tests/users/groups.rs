@@ -201,7 +201,7 @@ async fn a_schedule_that_needs_a_lost_right_is_an_orphan() {
     let mut schedule = job();
     schedule["schedule"] = json!({"cron": "0 0 29 2 *"});
     schedule["isolation"] = json!("none");
-    send(&f.server, &user, "PUT schedules/j", schedule)
+    send(&f.server, &user, "PUT schedules/j?fit=false", schedule)
         .await
         .ok();
     set_rights(&f, &[]).await;

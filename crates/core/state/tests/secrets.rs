@@ -58,16 +58,3 @@ fn the_legacy_format_refuses_a_vault_source() {
         Reason::WrongState
     );
 }
-
-#[test]
-fn a_secret_set_after_a_pools_own_is_not_a_leftover() {
-    let set_at = |ms: u64| SecretRecord {
-        namespace: name("default"),
-        name: "cloud".to_owned(),
-        sealed: Vec::new(),
-        updated: TimeMs(ms),
-        vault: None,
-    };
-    let exposes = [1, 2, 3].map(|ms| set_at(ms).may_expose(&set_at(2)));
-    assert_eq!(exposes, [true, true, false]);
-}

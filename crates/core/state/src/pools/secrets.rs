@@ -44,12 +44,6 @@ impl SecretRecord {
         }
     }
 
-    /// Whether this may be `used` itself, or the original from which it was moved.
-    pub fn may_expose(&self, used: &Self) -> bool {
-        // A refresh from Vault changes the time.
-        self.updated <= used.updated || self.vault.is_some()
-    }
-
     /// Whether this is one of the pool's own secrets.
     pub fn belongs_to_pool(&self, pool: &Name) -> bool {
         self.pool_and_name()
@@ -68,11 +62,7 @@ impl State {
     /// The pool's secrets that submitters can read, including copies left behind after a move.
     pub fn exposed_pool_secrets<'a>(&self, spec: &'a PoolSpec) -> Vec<&'a str> {
         let mut names = spec.provider.secrets();
-        names.retain(|name| {
-            self.secret(&spec.secret_namespace, name)
-                .zip(self.pool_secret(spec, name))
-                .is_some_and(|(shared, used)| shared.may_expose(used))
-        });
+        names.retain(|name| self.secret(&spec.secret_namespace, name).is_some());
         names
     }
 }

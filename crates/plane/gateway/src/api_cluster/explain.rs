@@ -99,11 +99,6 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
     }
 }
 
-/// Whether `text` names work, rather than a node or nothing.
-pub(crate) fn names_work(state: &State, text: &str, visibility: &Visibility) -> bool {
-    resolve(state, text, visibility).is_ok_and(|(subject, ..)| !matches!(subject, Subject::Node))
-}
-
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let visibility = request.visibility();

@@ -91,7 +91,7 @@ pub(super) async fn select(app: &App, request: &ApiRequest) -> ApiResult<Option<
         let by_id = namespace_of(s, id).filter(is_visible);
         by_id
             .or(selected)
-            .or_else(|| home.filter(|home| creates || exists_in(s, route, id, home)))
+            .or_else(|| home.filter(|home| creates || exists_in(s, route.resource_type, id, home)))
     };
     match app.control.read(find).await.filter(is_visible) {
         Some(namespace) => caller.in_namespace(&namespace, route).map(Some),
@@ -126,15 +126,27 @@ fn namespace_of(s: &State, id: &str) -> Option<Name> {
 }
 
 /// Lets a name mean the user's own resource, although they can view another team's of that name.
-fn exists_in(s: &State, route: &Route, name: &str, namespace: &Name) -> bool {
+fn exists_in(s: &State, noun: Noun, name: &str, namespace: &Name) -> bool {
     let only = Visibility::of(namespace);
-    match route.resource_type {
+    match noun {
         _ if name.is_empty() => false,
         Noun::Jobs | Noun::Sweeps => matches!(s.lookup_job(name, &only), Ok(Some(_))),
         Noun::Sandboxes => s.find_kept_sandbox(name, &only).is_ok(),
         Noun::Workloads => s.find_workload(name, &only).is_ok(),
         Noun::Schedules => s.find_schedule(name, &only).is_ok(),
-        Noun::Explain => crate::api_cluster::explain::names_work(s, name, &only),
+        Noun::Explain => {
+            // Tasks and replicas are named after their job or workload.
+            let parent = name.split_once('/').map_or(name, |(parent, _)| parent);
+            [
+                Noun::Jobs,
+                Noun::Sandboxes,
+                Noun::Workloads,
+                Noun::Schedules,
+                Noun::Agents,
+            ]
+            .into_iter()
+            .any(|kind| exists_in(s, kind, parent, namespace))
+        }
         Noun::Agents => matches!(s.search_agent(name, &only), Ok(Some(_))),
         _ => false,
     }

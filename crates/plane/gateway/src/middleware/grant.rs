@@ -135,17 +135,12 @@ fn exists_in(s: &State, noun: Noun, name: &str, namespace: &Name) -> bool {
         Noun::Workloads => s.find_workload(name, &only).is_ok(),
         Noun::Schedules => s.find_schedule(name, &only).is_ok(),
         Noun::Explain => {
-            // Tasks and replicas are named after their job or workload.
-            let parent = name.split_once('/').map_or(name, |(parent, _)| parent);
-            [
-                Noun::Jobs,
-                Noun::Sandboxes,
-                Noun::Workloads,
-                Noun::Schedules,
-                Noun::Agents,
-            ]
-            .into_iter()
-            .any(|kind| exists_in(s, kind, parent, namespace))
+            // A task is named `JOB.INDEX`.
+            let parent = name.split_once('.').map_or(name, |(parent, _)| parent);
+            [Noun::Jobs, Noun::Sandboxes, Noun::Workloads, Noun::Agents]
+                .into_iter()
+                .any(|kind| exists_in(s, kind, name, namespace))
+                || exists_in(s, Noun::Jobs, parent, namespace)
         }
         Noun::Agents => matches!(s.search_agent(name, &only), Ok(Some(_))),
         _ => false,

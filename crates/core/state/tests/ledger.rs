@@ -317,3 +317,13 @@ fn each_sampled_run_of_an_instance_counts_in_full() {
     }
     assert_eq!(total(&w).cpu_us, 8_000);
 }
+
+#[test]
+fn a_run_counts_once_after_its_worker_is_downgraded() {
+    let (mut w, id, run) = running_sandbox();
+    let started = w.now;
+    report(&mut w, 0, after(run, 30));
+    w.now = w.now.after(Millis(20));
+    report(&mut w, 0, after(MeteredRun::Sampled { id, started }, 50));
+    assert_eq!(total(&w).cpu_us, 5_000);
+}

@@ -120,7 +120,7 @@ pub(super) fn record(d: &mut ChangeBuilder<'_>, reports: &[(NodeId, Vec<MeterRea
         let mut marks = BTreeMap::from_iter(old.iter().map(|mark| (mark.reading.run, *mark)));
         for reading in readings {
             let before = marks.get(&reading.run).map(|mark| mark.reading);
-            let before = before.or_else(|| take_sampled_mark(&mut marks, reading, at));
+            let before = before.or_else(|| take_continued_mark(&mut marks, reading, at));
             if let Some(reading) = charges.add_reading(d, *node, before, *reading) {
                 marks.insert(reading.run, RunMark { reading, at });
             }
@@ -133,9 +133,9 @@ pub(super) fn record(d: &mut ChangeBuilder<'_>, reports: &[(NodeId, Vec<MeterRea
     charges.write(d);
 }
 
-/// Finds the sampled mark that `reading` continues, because an upgraded worker identifies the same
+/// Finds the mark that `reading` continues, because an upgraded or downgraded worker identifies the same
 /// run differently. Also removes a sampled mark that a later run replaces.
-fn take_sampled_mark(
+fn take_continued_mark(
     marks: &mut BTreeMap<MeteredRun, RunMark>,
     reading: &MeterReading,
     now: TimeMs,
@@ -149,7 +149,19 @@ fn take_sampled_mark(
         id,
         started: TimeMs(ms),
     };
-    let mark = *marks.range(key(0)..=key(u64::MAX)).next()?.1;
+    let reported = |ms: u64| MeteredRun::Instance {
+        id,
+        started: TimeMs(ms),
+    };
+    let before_downgrade = marks
+        .range(reported(0)..=reported(u64::MAX))
+        .next_back()
+        .filter(|(_, mark)| is_sampled && !mark.reading.is_final);
+    let mark = *marks
+        .range(key(0)..=key(u64::MAX))
+        .next()
+        .or(before_downgrade)?
+        .1;
     // A final reading may arrive late or lack its counters, so it cannot be compared.
     let is_same_run = reading.is_final
         || (reading.cpu_us >= mark.reading.cpu_us && reading.wall > now.since(mark.at));

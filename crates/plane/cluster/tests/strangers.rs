@@ -9,7 +9,7 @@ use kit::{Cluster, cluster, hello, joining, until};
 use prism_cluster::{MemberError, join};
 use prism_pki::{JoinSecret, JoinToken, Key, Pin};
 use prism_state::{AccessCommand, Command};
-use prism_types::{Millis, Reason, TokenId};
+use prism_types::{Reason, TokenId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -30,15 +30,12 @@ async fn tokens_admit_only_matching_nodes_and_explain_rejections() {
             .await,
     );
     let server = c.token(|t| t.role = prism_state::MemberRole::Server).await;
-    let short = c
-        .token(|t| t.expires = c.control.now().after(Millis(1)))
-        .await;
+    let short = c.expired_token().await;
     let revoked = c.token(|_| {}).await;
     c.propose(Command::Access(AccessCommand::RevokeJoinToken {
         id: revoked.id,
     }))
     .await;
-    tokio::time::sleep(Duration::from_millis(5)).await;
     let guessed = JoinToken {
         secret: JoinSecret::generate().unwrap(),
         ..good

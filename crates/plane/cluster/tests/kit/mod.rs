@@ -131,6 +131,25 @@ pub async fn cluster_of(
 impl Cluster {
     /// Creates a join token. Unless `change` alters it, it admits one worker of any name for an hour.
     pub async fn token(&self, change: impl FnOnce(&mut JoinTokenRecord)) -> JoinToken {
+        self.try_token(change).await.unwrap()
+    }
+
+    /// The leader refuses a token that expires before it arrives, so this tries longer lifetimes.
+    pub async fn expired_token(&self) -> JoinToken {
+        for power in 0..15 {
+            let expires = self.control.now().after(prism_types::Millis(1 << power));
+            if let Ok(token) = self.try_token(|t| t.expires = expires).await {
+                assert!(until(|| async { self.control.now() > expires }).await);
+                return token;
+            }
+        }
+        panic!("the leader accepted no token");
+    }
+
+    async fn try_token(
+        &self,
+        change: impl FnOnce(&mut JoinTokenRecord),
+    ) -> Result<JoinToken, prism_types::Rejection> {
         let (ms, entropy) = self.control.new_id_parts();
         let secret = JoinSecret::generate().unwrap();
         let mut record = JoinTokenRecord {
@@ -150,9 +169,8 @@ impl Cluster {
             secret,
             pin: self.pin,
         };
-        self.propose(Command::Access(AccessCommand::CreateJoinToken(record)))
-            .await;
-        token
+        let command = Command::Access(AccessCommand::CreateJoinToken(record));
+        self.control.propose(command, None).await.map(|_| token)
     }
 
     /// The server's identity, including all its keys.

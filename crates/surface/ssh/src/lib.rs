@@ -1,0 +1,1 @@
+//! An SSH server that maps sessions, SFTP and port forwards to API calls.

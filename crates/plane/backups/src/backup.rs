@@ -32,6 +32,10 @@ pub(crate) async fn run(
             .await?;
     }
     let mut outcome = write(op, repository, node, sources, hook).await?;
+    // Checked after writing, so that one failing repository does not leave the data without a copy.
+    control
+        .read(|state| state.check_backup_is_findable(&op.record))
+        .await?;
     let find = |state: &State| {
         let subjects = op.record.subjects.iter();
         Vec::from_iter(subjects.filter_map(|it| state.local_backup_warning(it, repository)))

@@ -11,10 +11,11 @@ restores_from() {
 }
 start_server; add_repository; prismctl backup --repository main
 cp -a repository outdated
-add_other; soon is_refreshed
+add_other
 echo kept > note; tar -cf note.tar note
 volume import data note.tar; volume backup data --repository other
+is_refreshed
 replace_cluster; restores_from repository
 
-# If the cluster was lost before it could repeat its backup, the user adds the repository first.
+# With an older copy of the first repository, the user adds the repository first.
 replace_cluster; add_other; restores_from outdated

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{Condition, ConditionKind, Millis, Name, TimeMs};
+use prism_types::{Condition, ConditionKind, Millis, Name, Reason, Rejection, TimeMs};
 
 use crate::{
     DataSubject, OperationKind, OperationRecord, OperationRequest, RepositoryRecord, State,
@@ -14,12 +14,68 @@ use crate::{
 const RETRY_INTERVAL: Millis = Millis(300_000);
 
 impl State {
-    /// Each repository whose newest cluster backup is outdated, and the latest settings that it lacks.
-    fn outdated_cluster_backups(&self, now: TimeMs) -> Vec<(&Name, &RepositoryRecord)> {
+    fn newest_cluster_backups(&self) -> BTreeMap<&Name, TimeMs> {
         let mut newest = BTreeMap::new();
         for backup in self.current_backups(&DataSubject::Cluster) {
             newest.entry(&backup.key.repository).or_insert(backup.time);
         }
+        newest
+    }
+
+    /// When the last attempt to back up the settings of `changed` to repository `name` finished.
+    fn last_refresh(&self, name: &Name, changed: &RepositoryRecord) -> Option<TimeMs> {
+        self.operations()
+            .filter(|it| it.subjects == [DataSubject::Cluster] && it.kind.uses_repository(name))
+            .filter(|it| it.created > changed.updated)
+            .filter_map(|it| it.finished)
+            .max()
+    }
+
+    /// Each repository from which a restore would miss this volume backup, and the backup's target.
+    fn restores_missing(&self, operation: &OperationRecord) -> Vec<(&Name, &RepositoryRecord)> {
+        let OperationKind::Backup { repository, .. } = &operation.kind else {
+            return Vec::new();
+        };
+        let Some(target) = self.repositories().find(|it| it.name == *repository) else {
+            return Vec::new();
+        };
+        self.newest_cluster_backups()
+            .into_iter()
+            .filter(|(name, time)| {
+                *name != repository && (*time..=operation.created).contains(&target.updated)
+            })
+            .map(|(name, _)| (name, target))
+            .collect()
+    }
+
+    /// A volume backup waits for one attempt only, so that a lost repository cannot stall it.
+    pub(super) fn awaits_cluster_refresh(&self, operation: &OperationRecord) -> bool {
+        let missing = self.restores_missing(operation);
+        missing
+            .iter()
+            .any(|(name, target)| self.last_refresh(name, target).is_none())
+    }
+
+    /// Checks that a restore of the cluster would find this volume backup.
+    ///
+    /// # Errors
+    /// Fails if a repository's newest cluster backup lacks the settings of the backup's target.
+    pub fn check_backup_is_findable(&self, operation: &OperationRecord) -> Result<(), Rejection> {
+        let Some((name, target)) = self.restores_missing(operation).pop() else {
+            return Ok(());
+        };
+        Err(Rejection::new(
+            Reason::WrongState,
+            format!(
+                "the data was written to repository {}, but a restore from the older cluster backup in {name} would not find it; run `prismctl backup --repository {name}`, or `prismctl repository rm {name}` if it is gone",
+                target.name
+            ),
+        ))
+    }
+
+    /// Each repository whose newest cluster backup is outdated, and the latest settings that it lacks.
+    fn outdated_cluster_backups(&self, now: TimeMs) -> Vec<(&Name, &RepositoryRecord)> {
+        let newest = self.newest_cluster_backups();
         Vec::from_iter(newest.into_iter().filter_map(|(name, time)| {
             // If the clock was set back, a future change must not cause endless backups.
             let changed = self
@@ -38,17 +94,7 @@ impl State {
         let candidates = self
             .outdated_cluster_backups(now)
             .into_iter()
-            .map(|(name, changed)| {
-                let tried = self
-                    .operations()
-                    .filter(|it| {
-                        it.subjects == [DataSubject::Cluster] && it.kind.uses_repository(name)
-                    })
-                    .filter(|it| it.created > changed.updated)
-                    .filter_map(|it| it.finished)
-                    .max();
-                (tried, name)
-            });
+            .map(|(name, changed)| (self.last_refresh(name, changed), name));
         let (tried, name) = candidates.min()?;
         let is_due = tried.is_none_or(|time| time.after(RETRY_INTERVAL) <= now);
         is_due.then(|| OperationRequest {

@@ -59,6 +59,7 @@ impl State {
                     .iter()
                     .filter_map(|it| load.get(it))
                     .all(|count| *count < RUNNING_PER_NODE_MAX / divisor)
+                && !self.awaits_cluster_refresh(operation)
             {
                 startable.push(operation.id);
                 for node in nodes {

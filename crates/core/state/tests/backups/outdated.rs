@@ -97,3 +97,44 @@ fn an_outdated_backup_is_a_condition_until_it_is_replaced() {
     record_backup(&mut w, "main", Id::default());
     assert!(!is_raised(&w));
 }
+
+fn queue_volume_backup(w: &mut World, repository: &str) -> Id {
+    let kind = OperationKind::Backup {
+        repository: name(repository),
+        hook: None,
+    };
+    queue(w, kind, db())
+}
+
+fn is_findable(w: &World, id: Id) -> bool {
+    w.state
+        .check_backup_is_findable(w.state.operation(id).unwrap())
+        .is_ok()
+}
+
+#[test]
+fn a_volume_backup_to_a_new_repository_waits_for_the_refresh() {
+    let mut w = outdated();
+    let id = queue_volume_backup(&mut w, "other");
+    assert!(w.state.startable_operations().is_empty());
+    record_backup(&mut w, "main", Id::default());
+    assert_eq!(w.state.startable_operations(), [id]);
+    assert!(is_findable(&w, id));
+}
+
+#[test]
+fn after_a_failed_refresh_a_volume_backup_runs_but_cannot_succeed() {
+    let mut w = outdated();
+    let id = queue_volume_backup(&mut w, "other");
+    fail_refresh(&mut w);
+    assert_eq!(w.state.startable_operations(), [id]);
+    assert!(!is_findable(&w, id));
+}
+
+#[test]
+fn a_volume_backup_beside_the_cluster_backup_does_not_wait() {
+    let mut w = outdated();
+    let id = queue_volume_backup(&mut w, "main");
+    assert_eq!(w.state.startable_operations(), [id]);
+    assert!(is_findable(&w, id));
+}

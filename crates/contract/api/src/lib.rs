@@ -12,6 +12,7 @@ mod wire;
 mod op;
 mod access;
 pub mod agent;
+mod build;
 mod changes;
 mod cluster;
 mod clusters;
@@ -60,6 +61,7 @@ pub use access::{
     ImageView, RECENT_TROUBLE, RemovedEvents, Role, TokenCreate, TokenCreated, TokenView,
     without_secret,
 };
+pub use build::{BuildBody, BuildEvent, BuildEventKind, BuildLog, BuildView};
 pub use changes::{ChangeNotice, ChangeTopic};
 pub use cluster::{
     ClusterDataItem, ClusterDataReport, ClusterInfo, ClusterResources, ConditionView, DrainBody,

@@ -10,6 +10,7 @@ mod access;
 mod agent_messages;
 mod agent_program;
 mod agents;
+mod builds;
 mod cluster;
 mod clusters;
 mod data;
@@ -53,6 +54,7 @@ parts! {
     sweeps,
     sandboxes,
     templates,
+    builds,
     workloads,
     workload_instances,
     workload_machines,

@@ -5,7 +5,7 @@ use prism_types::{Bytes, Id, Name, Reason, TimeMs};
 use crate::BackupView;
 
 words! {
-    /// State of a volume operation.
+    /// State of a volume operation or a build.
     pub enum OperationStatus {
         /// Waiting for another operation on the same volume or node.
         Queued = "QUEUED",

@@ -156,6 +156,7 @@ fn agent_example(op: Op) -> Value {
         Op::AgentTokenCreate => json!({"kind": "client", "expires_in": "1h"}),
         Op::AgentApprove => json!({"approve": true, "comment": "within the limit"}),
         Op::TemplatePut => json!({"if_version": 0, "snapshots": [], "document": "{}"}),
+        Op::BuildCreate => json!({"name": "web", "dockerfile": "FROM host\nWORKDIR /app\n"}),
         Op::SharedKeyPut => json!({"value": {"phase": 1}, "if_version": 0}),
         Op::AgentStart => json!({"methods": {"review": {"input": {"type": "object"}}}}),
         Op::AgentStep => json!({"name": "search", "input": "tides", "on_crash": "retry"}),

@@ -6,6 +6,7 @@
 pub mod agent;
 mod attempt;
 mod backoff;
+mod built_image;
 mod cause;
 mod condition;
 mod digest;
@@ -60,6 +61,7 @@ pub mod workload_metrics;
 
 pub use attempt::AttemptCause;
 pub use backoff::Backoff;
+pub use built_image::{BuiltImage, BuiltReference, built_image_name};
 pub use cause::FailureCause;
 pub use condition::{Condition, ConditionKey, ConditionKind, ConditionSeverity};
 pub use digest::Digest;

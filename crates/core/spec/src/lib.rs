@@ -70,15 +70,16 @@ pub use expand::{
 };
 pub use group::{GroupHistory, GroupMember};
 pub use instance::{
-    AgentIdentity, CAPABILITIES, ContainerOptions, ContainerSpec, ContentMount, ContentSource,
-    CustomSpec, DEFAULT_CAPABILITIES, DependencyCondition, DiskFormat, DiskLocation,
-    DockerHostOptions, DockerSpec, FieldChange, FileAccess, HealthCheck, HealthProbe,
-    HealthSchedule, ImageDigest, InstanceOrder, InstanceSpec, KindSpec, MacAddress, MicroVmSpec,
-    MonitorChoice, PoolDisk, ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs,
-    RestartMode, RestartPolicy, ServicePort, ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES,
-    UlimitRange, UnlimitedResources, VmDisk, VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec,
-    WorkloadDependency, check_guest, image_volume_name, image_volume_slot, is_image_volume_of,
-    monitor_overhead, vcpu_count, with_monitor_overhead,
+    AgentIdentity, BindTree, BuildBind, BuildRoot, BuildStepSpec, CAPABILITIES, ContainerOptions,
+    ContainerSpec, ContentMount, ContentSource, CustomSpec, DEFAULT_CAPABILITIES,
+    DependencyCondition, DiskFormat, DiskLocation, DockerHostOptions, DockerSpec, FieldChange,
+    FileAccess, HealthCheck, HealthProbe, HealthSchedule, ImageDigest, InstanceOrder, InstanceSpec,
+    KindSpec, MacAddress, MicroVmSpec, MonitorChoice, PoolDisk, ProcessSpec, ProgramSpec,
+    ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy, RunInputs, ServicePort,
+    ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources, VmDisk,
+    VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec, WorkloadDependency, check_guest,
+    image_volume_name, image_volume_slot, is_image_volume_of, monitor_overhead, vcpu_count,
+    with_monitor_overhead,
 };
 pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
 pub use lines::Lines;

@@ -60,6 +60,7 @@ pub(super) fn options(top: &Cursor<'_>, kind: &KindSpec) -> Result<ContainerOpti
         log_bytes: top.optional("log_bytes", size)?,
         unlimited: UnlimitedResources::default(),
         secret_access: Default::default(),
+        build: None,
     })
 }
 

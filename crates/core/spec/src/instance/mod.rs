@@ -2,6 +2,7 @@
 //! field names, never with postcard.
 
 mod agent;
+mod build_step;
 mod capabilities;
 mod compare;
 mod container;
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Attachments, ImageRef, Project, limits};
 
 pub use agent::AgentIdentity;
+pub use build_step::{BindTree, BuildBind, BuildRoot, BuildStepSpec, RunInputs};
 pub use capabilities::{CAPABILITIES, DEFAULT_CAPABILITIES};
 pub use compare::FieldChange;
 pub use container::ContainerSpec;
@@ -159,6 +161,7 @@ impl InstanceSpec {
             || !self.mounts.is_empty()
             || !self.image_volumes().is_empty()
             || self.has_pool_disks()
+            || self.build_step().is_some()
             || !self.resources.gpu.is_none()
             || self.image().digest().is_some()
     }

@@ -81,6 +81,9 @@ pub struct ContainerOptions {
     /// The mode and owner of secret files, by mount point. Only stacks set them.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_access: BTreeMap<String, FileAccess>,
+    /// Set only by the build service. Needs data format 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub build: Option<Box<super::BuildStepSpec>>,
 }
 
 impl ContainerOptions {

@@ -7,6 +7,7 @@
 mod agent_host;
 mod agent_link;
 mod binds;
+mod build_step;
 mod calls;
 mod data;
 pub mod data_tasks;
@@ -25,6 +26,7 @@ pub mod versions;
 pub use agent_host::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
 pub use agent_link::{AgentCaller, AgentFrame, AgentResponder, CallerConnection};
 pub use binds::{BindCall, PathStatus, SkipReason, SkippedPaths};
+pub use build_step::BuildStepRequest;
 pub use calls::{
     ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, SavedMemory,
     Snapshot, SnapshotCall, SnapshotOrigin,

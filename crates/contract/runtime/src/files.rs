@@ -174,6 +174,34 @@ pub trait HostFiles: Send + Sync + 'static {
         ))
     }
 
+    /// Runs an operation of an image build.
+    ///
+    /// # Errors
+    /// `Invalid` if the step cannot be applied; `Unavailable` on a disk error.
+    fn build(
+        &self,
+        _build: prism_types::Id,
+        _op: crate::BuildOp,
+    ) -> Result<crate::BuildReport, RuntimeError> {
+        Err(RuntimeError::Unsupported(
+            "this node cannot build images".to_owned(),
+        ))
+    }
+
+    /// Returns the files that were prepared for a build's `RUN` step.
+    ///
+    /// # Errors
+    /// `NotFound` if the step was not prepared or the build was released.
+    fn build_run_inputs(
+        &self,
+        build: prism_types::Id,
+        step: &str,
+    ) -> Result<crate::RunInputs, RuntimeError> {
+        Err(RuntimeError::NotFound(format!(
+            "build {build} has no step {step} on this node"
+        )))
+    }
+
     /// Whether a sandbox can rename the directories of a shared layer.
     fn renames_lower_directories(&self) -> bool {
         false

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod build_op;
 pub mod byte_string;
 pub mod checksummed;
 mod container;
@@ -17,6 +18,7 @@ mod readers;
 mod service_link;
 mod volume;
 
+pub use build_op::{BuildContext, BuildOp, BuildReport, ContextEntry, RunInputs, StepInputs};
 pub use container::{ContainerSettings, HOST_GATEWAY, MemoryMount, ProcessSettings, ResourceLimit};
 pub use files::{
     Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED_PREFIX, SnapshotSize,

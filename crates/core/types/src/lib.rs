@@ -24,6 +24,7 @@ mod grace;
 mod histogram;
 mod id;
 mod image;
+pub mod image_build;
 mod inside;
 mod instance;
 mod keyed;

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use prism_types::image_build::{BuildBase, BuildOutput, StageRoot, StepOutcome};
 use prism_types::metering::{MeterReading, MeteredRun};
 use prism_types::workload_metrics::{MetricSample, TrafficReport};
 use prism_types::{Id, InstanceId, TimeMs, WorkloadId};
@@ -127,6 +128,18 @@ node_calls! {
     ReadMeters -> Vec<MeterReading>, since STREAMS;
     /// Discards final readings that are in the usage ledger.
     ForgetMeters { runs: Vec<MeteredRun> } -> (), since STREAMS;
+    /// Opens an image for a build, or the host image. This and the next three calls return `None`
+    /// if the work is still in progress after 15 s. Repeating the call continues to wait.
+    OpenBuildBase { build: Id, image: Option<String>, refresh: bool } -> Option<BuildBase>, since STREAMS;
+    /// Finds a step in the cache, carries it out, or prepares the files of its sandbox.
+    ApplyBuildStep { build: Id, step: Box<crate::BuildStepRequest> } -> Option<StepOutcome>, since STREAMS;
+    /// Turns the changes of a `RUN` step's sandbox into a layer.
+    CommitBuildStep { build: Id, step: String, sandbox: InstanceId } -> Option<StageRoot>, since STREAMS;
+    /// Writes an image's manifest and adds its blobs to the node's image cache.
+    FinishBuild { build: Id, root: Box<StageRoot>, config: Box<prism_dockerfile::ImageConfig> }
+        -> Option<BuildOutput>, since STREAMS;
+    /// Aborts a build's calls, deletes its files and trims the step cache.
+    ReleaseBuild { build: Id } -> (), since STREAMS;
 }
 
 impl NodeRequest {

@@ -22,6 +22,8 @@ pub struct StageRoot {
     pub host_skeleton: Option<String>,
     /// The layers, lowest first.
     pub layers: Vec<LayerBlob>,
+    /// The names of the unpacked layers to mount, topmost first, without the host skeleton.
+    pub unpacked: Vec<String>,
 }
 
 /// An image that a build starts from or copies from.
@@ -40,7 +42,7 @@ pub enum StepOutcome {
     Cached(StageRoot),
     /// The node carried out the step.
     Built(StageRoot),
-    /// The step needs a sandbox. Its root and bind mounts are prepared under this key.
+    /// The step needs a sandbox. Its result is committed under this key.
     NeedsRun(String),
 }
 

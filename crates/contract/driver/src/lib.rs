@@ -36,7 +36,7 @@ pub use prism_runtime::{
     Entry, EntryKind, OpenedChannel, RuntimeError as DriverError, SnapshotSize, Usage, Volume,
 };
 pub use prism_types::DiskSnapshot;
-pub use staged::{DiskSource, LogTarget, StagedEnv, StagedInstance};
+pub use staged::{DiskSource, LogTarget, StagedBuild, StagedEnv, StagedInstance};
 
 /// The result of a driver call.
 pub type DriverResult<T> = Result<T, DriverError>;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use prism_runtime::{ServiceLink, Volume};
+use prism_runtime::{BuildSettings, Image, ServiceLink, Volume};
 use prism_spec::{ImageRef, ReplicaIdentity};
 use prism_types::{BootMs, Env};
 
@@ -53,6 +53,15 @@ impl StagedEnv {
     }
 }
 
+/// The root and mounts of a build step.
+#[derive(Clone, Debug)]
+pub struct StagedBuild {
+    /// The result of the previous step.
+    pub image: Image,
+    /// Bind and cache mounts.
+    pub settings: BuildSettings,
+}
+
 /// Everything that a run needs besides its spec.
 #[derive(Clone, Debug)]
 pub struct StagedInstance {
@@ -93,6 +102,8 @@ pub struct StagedInstance {
     pub lease: Option<BootMs>,
     /// A workload's place in the stop order.
     pub relations: Option<Box<prism_types::ServiceRelations>>,
+    /// Set for a step of an image build.
+    pub build: Option<Box<StagedBuild>>,
 }
 
 impl StagedInstance {
@@ -116,6 +127,7 @@ impl StagedInstance {
             secret_dir: None,
             lease: None,
             relations: None,
+            build: None,
         }
     }
 }

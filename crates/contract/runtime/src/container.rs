@@ -28,6 +28,8 @@ pub struct ContainerSettings {
     pub shm_size: Option<Bytes>,
     /// Settings for the main program and for execs.
     pub process: ProcessSettings,
+    /// Set for a step of an image build.
+    pub build: Option<crate::BuildSettings>,
 }
 
 /// A tmpfs. Its files count against the run's memory limit.

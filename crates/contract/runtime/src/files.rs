@@ -61,6 +61,8 @@ pub struct ImageInfo {
     pub digest: String,
     /// Unpacked layers, topmost first.
     pub layers: Vec<PathBuf>,
+    /// Whether the layers belong on top of the host image.
+    pub has_host_base: bool,
     /// Environment variables that the image sets.
     pub env: Vec<(String, String)>,
     /// Settings for the main program.
@@ -292,6 +294,14 @@ pub trait HostFiles: Send + Sync + 'static {
     /// # Errors
     /// `NotFound`, listing the available names.
     fn image(&self, name: &str) -> Result<ImageInfo, RuntimeError>;
+
+    /// The directory of an unpacked layer in the image store.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    fn image_layer(&self, name: &str) -> Result<PathBuf, RuntimeError> {
+        Err(RuntimeError::NotFound(format!("there is no layer {name}")))
+    }
 
     /// Whether an image was loaded under this name, even if it is now damaged.
     fn has_loaded_image(&self, name: &str) -> bool {

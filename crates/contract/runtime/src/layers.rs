@@ -44,6 +44,18 @@ pub enum LayerOp {
     },
     /// Writes the file system that contains this path to disk.
     Sync(PathBuf),
+    /// If a build step renamed directories of its image, copies its changes and those directories
+    /// to a new layer. Otherwise `target` does not exist afterwards.
+    ResolveRedirects {
+        /// The step's scratch directory.
+        scratch: PathBuf,
+        /// The step's image.
+        image: crate::Image,
+        /// The new layer.
+        target: PathBuf,
+        /// Limit on the new layer's size.
+        bytes_max: u64,
+    },
 }
 
 /// The result of a [`LayerOp`].

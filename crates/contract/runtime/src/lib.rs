@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod build_op;
+mod build_step;
 pub mod byte_string;
 pub mod checksummed;
 mod container;
@@ -19,6 +20,7 @@ mod service_link;
 mod volume;
 
 pub use build_op::{BuildContext, BuildOp, BuildReport, ContextEntry, RunInputs, StepInputs};
+pub use build_step::{BuildMount, BuildMountSource, BuildSettings};
 pub use container::{ContainerSettings, HOST_GATEWAY, MemoryMount, ProcessSettings, ResourceLimit};
 pub use files::{
     Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED_PREFIX, SnapshotSize,
@@ -45,6 +47,31 @@ pub enum Image {
     Host,
     /// Unpacked image layers on this host, topmost first.
     Layers(Vec<PathBuf>),
+    /// Unpacked image layers, topmost first, on top of [`Self::Host`].
+    OverHost(Vec<PathBuf>),
+}
+
+impl Image {
+    /// An image with these layers, topmost first.
+    pub fn from_layers(layers: Vec<PathBuf>, has_host_base: bool) -> Self {
+        match has_host_base {
+            true => Self::OverHost(layers),
+            false => Self::Layers(layers),
+        }
+    }
+
+    /// The layers, topmost first, without the host's files.
+    pub fn layers(&self) -> &[PathBuf] {
+        match self {
+            Self::Host => &[],
+            Self::Layers(layers) | Self::OverHost(layers) => layers,
+        }
+    }
+
+    /// Whether the root has the host's `/usr`.
+    pub fn has_host_base(&self) -> bool {
+        !matches!(self, Self::Layers(_))
+    }
 }
 
 /// Storage for the files that a run writes.
@@ -264,6 +291,11 @@ impl Launch {
     /// The container settings, if the run is a workload.
     pub fn container(&self) -> Option<&ContainerSettings> {
         self.workload.as_ref().map(|options| &*options.container)
+    }
+
+    /// Set if the run is a step of an image build.
+    pub fn build_step(&self) -> Option<&BuildSettings> {
+        self.container()?.build.as_ref()
     }
 
     /// See [`ProcessSettings::docker_defaults`].

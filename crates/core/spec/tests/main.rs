@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod agents;
+mod build_steps;
 mod hostile_files;
 mod inputs;
 mod instances;

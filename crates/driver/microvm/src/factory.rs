@@ -198,7 +198,11 @@ impl GuestFactory {
                 .initramfs(&support.kernel, &support.helper, devices)?,
             root: match &launch.image {
                 Image::Layers(layers) => image(layers)?,
-                Image::Host => image(&[host_image::layer(&self.config.cache_dir.join("host"))?])?,
+                Image::Host | Image::OverHost(_) => {
+                    let mut layers = launch.image.layers().to_vec();
+                    layers.push(host_image::layer(&self.config.cache_dir.join("host"))?);
+                    image(&layers)?
+                }
             },
             uploads: needs_upload_disk
                 .then(|| image(&launch.layers))

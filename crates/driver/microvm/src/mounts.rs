@@ -62,6 +62,7 @@ impl<'a> MountPlan<'a> {
     pub(crate) fn required_share(&self) -> Option<String> {
         match self.launch.image {
             Image::Host => Some("`image: host`".to_owned()),
+            Image::OverHost(_) => Some("an image that is built on `host`".to_owned()),
             Image::Layers(_) => Some(format!(
                 "the volume at {}",
                 self.shared.first()?.at.display()
@@ -87,7 +88,7 @@ impl<'a> MountPlan<'a> {
 
     /// Adds the mounts. Without `virtiofs`, the caller must provide the uploads as a disk.
     pub(crate) fn apply(&self, layout: &mut GuestLayout, virtiofs: bool) {
-        if self.launch.image == Image::Host {
+        if self.launch.image.has_host_base() {
             layout.share_host_programs();
         }
         self.add_work(layout, virtiofs);

@@ -14,6 +14,8 @@ use crate::events::instance_of;
 
 const IN_MEMORY: &str = "this node keeps sandbox files in memory because its data directory does not support overlayfs, so snapshots are unavailable and files are lost on stop; move the data directory to a volume (prismd --data-dir)";
 
+const NO_BUILDS: &str = "this node cannot run build steps because its data directory does not support overlayfs; move the data directory to a volume (prismd --data-dir)";
+
 /// The size limit of the scratch directory, or 0 for none.
 pub(crate) fn disk_limit(spec: &InstanceSpec) -> Bytes {
     match spec.resources.disk {
@@ -50,7 +52,13 @@ impl NativeHost {
         if *source != DiskSource::Existing && dir.exists() {
             self.files.discard(&dir)?;
         }
+        let is_build_step = spec.build_step().is_some();
         match source {
+            DiskSource::Empty if is_build_step && self.config.in_memory => {
+                return Err(DriverError::Unsupported(NO_BUILDS.to_owned()));
+            }
+            // A spare's upper layer is not empty.
+            DiskSource::Empty if is_build_step => {}
             DiskSource::Empty => self.spares.take(&dir),
             DiskSource::Snapshot(archive) => {
                 self.require_disks()?;

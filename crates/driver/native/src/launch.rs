@@ -104,6 +104,20 @@ fn add_tools_to_path(env: &mut Env, is_image_login: bool) {
     }
 }
 
+/// A build step gets none of Prism's variables, because they could end up in the image.
+fn build_step_program(spec: &InstanceSpec, staged: &StagedInstance) -> Program {
+    let mut env = Env::default();
+    env.extend(&spec.env);
+    staged.env.apply_to(&mut env);
+    Program {
+        argv: with_user(spec.user().map(str::to_owned), spec.main_command()),
+        env,
+        cwd: spec.workdir().unwrap_or("/").to_owned(),
+        stdin: false,
+        tty: None,
+    }
+}
+
 /// Builds the runtime requests of `process`, `container` and `microvm` instances.
 pub struct LaunchBuilder<'a> {
     /// Determines which features are available.
@@ -130,18 +144,11 @@ impl LaunchBuilder<'_> {
             ));
         }
         let (program, pids) = self.main_program(spec, &staged)?;
-        let (image, pinned_image) = match staged.image.as_ref().unwrap_or(spec.image()) {
-            ImageRef::Host => (Image::Host, None),
-            ImageRef::Named(name) => {
-                let found = self.files.image(name)?;
-                let name = name.split('@').next().unwrap_or(name);
-                let pinned = ImageRef::Named(format!("{name}@{}", found.digest));
-                (Image::Layers(found.layers), Some(pinned))
-            }
-        };
+        let (image, pinned_image) = self.root_image(spec, &staged)?;
         let limits = enforced_limits(spec, pids, staged.logs.max_bytes);
         let scratch = Self::scratch(disk_dir, spec, limits.memory);
-        let container = container_settings(spec)?;
+        let mut container = container_settings(spec)?;
+        container.build = staged.build.take().map(|build| build.settings);
         if program.is_none() && container != ContainerSettings::default() {
             return Err(DriverError::Unsupported(
                 "container options need a main program; set `command`".to_owned(),
@@ -187,6 +194,26 @@ impl LaunchBuilder<'_> {
             lease: staged.lease,
         };
         Ok((launch, pinned_image))
+    }
+
+    fn root_image(
+        &self,
+        spec: &InstanceSpec,
+        staged: &StagedInstance,
+    ) -> DriverResult<(Image, Option<ImageRef>)> {
+        if let Some(build) = &staged.build {
+            return Ok((build.image.clone(), None));
+        }
+        let ImageRef::Named(name) = staged.image.as_ref().unwrap_or(spec.image()) else {
+            return Ok((Image::Host, None));
+        };
+        let found = self.files.image(name)?;
+        let name = name.split('@').next().unwrap_or(name);
+        let pinned = ImageRef::Named(format!("{name}@{}", found.digest));
+        Ok((
+            Image::from_layers(found.layers, found.has_host_base),
+            Some(pinned),
+        ))
     }
 
     /// The request for a command inside an instance.
@@ -239,6 +266,9 @@ impl LaunchBuilder<'_> {
                 )));
             }
         };
+        if spec.build_step().is_some() {
+            return Ok((Some(build_step_program(spec, staged)), pids));
+        }
         let argv = spec.main_command();
         if argv.is_empty() {
             return Err(DriverError::Invalid(

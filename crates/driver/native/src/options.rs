@@ -32,6 +32,7 @@ pub(crate) fn container_settings(spec: &InstanceSpec) -> DriverResult<ContainerS
             .map(Into::into)
             .collect(),
         shm_size: options.shm_size,
+        build: None,
         process: ProcessSettings {
             ulimits: ulimits.collect(),
             cap_add: options.cap_add.clone(),

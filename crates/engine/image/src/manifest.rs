@@ -101,6 +101,15 @@ pub struct StartConfig {
     health: DockerHealthCheck,
     #[serde(rename = "Volumes", default, deserialize_with = "or_empty")]
     volumes: BTreeMap<String, serde_json::Value>,
+    #[serde(rename = "Labels", default, deserialize_with = "or_empty")]
+    labels: RuntimeLabels,
+}
+
+/// The labels that change how an image runs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, Deserialize)]
+struct RuntimeLabels {
+    #[serde(rename = "dev.prism.base", default)]
+    base: Option<String>,
 }
 
 /// An image's `HEALTHCHECK` settings. Durations are in nanoseconds, and 0 selects the default.
@@ -122,6 +131,11 @@ impl StartConfig {
     /// The blob is malformed or for another platform.
     pub fn parse(blob: &[u8]) -> Result<Self, String> {
         validated_start_config(serde_json::from_slice(blob).map_err(|e| e.to_string())?)
+    }
+
+    /// Whether the image's layers belong on top of the host image.
+    pub fn has_host_base(&self) -> bool {
+        self.labels.base.as_deref() == Some("host")
     }
 
     /// The settings that apply to a workload's main program.

@@ -15,8 +15,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prism_runtime::{
-    BootMs, Capability, EventSink, Exec, Launch, RunEvent, RunObservation, Runtime, RuntimeError,
-    ServiceLink, Usage,
+    BootMs, Capability, EventSink, Exec, Image, Launch, RunEvent, RunObservation, Runtime,
+    RuntimeError, ServiceLink, Usage,
 };
 use prism_sys::processors;
 use prism_types::{Backoff, Millis, RunId, RunReport};
@@ -61,6 +61,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of 10 ms polls to wait for an idle supervisor to exit.
 const EXIT_POLLS_MAX: u32 = 1_000;
 
+const NO_BUILDS: &str = "this node's supervisor is too old for build steps and images built on `host`; restart prismd while the node is idle";
+
 type PendingReplies = HashMap<u64, SyncSender<Result<QueryResponse, RuntimeError>>>;
 
 type VersionedSocket = (UnixStream, ProtocolVersion);
@@ -76,6 +78,7 @@ struct ClientShared {
     /// How many callers have frozen each run. A backup can overlap a fork or a checkpoint.
     freezes: Mutex<HashMap<RunId, usize>>,
     closed: AtomicBool,
+    supports_builds: AtomicBool,
     /// Set when the reader thread has exited.
     reader_exited: Mutex<bool>,
     /// This process's initial CPU affinity.
@@ -155,6 +158,7 @@ struct EstablishedSocket {
     version: ProtocolVersion,
     incarnation: u64,
     runs_lost: bool,
+    supports_builds: bool,
 }
 
 fn connect(
@@ -228,6 +232,7 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Str
     let Reply::Hello {
         life: incarnation,
         lost: runs_lost,
+        builds: supports_builds,
     } = version.read_reply(&mut socket)?
     else {
         return Err(io::Error::other("the supervisor did not send a handshake"));
@@ -238,6 +243,7 @@ fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, Str
         version,
         incarnation,
         runs_lost,
+        supports_builds,
     }))
 }
 
@@ -280,6 +286,7 @@ impl ProcessRuntime {
             next_query_id: AtomicU64::new(1),
             freezes: Mutex::default(),
             closed: AtomicBool::new(false),
+            supports_builds: AtomicBool::new(false),
             reader_exited: Mutex::new(false),
             cpus: processors::current_affinity(),
             affinity_restricted: AtomicBool::new(false),
@@ -301,6 +308,16 @@ impl ProcessRuntime {
 
     fn send(&self, request: &Request) -> Result<(), RuntimeError> {
         self.shared.send(request)
+    }
+
+    /// Why a supervisor that was adopted from an older release cannot start `launch`.
+    fn unsupported_reason(&self, launch: &Launch) -> Option<&'static str> {
+        if launch.service.is_some() && !self.supports_workloads() {
+            return Some(ServiceLink::UNSUPPORTED);
+        }
+        let needs_builds =
+            launch.build_step().is_some() || matches!(launch.image, Image::OverHost(_));
+        (needs_builds && !self.shared.supports_builds.load(Ordering::Acquire)).then_some(NO_BUILDS)
     }
 
     fn query_frozen(&self, query: SupervisorQuery) -> Result<bool, RuntimeError> {
@@ -397,6 +414,8 @@ impl ClientShared {
     fn activate(&self, connected: &EstablishedSocket) -> Result<VersionedSocket, RuntimeError> {
         let writer = connected.socket.try_clone().map_err(unavailable)?;
         let reader = connected.socket.try_clone().map_err(unavailable)?;
+        self.supports_builds
+            .store(connected.supports_builds, Ordering::Release);
         *self.writer() = Some((writer, connected.version));
         Ok((reader, connected.version))
     }
@@ -512,13 +531,19 @@ impl Runtime for ProcessRuntime {
     }
 
     fn launch(&self, mut batch: Vec<Launch>) -> Result<(), RuntimeError> {
-        if batch.iter().any(|launch| launch.service.is_some()) && !self.supports_workloads() {
-            let networked = batch.extract_if(.., |launch| launch.service.is_some());
-            let rejected = networked.map(|launch| RunEvent::Exited {
-                id: launch.id,
-                report: RunReport::not_started(crate::supervisor::now(), ServiceLink::UNSUPPORTED),
+        let mut rejected = Vec::new();
+        batch.retain(|launch| {
+            let Some(why) = self.unsupported_reason(launch) else {
+                return true;
+            };
+            rejected.push(RunEvent::Exited {
+                id: launch.id.clone(),
+                report: RunReport::not_started(crate::supervisor::now(), why),
             });
-            (self.shared.sink)(rejected.collect());
+            false
+        });
+        if !rejected.is_empty() {
+            (self.shared.sink)(rejected);
         }
         self.send(&Request::Launch(batch))
     }

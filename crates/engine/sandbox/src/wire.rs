@@ -102,6 +102,9 @@ pub enum Reply {
         life: u64,
         /// Whether the previous supervisor died with active runs.
         lost: bool,
+        /// Whether it can run build steps and images on a host base.
+        #[serde(default, with = "prism_types::named::only")]
+        builds: bool,
     },
     /// The response to the [`Request::Ask`] with the same `number`.
     Answer {

@@ -17,6 +17,8 @@ mod starts;
 /// Tests that need cgroup files or user IDs which most hosts do not delegate to ordinary users.
 const ROOT_ONLY: &[&str] = &[
     "exhaustion::memory_by_files",
+    "runtime::any_oom_kill_fails_a_build_step",
+    "runtime::a_directory_renamed_by_a_build_step_is_copied_to_its_layer",
     "runtime::a_run_that_saturates_its_limit_is_pinned",
     "runtime::the_user_of_an_exec_has_no_capabilities",
     "runtime::the_stop_signal_arrives_without_the_kill_capability",

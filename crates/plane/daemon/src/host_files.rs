@@ -294,6 +294,17 @@ impl HostFiles for EngineFiles {
             .collect())
     }
 
+    fn image_layer(&self, name: &str) -> Result<PathBuf, RuntimeError> {
+        let dir = self.store.join("layers").join(name);
+        let is_file_name = Path::new(name).file_name().is_some_and(|it| it == name);
+        match is_file_name && dir.is_dir() {
+            true => Ok(dir),
+            false => Err(RuntimeError::NotFound(format!(
+                "this node has no layer {name}"
+            ))),
+        }
+    }
+
     fn has_loaded_image(&self, name: &str) -> bool {
         !matches!(
             self.images.resolve(name),
@@ -318,6 +329,7 @@ impl HostFiles for EngineFiles {
             name: found.name.to_string(),
             digest: found.digest,
             layers: found.layers,
+            has_host_base: found.config.has_host_base(),
             config: found.config.settings(),
             has_full_config: found.has_full_config,
             env: env.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),

@@ -30,6 +30,7 @@ pub use crate::service::followers::LogFollowers;
 pub use crate::service::fork_snapshots::{ORDER_WAIT, remove_unused};
 pub use crate::service::output::{FastPollGuard, FastPollers};
 pub use crate::session::now;
+pub use crate::staging::build_caches::{BuildCaches, CacheClaim};
 pub use crate::staging::data_requester::DataRequester;
 pub use crate::staging::directory_keys::parent_directories;
 pub use crate::staging::gpus::DRIVER_DIR;

@@ -88,7 +88,7 @@ fn image(
         command.argv = prism_types::with_user(start.user, start.argv);
         command.cwd = start.workdir;
     }
-    Ok((Image::Layers(found.layers), env))
+    Ok((Image::from_layers(found.layers, found.has_host_base), env))
 }
 
 /// The host name inside a task's sandbox.

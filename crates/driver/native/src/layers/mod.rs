@@ -138,7 +138,10 @@ impl NativeHost {
     ) -> DriverResult<HeldLayers> {
         let image = match list.image.as_str() {
             "" => Image::Host,
-            name => Image::Layers(self.files.image(name)?.layers),
+            name => {
+                let found = self.files.image(name)?;
+                Image::from_layers(found.layers, found.has_host_base)
+            }
         };
         let mut layers = Vec::from_iter(scratch.map(Path::to_owned));
         layers.extend(list.names.iter().map(|name| self.layers.path(name)));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::XattrFlags;
 
 use super::examine::join;
-use super::stack::{LayerDir, LayerStack, REDIRECT, StackEntry, check_depth};
+use super::stack::{LayerDir, LayerStack, REDIRECT, StackEntry, check_depth, read_redirect};
 use super::writer::LayerWriter;
 use crate::metadata::mark_opaque;
 
@@ -42,6 +42,42 @@ pub fn flatten_layers(
         Some(layers.len()),
         LayerWriter::open(target, bytes_max)?,
     )
+}
+
+/// Whether a layer that nothing writes to refers to renamed directories of lower layers.
+///
+/// # Errors
+/// The disk fails, or a path is too long.
+pub fn has_redirects(layer: &Path) -> io::Result<bool> {
+    let mut pending = vec![layer.to_owned()];
+    while let Some(dir) = pending.pop() {
+        if read_redirect(&std::fs::File::open(&dir)?.into())?.is_some() {
+            return Ok(true);
+        }
+        for entry in std::fs::read_dir(&dir)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                pending.push(entry.path());
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// Like [`flatten_layers`] for the layer of a build step, which keeps setuid bits and file capabilities.
+///
+/// # Errors
+/// As [`flatten_layers`].
+pub fn resolve_redirects(
+    layer: &Path,
+    image: &[PathBuf],
+    target: &Path,
+    bytes_max: u64,
+) -> io::Result<u64> {
+    let stack = LayerStack::open(std::iter::once(layer).chain(image.iter().map(PathBuf::as_path)))?;
+    let mut writer = LayerWriter::open(target, bytes_max)?;
+    writer.keeps_privileges = true;
+    copy(&stack, Some(1), writer)
 }
 
 /// Copies `paths` from `layer` to a new upper layer, as overlayfs would before changing them.

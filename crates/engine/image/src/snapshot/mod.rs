@@ -14,7 +14,7 @@ mod writer;
 
 pub use capture::{Snapshot, snapshot};
 pub use error::SnapshotError;
-pub use layers::{copy_layer, copy_up, flatten_layers};
+pub use layers::{copy_layer, copy_up, flatten_layers, has_redirects, resolve_redirects};
 pub use restore::{RestoredSnapshot, restore};
 pub use version::layer_version;
 

@@ -175,7 +175,7 @@ pub(super) fn open_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedF
     )
 }
 
-fn read_redirect(directory: &OwnedFd) -> io::Result<Option<Vec<u8>>> {
+pub(super) fn read_redirect(directory: &OwnedFd) -> io::Result<Option<Vec<u8>>> {
     let mut value = vec![0_u8; PATH_MAX];
     match rustix::fs::fgetxattr(directory, REDIRECT, &mut value[..]) {
         Ok(length) => Ok(Some(value[..length].to_vec())),

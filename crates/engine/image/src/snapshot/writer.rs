@@ -12,7 +12,8 @@ use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Stat};
 use super::stack::{StackEntry, open_directory};
 use crate::ext4::copy_sparse;
 use crate::implied::ID_MASK;
-use crate::metadata::{copy_attributes, ids, times};
+use crate::metadata::{copy_attributes, ids, set_capabilities, times};
+use crate::pax::CAPABILITY_ATTRIBUTE;
 use crate::{Budget, DIRECTORY_MODE_MASK, Limits};
 
 /// Paths are relative to the target. Callers create each parent first, so none is a link.
@@ -21,6 +22,8 @@ pub(super) struct LayerWriter {
     /// The first ID of the target's range, if this process can set owners.
     uid_base: Option<u32>,
     pub budget: Budget,
+    /// Whether to keep setuid bits, setgid bits and file capabilities.
+    pub keeps_privileges: bool,
     /// The first copy of each file with several names.
     linked: HashMap<(u64, u64), Vec<u8>>,
 }
@@ -38,6 +41,7 @@ impl LayerWriter {
             root,
             uid_base: rustix::process::geteuid().is_root().then_some(uid_base),
             budget: Budget::on_disk(limits, target),
+            keeps_privileges: false,
             linked: HashMap::new(),
         })
     }
@@ -74,13 +78,15 @@ impl LayerWriter {
                 AtFlags::empty(),
             )?);
         }
+        let mut privileged = None;
         match entry.kind() {
             FileType::RegularFile => {
                 let from = reopen(&entry.handle, OFlags::RDONLY | OFlags::NONBLOCK)?;
                 let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
                 let to = File::from(fs::openat(root, path, flags, Mode::RUSR | Mode::WUSR)?);
                 copy_sparse(&from, &to)?;
-                copy_attributes(from, to)?;
+                copy_attributes(&from, &to)?;
+                privileged = self.keeps_privileges.then_some((from, to));
             }
             FileType::Symlink => {
                 fs::symlinkat(fs::readlinkat(&entry.handle, "", Vec::new())?, root, path)?
@@ -97,7 +103,15 @@ impl LayerWriter {
                 .map_err(io::Error::other)?;
             self.linked.insert(inode, path.to_vec());
         }
-        self.set_metadata(stat, path)
+        self.set_metadata(stat, path)?;
+        // Changing the owner clears capabilities, so they come last.
+        let mut value = [0_u8; 64];
+        if let Some((from, to)) = privileged
+            && let Ok(length) = fs::fgetxattr(&from, CAPABILITY_ATTRIBUTE, &mut value[..])
+        {
+            set_capabilities(&to, &value[..length]).map_err(io::Error::other)?;
+        }
+        Ok(())
     }
 
     fn set_metadata(&self, stat: &Stat, path: &[u8]) -> io::Result<()> {
@@ -127,6 +141,7 @@ impl LayerWriter {
         )?;
         let kept = match FileType::from_raw_mode(stat.st_mode) {
             FileType::Symlink => return Ok(()),
+            _ if self.keeps_privileges => 0o7777,
             FileType::Directory => DIRECTORY_MODE_MASK,
             _ => super::capture::FILE_MODE_MASK,
         };

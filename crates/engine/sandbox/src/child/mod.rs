@@ -3,6 +3,7 @@
 //! supervisor.
 
 mod agent_socket;
+mod build_step;
 mod capabilities;
 mod cgroup_view;
 mod devices;
@@ -16,6 +17,7 @@ pub mod login;
 mod mount_paths;
 mod mount_points;
 mod network;
+mod overlay;
 mod pids;
 mod plain;
 mod program;
@@ -399,13 +401,13 @@ fn enter_namespaces(
     slot: &SlotHandles<'_>,
     launch: &Launch,
 ) -> SetupResult<user_files::UserFiles> {
-    let sources = root::open(ctx, slot, launch)?;
+    let mut sources = root::open(ctx, slot, launch)?;
     let (address, relay) = network::enter(ctx, slot, launch)?;
     let template = ctx.template.namespace.as_fd();
     process::join_namespaces(ctx.single_thread, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
     unshare(ctx, UNSHARED_NAMESPACES)?;
-    let user_files = root::build(ctx, slot, launch, &sources, address)?;
+    let user_files = root::build(ctx, slot, launch, &mut sources, address)?;
     if let Some(relay) = relay {
         relay.wait().step("network")?;
     }

@@ -17,14 +17,14 @@ use super::mount_paths::MountPaths;
 use super::seed::VolumeSeeder;
 use super::user_files::UserFiles;
 use super::{
-    Context, SetupResult, SlotHandles, StepContext, devices, docker_defaults, hosts, mount_points,
-    program, tmpfs, volumes,
+    Context, SetupResult, SlotHandles, StepContext, build_step, devices, docker_defaults, hosts,
+    mount_points, overlay, program, tmpfs, volumes,
 };
 use crate::owners::{self, OwnershipMode};
 use crate::template::MAX_LAYERS;
 
 /// Where the merged root is mounted, seen from the scratch directory.
-const MERGED: &str = "../m";
+pub(super) const MERGED: &str = "../m";
 
 /// Path of the upper layer before the root is changed.
 pub const UPPER: &str = "/b/upper";
@@ -37,15 +37,16 @@ pub struct RootMounts {
     scratch: Option<DetachedMount>,
     devices: devices::Devices,
     volumes: Vec<volumes::Source>,
+    build: Vec<build_step::OpenedMount>,
     cgroups: Option<CgroupView>,
 }
 
 /// Opens the launch's mount sources while the host's file system is still reachable.
 pub fn open(ctx: &Context<'_>, slot: &SlotHandles<'_>, launch: &Launch) -> SetupResult<RootMounts> {
-    let image = match &launch.image {
-        Image::Host => &[][..],
-        Image::Layers(layers) => layers,
-    };
+    let image = launch.image.layers();
+    if launch.image.has_host_base() {
+        check_host_dirs(ctx, image)?;
+    }
     let count = launch.layers.len() + image.len();
     // One layer is reserved for the skeleton, the base directory tree that Prism provides.
     if count >= MAX_LAYERS {
@@ -65,14 +66,28 @@ pub fn open(ctx: &Context<'_>, slot: &SlotHandles<'_>, launch: &Launch) -> Setup
         scratch: scratch_mount,
         devices: devices::open(launch)?,
         volumes: volumes::open(ctx, slot, launch)?,
+        build: build_step::open(ctx, slot, launch)?,
         cgroups: (ctx.has_cgroups && launch.has_docker_defaults())
             .then(CgroupView::read)
             .flatten(),
     })
 }
 
+/// Refuses layers with files that the host's directories would hide.
+fn check_host_dirs(ctx: &Context<'_>, layers: &[PathBuf]) -> SetupResult<()> {
+    for dir in &ctx.template.host_dirs {
+        let has_files = |layer: &PathBuf| {
+            fs::read_dir(layer.join(dir)).is_ok_and(|mut all| all.next().is_some())
+        };
+        if layers.iter().any(has_files) {
+            return Err(format!("the image is built on `host`, whose /{dir} hides the image's files there; put them in /opt or /app").into());
+        }
+    }
+    Ok(())
+}
+
 /// Clones a directory as a detached `nodev,nosuid` mount whose files belong to the sandbox's IDs.
-fn clone_detached(
+pub(super) fn clone_detached(
     ctx: &Context<'_>,
     from: &Path,
     read_only: bool,
@@ -100,7 +115,7 @@ pub fn build(
     ctx: &Context<'_>,
     slot: &SlotHandles<'_>,
     launch: &Launch,
-    sources: &RootMounts,
+    sources: &mut RootMounts,
     address: Option<Ipv4Addr>,
 ) -> SetupResult<UserFiles> {
     sources.devices.add().step("mount the devices")?;
@@ -109,12 +124,19 @@ pub fn build(
     creds::set_fs_ids(slot.host_id_base, slot.host_id_base)
         .step("access files as the sandbox's root user")?;
     scratch(slot, launch, sources)?;
-    create_upper_dirs(launch)?;
-    let workload = launch.workload.as_ref();
-    hosts::write(Path::new("upper/etc"), &launch.hostname, workload, address)
-        .step("write /etc/hosts")?;
-    mount_overlay(ctx, slot, launch, sources)?;
-    if launch.image == Image::Host {
+    let lower = attach_layers(ctx, slot, launch, sources)?;
+    let is_build_step = launch.build_step().is_some();
+    if is_build_step {
+        build_step::add_volumes(ctx, slot, launch, &sources.build, &mut sources.volumes)?;
+        build_step::mount_root(ctx, launch, lower, &sources.volumes)?;
+    } else {
+        create_upper_dirs(launch)?;
+        let workload = launch.workload.as_ref();
+        hosts::write(Path::new("upper/etc"), &launch.hostname, workload, address)
+            .step("write /etc/hosts")?;
+        overlay::mount(ctx, launch, &lower, "", Path::new(MERGED))?;
+    }
+    if launch.image.has_host_base() {
         for dir in &ctx.template.host_dirs {
             require_real_dir(dir)?;
             move_mount(&format!("../{dir}"), &format!("{MERGED}/{dir}"))?;
@@ -130,7 +152,7 @@ pub fn build(
     };
     let mut user_files = UserFiles::default();
     let mut seeder = VolumeSeeder::default();
-    if launch.workload.is_some() || launch.selects_user() {
+    if !is_build_step && (launch.workload.is_some() || launch.selects_user()) {
         let layers: Vec<PathBuf> = (0..sources.layers.len())
             .map(|i| layer_path(i).into())
             .collect();
@@ -166,7 +188,7 @@ fn mount_sys(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
             .mode(0o555)
             .create(Path::new(MERGED).join("sys"));
     }
-    if launch.image != Image::Host && require_real_dir("sys").is_ok() {
+    if !launch.image.has_host_base() && require_real_dir("sys").is_ok() {
         let mut tree = mounts::clone_tree(Path::new("/skel/sys"), false).step("open /sys")?;
         tree.restrict(true, None)
             .and_then(|()| tree.attach(&Path::new(MERGED).join("sys")))
@@ -212,7 +234,7 @@ fn make_read_only(launch: &Launch) -> SetupResult<()> {
     mounts::mount("none", root, "none", flags, "").step("make the root read-only")
 }
 
-fn root_flags(launch: &Launch) -> libc::c_ulong {
+pub(super) fn root_flags(launch: &Launch) -> libc::c_ulong {
     match launch.has_docker_defaults() {
         true => libc::MS_NODEV,
         false => NOSUID_NODEV,
@@ -291,7 +313,7 @@ fn create_upper_dirs(launch: &Launch) -> SetupResult<()> {
         ("upper/proc", 0o555),
         ("upper/run", 0o755),
     ];
-    let host = launch.image == Image::Host;
+    let host = launch.image.has_host_base();
     let extra = if host { &[][..] } else { IMAGE };
     for (dir, mode) in ALWAYS.iter().chain(extra) {
         match fs::DirBuilder::new().mode(*mode).create(dir) {
@@ -304,14 +326,15 @@ fn create_upper_dirs(launch: &Launch) -> SetupResult<()> {
     Ok(())
 }
 
-fn mount_overlay(
+/// Attaches the read-only layers and returns their paths, topmost first.
+fn attach_layers(
     ctx: &Context<'_>,
     slot: &SlotHandles<'_>,
     launch: &Launch,
     sources: &RootMounts,
-) -> SetupResult<()> {
+) -> SetupResult<Vec<String>> {
     let skeleton = match launch.image {
-        Image::Host => {
+        Image::Host | Image::OverHost(_) => {
             let skeleton = Path::new("/skel");
             Some(clone_detached(ctx, skeleton, true, slot).step("mount the skeleton")?)
         }
@@ -324,66 +347,7 @@ fn mount_overlay(
             .step(format_args!("mount layer {i}"))?;
         lower.push(target);
     }
-    if lower.is_empty() {
-        return Err("the image has no layers".into());
-    }
-    // A rootless overlay needs `userxattr`. As root, disable `metacopy` and `redirect_dir`, which
-    // some distributions enable: an upper layer that refers to lower layers cannot be archived as a
-    // snapshot. Redirects stay on for tasks, which are never snapshotted and may rename uploaded
-    // directories, and for disks with shared layers, which are flattened for a snapshot.
-    let is_archived = launch.is_instance() && !Path::new(prism_runtime::LAYER_LIST).exists();
-    let features = match (ctx.user, is_archived) {
-        (Some(_), _) => "userxattr",
-        (None, true) => "redirect_dir=off,metacopy=off",
-        (None, false) => "redirect_dir=on,metacopy=off",
-    };
-    let options = format!(
-        "lowerdir={},upperdir=upper,workdir=work,{features}",
-        lower.join(":")
-    );
-    let on_disk = matches!(launch.scratch, Scratch::Disk { .. });
-    let mount = |options: &str| {
-        let target = Path::new(MERGED);
-        mounts::mount("overlay", target, "overlay", root_flags(launch), options)
-    };
-    // A task's files are discarded. Without `volatile`, its exit would wait for a sync of the whole
-    // file system, including unrelated files.
-    let is_volatile = on_disk && !launch.is_instance();
-    let mounted = match is_volatile.then(|| mount(&format!("{options},volatile"))) {
-        Some(Ok(())) => Ok(()),
-        Some(Err(_)) => {
-            // Either the kernel predates `volatile` (Linux 5.10), or a previous volatile mount left
-            // a marker that must be removed first.
-            remove_volatile_marker();
-            mount(&options)
-        }
-        None => mount(&options),
-    };
-    if on_disk {
-        make_work_dirs_removable();
-    }
-    mounted.map_err(|e| match e.raw_os_error() {
-        Some(libc::EINVAL) if on_disk => {
-            "the data directory's file system does not support overlayfs; in a container, put it on a volume (prismd --data-dir; prismctl doctor shows the path)".into()
-        }
-        _ => format!("mount the root overlay: {e}").into(),
-    })
-}
-
-/// The marker that a volatile overlay leaves in its work directory. Programs cannot see it.
-const VOLATILE_MARKER: &str = "work/work/incompat/volatile";
-
-/// Lets the owner remove the overlay's work directories, which the kernel creates with no permissions.
-fn make_work_dirs_removable() {
-    for dir in ["work/work", "work/work/incompat", VOLATILE_MARKER] {
-        let _ = fs::set_permissions(dir, fs::Permissions::from_mode(0o700));
-    }
-}
-
-/// Removes the volatile marker. Must not rely on `/proc`, which may be missing here.
-fn remove_volatile_marker() {
-    make_work_dirs_removable();
-    let _ = fs::remove_dir_all(VOLATILE_MARKER);
+    Ok(lower)
 }
 
 /// Checks that every component of `name` is a real directory. An image or a restored scratch
@@ -462,6 +426,9 @@ const SHARED_MEMORY: &str = "run/shm";
 /// needs none. Sandboxes use a directory in their root, because file systems are the main cost of
 /// idle sandboxes.
 fn mount_shm(slot: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
+    if launch.build_step().is_some() {
+        return mount_shm_tmpfs(slot, launch, &Path::new(MERGED).join("dev/shm"));
+    }
     let target = Path::new(MERGED).join(SHARED_MEMORY);
     if launch.program.is_none() && require_real_dir(SHARED_MEMORY).is_ok() {
         // Clear shared memory on each start, as a reboot would.

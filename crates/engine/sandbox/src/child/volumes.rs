@@ -27,6 +27,30 @@ pub struct Source {
     volume: Volume,
 }
 
+impl Source {
+    /// A source in the scratch space, whose files already have the sandbox's IDs.
+    pub fn from_scratch(path: &Path, at: &Path, read_only: bool) -> io::Result<Self> {
+        let is_dir = fs::metadata(path)?.is_dir();
+        let mut tree = mounts::clone_tree(path, false)?;
+        tree.restrict(read_only, None)?;
+        let volume = Volume {
+            path: path.to_owned(),
+            at: at.to_owned(),
+            read_only,
+        };
+        Ok(Self {
+            tree,
+            is_dir,
+            volume,
+        })
+    }
+
+    /// The mount path, and whether it must be a directory.
+    pub fn mount_point(&self) -> (&Path, bool) {
+        (&self.volume.at, self.is_dir)
+    }
+}
+
 /// Opens a launch's volume sources while the host's file system is still visible.
 pub fn open(
     ctx: &Context<'_>,
@@ -248,6 +272,9 @@ pub fn mount_all(
             at.display()
         ))?;
         targets[index] = target;
+    }
+    if launch.build_step().is_some() {
+        return Ok(());
     }
     mount_at_host_paths(launch, root, sources, &targets)
 }

@@ -20,12 +20,19 @@ pub struct MainProgram<'a> {
 impl<'a> MainProgram<'a> {
     /// Called inside the sandbox, as its root user.
     pub fn prepare(
-        program: &Program,
+        requested: &Program,
         options: Option<&'a WorkloadOptions>,
         files: &UserFiles,
     ) -> SetupResult<Self> {
-        let (user, program) = user::resolve(program, true)?;
-        if let Some(user) = &user {
+        let (user, mut program) = user::resolve(requested, true)?;
+        if options.is_some_and(|it| it.container.build.is_some()) {
+            // As in Docker, a build step gets only `HOME`, and its files keep their owners.
+            for name in ["USER", "LOGNAME"] {
+                if requested.env.get(name).is_none() {
+                    program.env.remove(name);
+                }
+            }
+        } else if let Some(user) = &user {
             user.claim(files)?;
         }
         Ok(Self {

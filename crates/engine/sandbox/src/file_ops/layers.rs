@@ -5,7 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use prism_image::ArchiveViolation;
-use prism_image::snapshot::{copy_layer, copy_up, flatten_layers, layer_version};
+use prism_image::snapshot::{
+    copy_layer, copy_up, flatten_layers, has_redirects, layer_version, resolve_redirects,
+};
 use prism_runtime::{Image, LayerOp, LayerReport, RuntimeError, UPPER_DIR};
 use prism_types::Bytes;
 
@@ -39,15 +41,7 @@ fn carry_out(op: &LayerOp) -> io::Result<LayerReport> {
             bytes_max,
         } => {
             let layers = Vec::from_iter(layers.iter().map(|layer| layer.join(UPPER_DIR)));
-            let image = match image {
-                Image::Layers(layers) => layers.clone(),
-                Image::Host => {
-                    // The mounted skeleton exists only in the supervisor's namespaces.
-                    let skeleton = create(target, "skeleton")?;
-                    crate::template::populate_skeleton(&skeleton)?;
-                    vec![skeleton]
-                }
-            };
+            let image = image_dirs(image, target)?;
             report.bytes =
                 flatten_layers(&layers, &image, &create(target, UPPER_DIR)?, *bytes_max)?;
         }
@@ -61,9 +55,35 @@ fn carry_out(op: &LayerOp) -> io::Result<LayerReport> {
                 LAUNCH_PATHS,
             )?;
         }
+        LayerOp::ResolveRedirects {
+            scratch,
+            image,
+            target,
+            bytes_max,
+        } => {
+            super::discard(target)?;
+            let upper = scratch.join(UPPER_DIR);
+            if has_redirects(&upper)? {
+                let image = image_dirs(image, target)?;
+                report.bytes =
+                    resolve_redirects(&upper, &image, &create(target, UPPER_DIR)?, *bytes_max)?;
+            }
+        }
         LayerOp::Sync(path) => rustix::fs::syncfs(File::open(path)?)?,
     }
     Ok(report)
+}
+
+/// The directories of an image, topmost first. A host base is written to `target`, because the
+/// mounted skeleton exists only in the supervisor's namespaces.
+fn image_dirs(image: &Image, target: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut dirs = image.layers().to_vec();
+    if image.has_host_base() {
+        let skeleton = create(target, "skeleton")?;
+        crate::template::populate_skeleton(&skeleton)?;
+        dirs.push(skeleton);
+    }
+    Ok(dirs)
 }
 
 fn create(parent: &Path, name: &str) -> io::Result<PathBuf> {

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use prism_runtime::{Launch, Scratch};
+use prism_runtime::{BuildSettings, Launch, Scratch};
 use prism_sys::process::{self, Fork};
 use prism_sys::table::{self, Entry, State};
 use prism_types::{Backoff, Millis, RunId, RunNotes, StopCause};
@@ -64,6 +64,7 @@ pub struct DiskAccount {
     is_isolated: bool,
     /// Mount points of host volumes in the sandbox. The limit does not apply to them.
     volumes: Vec<PathBuf>,
+    build: Option<Box<BuildSettings>>,
     /// The bytes and files found by the last scan.
     last_usage: (u64, u64),
     /// When to scan next. `None` until a program has run.
@@ -83,6 +84,7 @@ impl DiskAccount {
                 max_files: file_count_limit(bytes.0),
                 is_isolated: launch.isolation.is_isolated(),
                 volumes: launch.volumes.iter().map(|it| it.at.clone()).collect(),
+                build: launch.build_step().cloned().map(Box::new),
                 last_usage: (0, 0),
                 next_scan: None,
                 interval: SCAN_INTERVAL,
@@ -186,6 +188,7 @@ struct ScanJob {
     dir: PathBuf,
     limit: (u64, u64),
     volumes: Vec<PathBuf>,
+    build: Option<Box<BuildSettings>>,
     /// The root PIDs of the run's process trees.
     roots: Vec<u32>,
     /// The sandbox's first process. `None` for an unsandboxed run.
@@ -240,6 +243,7 @@ impl Supervisor {
                     _ => (account.bytes, account.max_files),
                 },
                 volumes: account.volumes.clone(),
+                build: account.build.clone(),
                 roots: roots.collect(),
                 init: account.is_isolated.then_some(run.pid),
             });
@@ -360,8 +364,26 @@ fn scan_all(batch: &[ScanJob], results: &[Entry]) {
                 .unwrap_or_default();
             bytes += deleted_open_bytes(&job.roots, &job.volumes, &mounts);
         }
+        if let Some(build) = &job.build {
+            bytes += excess_cache_bytes(build, job.limit.0);
+        }
         results[job.index].set_exited(0, bytes, files);
     }
+}
+
+/// The bytes by which a build step's caches exceed their allowance. Counting stops above `limit`.
+fn excess_cache_bytes(build: &BuildSettings, limit: u64) -> u64 {
+    let max_bytes = build.cache_allowance.0.saturating_add(limit);
+    let max_files = max_bytes / 4096;
+    let sizes = BTreeSet::from_iter(build.cache_dirs())
+        .into_iter()
+        .map(|dir| {
+            let (bytes, files) = scan_tree(dir, (max_bytes, max_files));
+            bytes.max(files.min(max_files + 1).saturating_mul(4096))
+        });
+    sizes
+        .fold(0, u64::saturating_add)
+        .saturating_sub(build.cache_allowance.0)
 }
 
 /// Returns a directory tree's disk usage in bytes and its file count. Stops once either limit is exceeded.

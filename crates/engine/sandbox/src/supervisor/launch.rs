@@ -214,6 +214,7 @@ impl Supervisor {
         run.vfork_child = vfork_child;
         run.uses_host_files = child::uses_host_files(launch);
         run.forbids_setuid = launch.forbids_setuid;
+        run.is_build_step = launch.build_step().is_some();
         run.stop_signal = launch.stop_signal();
         run.relations = launch.workload.as_ref().and_then(|w| w.relations.clone());
         run.process_settings = launch.container().map(|it| Box::new(it.process.clone()));
@@ -505,6 +506,7 @@ pub(super) fn new_run(
         process_settings: None,
         uses_host_files: false,
         forbids_setuid: false,
+        is_build_step: false,
         exec_cpu_us: 0,
         exec_peak: 0,
         disk: None,

@@ -95,6 +95,7 @@ impl Supervisor {
         let hello = Reply::Hello {
             life: self.incarnation,
             lost: self.runs_lost,
+            builds: true,
         };
         let active = self.runs.iter().flatten();
         let started = active

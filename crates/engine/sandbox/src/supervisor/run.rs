@@ -118,6 +118,8 @@ pub struct Run {
     pub uses_host_files: bool,
     /// Applies to its commands too.
     pub forbids_setuid: bool,
+    /// Whether the run is a step of an image build.
+    pub is_build_step: bool,
     /// Total CPU time of its finished commands.
     pub exec_cpu_us: u64,
     /// Highest peak resident size of its finished commands, in bytes.

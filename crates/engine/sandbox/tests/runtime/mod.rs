@@ -1,6 +1,7 @@
 //! Runtime tests against the real kernel, as root and as a non-root user.
 
 mod bounds;
+mod build_steps;
 mod container_settings;
 mod containers;
 mod everyday;
@@ -25,10 +26,11 @@ pub fn maybe_run_helper() {
     }
 }
 
-const BY_SUBJECT: [&[support::Case]; 10] = [
+const BY_SUBJECT: [&[support::Case]; 11] = [
     freezing::CASES,
     reuse::CASES,
     bounds::CASES,
+    build_steps::CASES,
     containers::CASES,
     container_settings::CASES,
     service_network::CASES,

@@ -77,6 +77,14 @@ pub(super) async fn release(
     let id = record.id;
     shared.channels.close_all(id);
     shared.gpus.release_instance(id);
+    if record
+        .spec
+        .build_step()
+        .is_some_and(|step| !step.caches.is_empty())
+    {
+        let shared = Arc::clone(&shared);
+        prism_spawn::blocking(move || staging::build_step::release_caches(&shared, id));
+    }
     if record.spec.agent.is_some() {
         shared.agents.host.release(id).await;
         let command_logs = shared.config.data_dir.join("logs").join(id.to_string());

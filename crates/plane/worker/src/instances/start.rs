@@ -245,6 +245,31 @@ fn snapshot_disk(
         .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))
 }
 
+fn stage_gpus(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+    has_image: bool,
+    staged: &mut StagedInputs,
+) -> Result<(), String> {
+    let wanted = record.spec.resources.gpu;
+    // The host's `/usr` has the driver's files already.
+    let has_host_base = match record.spec.image() {
+        ImageRef::Named(name) if !wanted.is_none() => {
+            shared.files.image(name).is_ok_and(|it| it.has_host_base)
+        }
+        _ => false,
+    };
+    let gpus = shared
+        .gpus
+        .reserve_instance(record.id, wanted, has_image && !has_host_base);
+    let gpus = gpus.map_err(|e| e.to_string())?.ok_or(
+        "this node's free GPU capacity is split across several GPUs or in use by a local run; try again when other work has finished",
+    )?;
+    staged.volumes.extend(gpus.volumes);
+    staged.devices.extend(gpus.devices);
+    Ok(())
+}
+
 /// Blocking, for as long as a pull or the leader takes.
 fn stage(
     shared: &WorkerShared,
@@ -301,14 +326,7 @@ fn stage(
     }
     let has_image = *image != ImageRef::Host || spec.resolved.image.is_some();
     secrets::apply_access(shared, id.0, spec, has_image).map_err(|e| format!("secrets: {e}"))?;
-    let gpus = shared
-        .gpus
-        .reserve_instance(id, spec.resources.gpu, has_image);
-    let gpus = gpus.map_err(|e| e.to_string())?.ok_or(
-        "this node's free GPU capacity is split across several GPUs or in use by a local run; try again when other work has finished",
-    )?;
-    staged.volumes.extend(gpus.volumes);
-    staged.devices.extend(gpus.devices);
+    stage_gpus(shared, record, has_image, &mut staged)?;
     Ok(StagedInstance {
         layers: staged.layers,
         volumes: staged.volumes,
@@ -317,6 +335,7 @@ fn stage(
         disks: crate::storage::stage(shared, record)?,
         secret_dir: (!attached.secrets.is_empty()).then(|| secrets::dir(&shared.config, id.0)),
         network: staged.network,
+        build: staging::build_step::stage(shared, id, spec)?,
         env: shared.gpus.instance_env(id, spec, staged.env),
         ..base
     })

@@ -2,6 +2,8 @@
 //! (blocking). `kept/ID` holds its outputs and links to its image and trees until it is removed.
 
 pub(crate) mod bucket_inputs;
+pub(crate) mod build_caches;
+pub(crate) mod build_step;
 pub(crate) mod data_requester;
 pub(crate) mod directory_keys;
 pub(crate) mod gpus;

@@ -3,6 +3,7 @@
 mod blobs;
 mod borrowed_receive;
 mod borrowed_saver;
+mod build_caches;
 mod channels;
 mod data_tasks_freeze;
 mod disk;

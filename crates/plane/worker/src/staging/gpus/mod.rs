@@ -156,7 +156,7 @@ impl Gpus {
         if wanted.is_none() {
             return Ok(true);
         }
-        let has_image = launch.image != Image::Host;
+        let has_image = matches!(launch.image, Image::Layers(_));
         let Some(staged) = self.reserve(&launch.id, wanted, has_image)? else {
             return Ok(false);
         };

@@ -8,13 +8,9 @@ const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
     let armed = prism_faults::arm();
-    // Before any thread or runtime exists: a supervisor is single-threaded.
-    prism_network::maybe_relay();
-    prism_sandbox::maybe_supervise();
-    prism_daemon::maybe_helper_process();
-    prism_sys::init::fork_if_pid_one();
-    // On failure, the previous limit still applies.
-    let _ = prism_sys::creds::raise_open_files();
+    #[cfg(feature = "local")]
+    enable_local_runs();
+    prism_cli::raise_open_files();
     match armed {
         Ok(Some(faults)) => eprintln!(
             "prismctl: FAILPOINTS ARE ARMED ({faults}): failures will be injected; unset PRISM_FAULTS to disable them"
@@ -26,9 +22,22 @@ fn main() -> ExitCode {
         }
     }
     prism_sys::interrupt::watch();
+    #[cfg(feature = "local")]
     let code = prism_sandbox::reaping_supervisors(prism_cli::main);
+    #[cfg(not(feature = "local"))]
+    let code = prism_cli::main();
     if code == ExitCode::from(INTERRUPTED) {
         prism_sys::interrupt::die_if_received();
     }
     code
+}
+
+/// Must run before any thread or runtime exists: a supervisor is single-threaded.
+#[cfg(feature = "local")]
+fn enable_local_runs() {
+    prism_network::maybe_relay();
+    prism_sandbox::maybe_supervise();
+    prism_daemon::maybe_helper_process();
+    prism_sys::init::fork_if_pid_one();
+    prism_embedded::install();
 }

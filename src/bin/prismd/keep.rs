@@ -16,7 +16,9 @@ pub(crate) struct KeepFile {
 pub(crate) const FILE_KEYS: [&str; 3] = ["keep", "keep_jobs", "keep_size"];
 
 pub(crate) fn read(flag: Option<String>, file: KeepFile) -> Result<Retention, String> {
-    let age = flag.or(file.keep).map(|text| Retention::parse_age(&text));
+    let age = flag
+        .or(file.keep)
+        .map(|text| prism_types::parse_retention_age(&text));
     Ok(Retention {
         age: age.transpose().map_err(|why| format!("--keep: {why}"))?,
         jobs: limit("keep_jobs", file.keep_jobs, u32::MAX)?,

@@ -52,6 +52,7 @@ const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     let armed = prism_faults::arm();
+    prism_embedded::install();
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();

@@ -88,10 +88,14 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-driver", &["prism-runtime"]),
     ("prism-driver-kit", &["prism-driver", "prism-test-kit"]),
     ("prism-store-kit", &["prism-store"]),
-    ("prism-image", &["prism-fs", "prism-sys", "prism-faults"]),
+    (
+        "prism-image",
+        &["prism-fs", "prism-objects", "prism-sys", "prism-faults"],
+    ),
     (
         "prism-sandbox",
         &[
+            "prism-transfer",
             "prism-fs",
             "prism-sys",
             "prism-faults",
@@ -149,12 +153,14 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-objects", &["prism-fs", "prism-sys"]),
     ("prism-checkout", &["prism-fs"]),
     ("prism-raft", &["prism-faults"]),
+    ("prism-builds", &["prism-control"]),
     ("prism-agent-service", &["prism-control"]),
     (
         "prism-gateway",
         &[
             "prism-logs",
             "prism-agent-service",
+            "prism-builds",
             "prism-control",
             // Only in tests.
             "prism-federation",
@@ -199,6 +205,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("prism-local", &["prism-client"]),
+    ("prism-embedded", &["prism-local"]),
     ("prism-cli", &["prism-client", "prism-local"]),
 ];
 

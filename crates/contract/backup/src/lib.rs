@@ -15,6 +15,7 @@
 mod encryption;
 mod error;
 mod read;
+mod survey;
 mod write;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 pub use encryption::{DecryptingReader, ENCRYPTED_MAGIC, EncryptingWriter, PASSPHRASE_MIN};
 pub use error::BackupError;
 pub use read::Reader;
+pub use survey::{DroppedServer, RecoverySurvey};
 pub use write::Writer;
 
 /// Magic bytes at the start of a backup.

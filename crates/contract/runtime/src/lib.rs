@@ -10,6 +10,7 @@ pub mod checksummed;
 mod container;
 mod files;
 pub mod guest_net;
+#[cfg(target_os = "linux")]
 mod inode_placement;
 mod layers;
 pub mod listener_list;
@@ -18,13 +19,15 @@ mod own_group;
 mod readers;
 mod service_link;
 mod volume;
+pub mod work_paths;
 
-pub use build_op::{BuildContext, BuildOp, BuildReport, ContextEntry, RunInputs, StepInputs};
+pub use build_op::{BuildContext, BuildOp, BuildReport, ContextEntry, StepInputs};
 pub use build_step::{BuildMount, BuildMountSource, BuildSettings};
 pub use container::{ContainerSettings, HOST_GATEWAY, MemoryMount, ProcessSettings, ResourceLimit};
 pub use files::{
     Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED_PREFIX, SnapshotSize,
 };
+#[cfg(target_os = "linux")]
 pub use inode_placement::spread_subdirectories;
 pub use layers::{LAYER_LIST, LayerOp, LayerReport, UPPER_DIR};
 pub use own_group::create_dir_with_own_group;
@@ -379,6 +382,21 @@ pub struct RunObservation {
     /// Exit report, once finished.
     pub exited: Option<RunReport>,
 }
+
+/// Which tasks run unsandboxed if the sandbox that they request is unavailable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum UnsandboxedFallback {
+    /// No task. They wait for a node that can create a sandbox.
+    #[default]
+    None,
+    /// Tasks with files on disk.
+    WithDisk,
+    /// All tasks.
+    All,
+}
+
+/// Number of user and group IDs that a sandbox maps.
+pub const IDS_PER_SLOT: u32 = 65_536;
 
 /// Name of the capability to create disk-backed sandboxes.
 pub const DISK_SANDBOX_CAPABILITY: &str = "sandbox-on-disk";

@@ -36,6 +36,7 @@ mod points;
 mod pool;
 mod project;
 mod random;
+mod registry_image;
 mod relimit;
 mod repeat;
 mod results;
@@ -101,6 +102,7 @@ pub use project::{
     FileAttributes, LocalInputs, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project,
     TreeSpec, is_beneath, is_digest,
 };
+pub use registry_image::RegistryImage;
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use repeat::{SEED, mean_and_std_dev};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, field_texts, row_json};

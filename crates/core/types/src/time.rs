@@ -218,6 +218,44 @@ fn parse_slurm(s: &str) -> Option<Millis> {
     parts.next().is_none().then_some(length)
 }
 
+/// Parses the timestamp of a PAX tar header into seconds and nanoseconds.
+pub fn parse_pax_time(value: &[u8]) -> Option<(i64, u32)> {
+    let text = std::str::from_utf8(value).ok()?;
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let whole: i64 = seconds.parse().ok()?;
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let digits = fraction.bytes().chain(std::iter::repeat(b'0')).take(9);
+    let nanos = digits.fold(0, |value, digit| value * 10 + u32::from(digit - b'0'));
+    if seconds.starts_with('-') && nanos > 0 {
+        return Some((whole.saturating_sub(1), 1_000_000_000 - nanos));
+    }
+    Some((whole, nanos))
+}
+
+/// Parses a duration, or `forever` as the largest one.
+///
+/// # Errors
+/// Fails if the duration is invalid, has no unit or is under one second.
+pub fn parse_retention_age(text: &str) -> Result<Millis, String> {
+    if text == "forever" {
+        return Ok(Millis(u64::MAX));
+    }
+    // A bare number means seconds elsewhere, but here the user probably means days, and deletion is permanent.
+    if text.trim().parse::<f64>().is_ok() {
+        return Err(format!(
+            "expected a duration with a unit, such as {}d, or `forever`",
+            text.trim()
+        ));
+    }
+    match parse_duration(text) {
+        Ok(age) if age.0 >= 1_000 => Ok(age),
+        Ok(_) => Err("expected at least 1s, or `forever`".to_owned()),
+        Err(why) => Err(format!("{why}, or `forever`")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

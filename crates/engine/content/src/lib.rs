@@ -12,7 +12,7 @@ mod store;
 mod trees;
 
 pub use bucket::{Bucket, BucketObject, BucketOptions, DownloadSummary};
-pub use host_paths::{open_unused_directory, path_identity};
+pub use host_paths::open_unused_directory;
 pub use images::{DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress};
 pub use prism_http::roots_pem;
 pub use registry::{Reference, Registries};

@@ -163,7 +163,7 @@ impl AtomicWrite {
         self.reach(WriteStep::Sync)?;
         match self.durability {
             Durability::None => {}
-            _ if file.metadata()?.is_dir() => rustix::fs::syncfs(file)?,
+            _ if file.metadata()?.is_dir() => crate::platform::sync_file_system(file)?,
             _ => file.sync_all()?,
         }
         self.reach(WriteStep::Rename)?;

@@ -3,8 +3,10 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+
+use crate::platform;
 
 /// Above this many files, one sync of the file system is faster than one for each.
 const SEPARATE_SYNCS: usize = 64;
@@ -39,7 +41,7 @@ pub fn sync(path: impl AsRef<Path>) -> io::Result<()> {
 /// Makes the contents of files on one file system durable.
 pub fn sync_batch(files: &[impl AsRef<Path>]) -> io::Result<()> {
     if files.len() > SEPARATE_SYNCS {
-        return Ok(rustix::fs::syncfs(File::open(&files[0])?)?);
+        return platform::sync_file_system(&File::open(&files[0])?);
     }
     files.iter().try_for_each(sync)
 }
@@ -67,3 +69,15 @@ impl Drop for TempPath {
         }
     }
 }
+
+/// Returns `BOOT_ID:DEVICE:INODE`. Another machine has another boot ID, whatever its name or
+/// address, and a container's own directory at the same path has another device or inode.
+///
+/// # Errors
+/// If the path or the boot ID cannot be read.
+pub fn path_identity(path: &Path) -> io::Result<String> {
+    let meta = path.metadata()?;
+    let boot = platform::boot_id()?;
+    Ok(format!("{}:{}:{}", boot.trim(), meta.dev(), meta.ino()))
+}
+

@@ -7,8 +7,9 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Output};
 use std::time::{Duration, Instant};
 
-use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+use crate::platform;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -66,8 +67,7 @@ impl BoundedRun<'_> {
 
     /// Uses memory files, because a pipe would block for as long as any descendant kept it open.
     fn spawn(&self, command: &mut Command) -> io::Result<(Child, [File; 2])> {
-        let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
-        let file = || memfd_create("stdio", flags).map(File::from);
+        let file = platform::anonymous_file;
         let (stdin, stdout, stderr) = (file()?, file()?, file()?);
         stdin.write_all_at(self.input, 0)?;
         command.stdin(stdin).stdout(stdout.try_clone()?);
@@ -86,7 +86,8 @@ impl BoundedRun<'_> {
 
     fn read(&self, file: &File) -> Result<Vec<u8>, RunError> {
         // A background process that inherited the file must not fill the memory.
-        fcntl_add_seals(file, SealFlags::GROW).map_err(io::Error::from)?;
+        #[cfg(target_os = "linux")]
+        rustix::fs::fcntl_add_seals(file, rustix::fs::SealFlags::GROW).map_err(io::Error::from)?;
         let mut bytes = vec![0; self.checked_length(file)?];
         file.read_exact_at(&mut bytes, 0)?;
         Ok(bytes)

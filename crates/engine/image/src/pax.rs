@@ -191,17 +191,5 @@ fn decimal(value: &[u8]) -> Result<u64, ArchiveViolation> {
 
 /// Parses seconds with an optional fraction, truncated to nanoseconds.
 pub fn parse_pax_time(value: &[u8]) -> Result<(i64, u32), ArchiveViolation> {
-    let bad = || ArchiveViolation::BadExtension("invalid timestamp");
-    let text = std::str::from_utf8(value).map_err(|_| bad())?;
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let whole: i64 = seconds.parse().map_err(|_| bad())?;
-    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(bad());
-    }
-    let digits = fraction.bytes().chain(std::iter::repeat(b'0')).take(9);
-    let nanos = digits.fold(0, |value, digit| value * 10 + u32::from(digit - b'0'));
-    if seconds.starts_with('-') && nanos > 0 {
-        return Ok((whole.saturating_sub(1), 1_000_000_000 - nanos));
-    }
-    Ok((whole, nanos))
+    prism_types::parse_pax_time(value).ok_or(ArchiveViolation::BadExtension("invalid timestamp"))
 }

@@ -38,6 +38,7 @@ impl ObjectDir {
             let (path, mut file) = self.stage()?;
             file.write_all(bytes)?;
             // Only a hint, which lets the syncs share one journal commit.
+            #[cfg(target_os = "linux")]
             let _ = prism_sys::writeback::start(&file);
             staged.push((name.as_str(), path));
         }

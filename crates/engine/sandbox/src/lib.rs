@@ -38,12 +38,10 @@ mod surplus_slots;
 mod sysfs;
 mod template;
 mod wire;
-mod work_paths;
 
 pub mod executable;
 pub mod files;
 pub mod thaw_watchdog;
-pub mod transfer;
 
 pub use cgroup::leave_service;
 pub use channel::open_channel;
@@ -59,10 +57,8 @@ pub use private::drop_default_acl;
 pub use probe::probe;
 pub use reaper::reaping_supervisors;
 pub use scratch::{create_empty, recycle};
-pub use slots::IDS_PER_SLOT;
 pub use supervisor::{
     LogSegments, has_running_work, is_full_root, maybe_supervise, shared_service,
     supervised_directories, supervisor_main, take_survivors,
 };
 pub use template::{host_dirs, populate_skeleton as write_host_skeleton};
-pub use work_paths::{exists_in_host_work, work_paths};

@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::time::Instant;
 
+pub(crate) use prism_runtime::IDS_PER_SLOT;
 use prism_runtime::Limits;
 use prism_sys::process::SingleThread;
 use prism_sys::{creds, namespaces};
@@ -17,9 +18,6 @@ use crate::cgroup::{Driver, Group};
 use crate::owners::{self, OwnershipMode};
 use crate::subids;
 use crate::surplus_slots::SurplusSlots;
-
-/// Number of user and group IDs per slot.
-pub const IDS_PER_SLOT: u32 = 65_536;
 
 /// Start of the ID range for slots. It lies above the host's users and the usual subordinate ID ranges.
 const FIRST_ID: u32 = 0x1000_0000;

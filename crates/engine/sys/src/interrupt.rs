@@ -9,7 +9,7 @@ static WAS_RECEIVED: AtomicBool = AtomicBool::new(false);
 /// Installs a handler that records SIGINT. The signal still kills the process until another handler
 /// that chains to this one is installed, such as tokio's.
 pub fn watch() {
-    let mut action = current_action();
+    let mut action = current_action(libc::SIGINT);
     if action.sa_sigaction != libc::SIG_DFL {
         return;
     }
@@ -28,16 +28,21 @@ pub fn die_if_received() {
 
 extern "C" fn on_sigint(_: c_int, _: *mut libc::siginfo_t, _: *mut c_void) {
     WAS_RECEIVED.store(true, Ordering::Relaxed);
-    if current_action().sa_sigaction == on_sigint as *const () as usize {
+    if current_action(libc::SIGINT).sa_sigaction == on_sigint as *const () as usize {
         die();
     }
 }
 
-fn current_action() -> libc::sigaction {
+/// Whether SIGHUP is ignored, as under `nohup`.
+pub fn is_hangup_ignored() -> bool {
+    current_action(libc::SIGHUP).sa_sigaction == libc::SIG_IGN
+}
+
+fn current_action(signal: c_int) -> libc::sigaction {
     // SAFETY: a sigaction is plain data, and the pointer is to a live local.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(libc::SIGINT, std::ptr::null(), &raw mut action);
+        libc::sigaction(signal, std::ptr::null(), &raw mut action);
         action
     }
 }

@@ -81,7 +81,7 @@ pub use prism_state::Retention;
 pub use prism_vault::Config as VaultConfig;
 pub use prism_worker::{Disk, OfferConfig, UnsandboxedFallback, capacity, memory, saved_instances};
 pub use prism_worker::{other_disk_owner, remove_all_disks};
-pub use recover::{DroppedServer, RecoverySurvey, SurvivingServer, survey};
+pub use recover::{SurvivingServer, survey};
 pub use saved_addresses::{SavedRole, saved_role};
 pub use services::{PROXY_DIR, ServiceSettings, end_proxy};
 pub use timeouts::ClusterTimeouts;

@@ -1,12 +1,12 @@
 //! Recovers from quorum loss by making a stopped server its cluster's only server. The store lock prevents
 //! recovery of a running server's directory.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use prism_backup::{DroppedServer, RecoverySurvey};
 use prism_cluster::Membership;
 use prism_control::ControlError;
-use prism_pki::ClusterId;
 use prism_raft::{OfflineStore, OpenError};
 use prism_state::{ClusterCommand, Command, State, encode_batch};
 use prism_store::{Batch, BoxFuture, StoreError};
@@ -14,50 +14,6 @@ use prism_types::{Name, NodeId, Reason, Rejection, TimeMs};
 
 use crate::error::NodeError;
 use crate::{format, identity, members};
-
-/// A server that the recovery removes from the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DroppedServer {
-    /// The server's ID in the Raft configuration.
-    pub number: u64,
-    /// The server's name, if the state has it.
-    pub name: Option<Name>,
-    /// The server's last known address.
-    pub address: String,
-    /// Whether the server is a voter.
-    pub voter: bool,
-}
-
-/// A summary of the cluster data that survives on one server.
-#[derive(Clone, Debug)]
-pub struct RecoverySurvey {
-    /// The data directory.
-    pub data_dir: PathBuf,
-    /// The cluster's ID.
-    pub cluster: ClusterId,
-    /// The server's name.
-    pub name: Name,
-    /// The server's ID in the Raft configuration.
-    pub number: u64,
-    /// Whether the server is a voter. A non-voter may be far behind.
-    pub voter: bool,
-    /// The index of the last log entry.
-    pub last_index: u64,
-    /// The latest Raft term that the server has seen.
-    pub term: u64,
-    /// The index of the last entry known to be committed.
-    pub committed: u64,
-    /// When the log was last written, by this machine's clock.
-    pub written: Option<SystemTime>,
-    /// The total number of jobs.
-    pub jobs: usize,
-    /// The number of active jobs.
-    pub active_jobs: usize,
-    /// The number of active sandboxes.
-    pub sandboxes: usize,
-    /// The other servers.
-    pub others: Vec<DroppedServer>,
-}
 
 /// A stopped server that can become its cluster's only server. Its directory stays locked while this value exists.
 #[derive(Debug)]
@@ -170,7 +126,7 @@ fn inspect(
     });
     let survey = RecoverySurvey {
         data_dir: data.to_owned(),
-        cluster,
+        cluster: cluster.to_string(),
         name,
         number,
         voter: own.voter,

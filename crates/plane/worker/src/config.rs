@@ -3,19 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+pub use prism_runtime::UnsandboxedFallback;
 use prism_types::{Bytes, Labels, Millis, Name, NodeId, Resources};
-
-/// Which tasks run unsandboxed if the sandbox that they request is unavailable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum UnsandboxedFallback {
-    /// No task. They wait for a node that can create a sandbox.
-    #[default]
-    None,
-    /// Tasks with files on disk.
-    WithDisk,
-    /// All tasks.
-    All,
-}
 
 /// Settings of a worker.
 #[derive(Clone, Debug)]

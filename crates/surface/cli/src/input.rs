@@ -89,9 +89,13 @@ fn is_file() -> bool {
     rustix::fs::tell(io::stdin()).is_ok()
 }
 
+fn stdin_metadata() -> io::Result<std::fs::Metadata> {
+    File::from(rustix::io::dup(io::stdin())?).metadata()
+}
+
 /// Whether standard input is a file with nothing in it.
 pub fn is_empty_file() -> bool {
-    std::fs::metadata("/proc/self/fd/0").is_ok_and(|file| file.is_file() && file.len() == 0)
+    stdin_metadata().is_ok_and(|file| file.is_file() && file.len() == 0)
 }
 
 /// Warns that redirected input is not sent to the tasks of a job file.
@@ -109,7 +113,7 @@ pub fn note_unused(out: &CliOutput) {
 /// Whether a file or pipeline was redirected to this process and is still unread. Does not wait
 /// for an idle pipe that a parent program keeps open.
 pub fn is_unread() -> bool {
-    let is_pipe = std::fs::metadata("/proc/self/fd/0").is_ok_and(|it| it.file_type().is_fifo());
+    let is_pipe = stdin_metadata().is_ok_and(|it| it.file_type().is_fifo());
     match is_pipe {
         true => !is_at_end() && matches!(held_by_parent(), PipeUse::NotShared),
         false => is_file() && matches!(classify(), Input::UnreadFile(_)),

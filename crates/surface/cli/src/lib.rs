@@ -23,6 +23,7 @@ mod manual;
 mod missing_files;
 mod offload_args;
 mod output;
+mod platform;
 mod project;
 mod script_file;
 mod server;
@@ -46,6 +47,8 @@ use cli::{Cli, Command};
 use exit::{CliResult, Exit, Failure};
 pub use manual::manual;
 use output::CliOutput;
+pub use platform::raise_open_files;
+use prism_local::backend;
 pub use prism_local::dirs;
 use prism_types::Reason;
 use server::Server;
@@ -148,6 +151,7 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
             verb::server::bootstrap_token(out)
         }
         Command::Secret(args) if args.local || applies_to_local_runs(&globals, out)? => {
+            backend::require()?;
             run_to_completion(runtime()?, verb::secret::run(args, None, out))
         }
         command @ (Command::Image(_) | Command::Volume(_))
@@ -165,9 +169,10 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
 /// Whether `run` would run locally, so that image, volume and secret commands apply to local runs.
 /// If so, prints a note.
 fn applies_to_local_runs(globals: &Globals, out: &CliOutput) -> Result<bool, Failure> {
-    let is_local = server_startup::target(globals)?
-        .as_ref()
-        .is_none_or(verb::run::is_stopped_dev);
+    let is_local = !backend::is_remote_only()
+        && server_startup::target(globals)?
+            .as_ref()
+            .is_none_or(verb::run::is_stopped_dev);
     if is_local {
         out.note("no server is configured or reachable; this command applies to local runs");
     }
@@ -176,6 +181,9 @@ fn applies_to_local_runs(globals: &Globals, out: &CliOutput) -> Result<bool, Fai
 
 /// Runs a command against the stored local runs.
 fn without_server(command: Command, out: &CliOutput) -> CliResult {
+    if backend::is_remote_only() {
+        return Err(settings::no_server(None));
+    }
     let access = required_access(&command);
     let job = job_of(&command);
     let unknown = job

@@ -1,6 +1,7 @@
 //! Connects `prism-local` to the CLI: cache commands, secrets and messages.
 
 use prism_api::routes;
+use prism_local::backend;
 use prism_local::cache::cache_dir;
 use prism_local::secrets::Secrets;
 use prism_spec::JobSpec;
@@ -19,13 +20,9 @@ pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliRe
     let data = cache.join(format!("node-{}", std::process::id()));
     dirs::create_private(&data)
         .map_err(|e| Failure::file(format!("cannot create {}: {e}", data.display())))?;
-    let node = crate::verb::run::embedded::start(
-        (data.clone(), 0),
-        prism_daemon::capacity(&cache),
-        None,
-        out,
-    )
-    .await?;
+    let node =
+        crate::verb::run::embedded::start((data.clone(), 0), backend::capacity(&cache), None, out)
+            .await?;
     let result = crate::verb::job::interruptible(work(&node.server(out)?)).await;
     node.local.stop().await;
     // The directory has no data worth keeping.

@@ -1,5 +1,7 @@
 //! Advice for when no server is reachable, based on this machine's node and how Prism is installed.
 
+use prism_local::backend;
+
 /// Returns advice about an existing local node: its context is elsewhere, or it is a worker,
 /// stopped, or another account's server.
 pub fn local_node_hint() -> Option<String> {
@@ -20,7 +22,7 @@ pub fn local_node_hint() -> Option<String> {
     if let Some(running) = add_context_hint() {
         return Some(running);
     }
-    if std::fs::File::open(data_dir.join("token")).is_ok() && !prism_daemon::is_running(&data_dir) {
+    if std::fs::File::open(data_dir.join("token")).is_ok() && !backend::is_running(&data_dir) {
         let start = start_command("prismd --bootstrap", true);
         return Some(format!(
             "the server with data in {} is stopped: start it, for example with `{start}`",
@@ -41,17 +43,17 @@ fn server_data_dir() -> Option<std::path::PathBuf> {
 /// Whether this account's server is running.
 pub fn is_server_running() -> bool {
     server_data_dir()
-        .is_some_and(|data_dir| prism_daemon::is_running(&data_dir) && !is_worker(&data_dir))
+        .is_some_and(|data_dir| backend::is_running(&data_dir) && !is_worker(&data_dir))
 }
 
 /// If this account's server is running, explains how to add a context for it or that it is not ready.
 pub fn add_context_hint() -> Option<String> {
     let data_dir = server_data_dir()?;
-    if prism_daemon::is_running(&data_dir)
+    if backend::is_running(&data_dir)
         && std::fs::File::open(data_dir.join("token")).is_ok()
         && let Ok(command) = std::fs::read_to_string(data_dir.join(crate::context::ADD_CONTEXT))
     {
-        let other = match prism_sandbox::in_container() {
+        let other = match backend::in_container() {
             true => " (if it is in another container: docker exec NAME prismctl …)",
             false => "",
         };
@@ -61,7 +63,7 @@ pub fn add_context_hint() -> Option<String> {
             command.trim_end()
         ));
     }
-    let is_starting = prism_daemon::is_running(&data_dir)
+    let is_starting = backend::is_running(&data_dir)
         && !is_worker(&data_dir)
         && !data_dir.join(crate::context::ADD_CONTEXT).exists();
     is_starting.then(|| {
@@ -122,7 +124,7 @@ pub fn system_server_hint() -> Option<&'static str> {
 /// account has its own server and the port is not the default.
 pub fn restart_hint(address: &str) -> String {
     let is_worker_now =
-        |data_dir: std::path::PathBuf| is_worker(&data_dir) && prism_daemon::is_running(&data_dir);
+        |data_dir: std::path::PathBuf| is_worker(&data_dir) && backend::is_running(&data_dir);
     if crate::context::loopback_address(address).is_some()
         && server_data_dir().is_some_and(is_worker_now)
     {
@@ -140,5 +142,5 @@ pub fn restart_hint(address: &str) -> String {
 }
 
 fn is_worker(data: &std::path::Path) -> bool {
-    prism_daemon::saved_role(data) == Some(prism_daemon::SavedRole::Worker)
+    backend::get().is_some_and(|it| it.is_worker(data))
 }

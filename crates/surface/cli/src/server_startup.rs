@@ -6,6 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use prism_local::backend;
+
 use crate::exit::Failure;
 use crate::settings::{Globals, Target};
 use crate::{context, dirs};
@@ -44,7 +46,7 @@ fn is_restarting(known: &Target) -> bool {
     if context::loopback_address(&known.api).is_none() {
         return false;
     }
-    if prism_sandbox::in_container() {
+    if backend::in_container() {
         return age_of_starting_server().is_some_and(is_context_stale);
     }
     // Check systemd's state instead, because a host may have too many processes to scan each time.
@@ -76,9 +78,7 @@ fn age_of_starting_service(runtime: &str) -> Option<Duration> {
 
 /// Returns the age of the newest server process, if it started recently.
 fn age_of_starting_server() -> Option<Duration> {
-    // Not /proc/uptime, which may be the container's.
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    let now = Duration::try_from(now).ok()?.as_secs_f64();
+    let now = crate::platform::proc_uptime()?.as_secs_f64();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     // Skip kernel threads with one system call each, because every command in a container runs this scan.
     let has_program = |process: PathBuf| {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use clap::Args;
+use prism_local::backend;
 use prism_types::{Fault, Millis, Name, nearest, parse_duration};
 
 use crate::context::{self, Contexts, TlsSettings};
@@ -261,6 +262,12 @@ fn unknown_context(name: &Name, all: &Contexts) -> Failure {
 /// The error when no server is configured. `job` names a job that was not found among the local runs either.
 pub fn no_server(job: Option<&str>) -> Failure {
     let failure = |text: String| Failure::new(Exit::Unreachable, Fault::NoServer, text);
+    if backend::is_remote_only() {
+        return failure(
+            "no server is configured, and this prismctl is a remote-only build".to_owned(),
+        )
+        .next("select one with --api or `prismctl context add`");
+    }
     if let Some(job) = job {
         let job = &job[..job.floor_char_boundary(100)];
         return failure(format!(

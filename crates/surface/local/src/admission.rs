@@ -8,6 +8,7 @@ use prism_types::Resources;
 
 use crate::LocalError;
 use crate::RunObserver;
+use crate::backend;
 use crate::capacity;
 use crate::directory::RunDir;
 use crate::node::LocalNode;
@@ -59,7 +60,7 @@ impl<'a> Admission<'a> {
             share: None,
         };
         // A node without capacity would stop the tasks that a killed run left running.
-        if prism_daemon::has_running_work(&run_dir.data()) {
+        if backend::has_running_work(&run_dir.data()) {
             admission.share = Some(admission.take_share(out).await);
         } else if admission.ticket.is_first() {
             admission.share = run_dir

@@ -12,6 +12,7 @@ use prism_types::{Fault, Name, TimeMs};
 use serde_json::Value;
 
 use crate::LocalError;
+use crate::backend;
 use crate::dirs;
 
 /// The directory of one run.
@@ -214,7 +215,7 @@ impl RunDir {
         let orphaned = others.filter(|dir| {
             // A locked run is still managed by the lock holder.
             let is_free = open_lock(dir).is_ok_and(|lock| lock.try_lock().is_ok());
-            is_free && prism_daemon::has_running_work(&dir.join("node"))
+            is_free && backend::has_running_work(&dir.join("node"))
         });
         let arguments = orphaned.map(|dir| std::fs::read_to_string(dir.join("unfinished")));
         arguments

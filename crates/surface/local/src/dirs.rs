@@ -7,6 +7,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use crate::backend;
+
 /// Creates a directory and any missing parents with mode 0700. Under a user's home they belong to
 /// that user even if root creates them, as with `sudo -E`.
 pub fn create_private(dir: &Path) -> io::Result<()> {
@@ -71,7 +73,7 @@ fn config_on_volume() -> Option<PathBuf> {
 /// service, which does not see that variable.
 pub fn default_config() -> Option<PathBuf> {
     let has_service = Path::new("/run/systemd/system").exists()
-        && prism_sandbox::has_user_unit()
+        && backend::get().is_some_and(|it| it.has_user_unit())
         && !rustix::process::geteuid().is_root();
     let explicit = xdg_dir("XDG_CONFIG_HOME").filter(|_| has_service)?;
     home(".config").filter(|default_dir| *default_dir != explicit)
@@ -211,8 +213,8 @@ pub fn custom_data_dir() -> Option<PathBuf> {
         // After a move back to a default directory, the link remains while the old one still has work.
         let default_is_running = ["server", "worker"]
             .iter()
-            .any(|default_dir| prism_daemon::is_running(&base.join(default_dir)));
-        (!default_is_running || prism_daemon::is_running(&data)).then_some(data)
+            .any(|default_dir| backend::is_running(&base.join(default_dir)));
+        (!default_is_running || backend::is_running(&data)).then_some(data)
     };
     std::env::var_os("PRISM_DATA_DIR")
         .and_then(|dir| std::path::absolute(dir).ok())

@@ -43,11 +43,13 @@ impl LocalError {
         }
     }
 
-    pub(crate) fn usage(message: impl Into<String>) -> Self {
+    /// A malformed setting.
+    pub fn usage(message: impl Into<String>) -> Self {
         Self::new(LocalErrorKind::Usage, message.into())
     }
 
-    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+    /// A job that cannot run as specified.
+    pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(LocalErrorKind::Invalid, message.into())
     }
 
@@ -55,7 +57,8 @@ impl LocalError {
         Self::new(LocalErrorKind::File, message.into())
     }
 
-    pub(crate) fn defect(message: impl Into<String>) -> Self {
+    /// An internal error.
+    pub fn defect(message: impl Into<String>) -> Self {
         Self::new(LocalErrorKind::Defect, message.into())
     }
 
@@ -63,7 +66,8 @@ impl LocalError {
         Self::new(LocalErrorKind::Failed(fault), message.into())
     }
 
-    pub(crate) fn next(mut self, next: impl Into<String>) -> Self {
+    /// Sets the suggested next step.
+    pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = Some(next.into());
         self
     }
@@ -73,7 +77,8 @@ impl LocalError {
         self
     }
 
-    pub(crate) fn code(mut self, code: &'static str) -> Self {
+    /// Sets the error code.
+    pub fn code(mut self, code: &'static str) -> Self {
         self.code = Some(code);
         self
     }

@@ -10,6 +10,7 @@ use prism_types::{JobId, JobState};
 use serde_json::Value;
 
 use crate::LocalError;
+use crate::backend;
 use crate::directory::RunDir;
 use crate::directory::typed;
 use crate::units::now;
@@ -115,7 +116,7 @@ impl LocalJob {
         let (mut view, mut interrupted) = (typed::<JobView>(saved).ok()?, None);
         if view.finished.is_none()
             && !run_dir.is_running()
-            && !prism_daemon::has_running_work(&run_dir.data())
+            && !backend::has_running_work(&run_dir.data())
         {
             (view.status, view.finished) = (JobState::Cancelled, Some(view.created));
             interrupted = run_dir.unfinished();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::SystemTime;
 
+use crate::backend;
 use crate::digest::hex_digest;
 use crate::directory::RunDir;
 
@@ -61,7 +62,7 @@ impl RunDir {
         for mut runs in by_command.into_values() {
             runs.sort_by_key(|(started, _)| *started);
             for (_, run) in runs.iter().rev().skip(KEPT_PER_COMMAND) {
-                let is_active = run.is_running() || prism_daemon::has_running_work(&run.data());
+                let is_active = run.is_running() || backend::has_running_work(&run.data());
                 // Earlier, finished runs of the same content share the directory.
                 if !is_active && run.earlier_views().is_empty() {
                     let label = run.job().map_or_else(

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admission;
+pub mod backend;
 pub mod cache;
 mod capacity;
 pub mod claim;

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use prism_daemon::{EmbedConfig, EmbeddedNode, GuestSettings};
+use futures::future::BoxFuture;
+use prism_runtime::UnsandboxedFallback;
 use prism_types::Resources;
 
 use crate::LocalError;
@@ -10,69 +11,54 @@ use crate::directory::RunDir;
 use crate::endpoint::PublishedEndpoint;
 use crate::units;
 
+/// The settings of an in-process node.
+#[derive(Debug)]
+pub struct NodeRequest {
+    /// The data directory.
+    pub data: PathBuf,
+    /// The loopback port; 0 picks a free one.
+    pub port: u16,
+    /// The resources for tasks.
+    pub capacity: Resources,
+    /// Whether to start the microVM driver.
+    pub microvm: bool,
+}
+
+/// The backend's side of a [`LocalNode`].
+pub trait NodeHandle: std::fmt::Debug {
+    /// Raises the node's capacity.
+    fn grant(&self, capacity: Resources);
+    /// Shuts down gracefully.
+    fn stop(self: Box<Self>) -> BoxFuture<'static, ()>;
+}
+
 /// A running in-process node.
 #[derive(Debug)]
 pub struct LocalNode {
-    /// Its address, token and sandbox support.
-    pub embedded: EmbeddedNode,
-    data: PathBuf,
+    /// The API's URL.
+    pub api_url: String,
+    /// An API token.
+    pub token: String,
+    /// Which tasks run unsandboxed because no sandbox can be created for them.
+    pub unsandboxed: UnsandboxedFallback,
+    /// Controls the node.
+    pub handle: Box<dyn NodeHandle>,
 }
 
 impl LocalNode {
-    /// Starts a node on a loopback port (0 picks a free one), with the microVM driver if `microvm`.
-    ///
-    /// # Errors
-    /// When the node cannot start on this machine.
-    pub async fn start(
-        data: PathBuf,
-        port: u16,
-        capacity: Resources,
-        microvm: bool,
-    ) -> Result<Self, LocalError> {
-        let guests = GuestSettings {
-            microvm,
-            ..GuestSettings::from_env().map_err(LocalError::usage)?
-        };
-        if microvm && let Err(why) = guests.check_microvm() {
-            let message = format!("isolation: this machine cannot run microVMs: {why}");
-            return Err(
-                LocalError::invalid(message).next("check this machine's setup: prismctl doctor")
-            );
-        }
-        let embedded = prism_daemon::embed(EmbedConfig {
-            data_dir: data.clone(),
-            capacity,
-            port,
-            cache_dir: crate::cache::cache_dir()
-                .filter(|dir| crate::dirs::create_private(dir).is_ok())
-                .unwrap_or_else(|| data.clone()),
-            offers: crate::cache::offer_config()?,
-            guests,
-        })
-        .await
-        .map_err(|e| {
-            let failure = LocalError::defect(format!("cannot start a node on this machine: {e}"))
-                .code(e.code());
-            failure.next("check this machine's setup: prismctl doctor")
-        })?;
-        Ok(Self { embedded, data })
-    }
-
     /// Increases the node's share of the machine.
     pub fn grant(&self, share: Resources) {
-        self.embedded.grant(share);
+        self.handle.grant(share);
     }
 
     /// Publishes the node's endpoint to other processes of this account.
     pub fn publish(&self, run_dir: &RunDir) -> PublishedEndpoint {
-        run_dir.publish_endpoint(&self.embedded.api_url, &self.embedded.token)
+        run_dir.publish_endpoint(&self.api_url, &self.token)
     }
 
     /// Shuts down gracefully. Running work is saved, or resumed by the next start.
     pub async fn stop(self) {
-        self.embedded.shutdown().await;
-        // Every start recreates the spares, so retained runs need not store them.
-        let _ = std::fs::remove_dir_all(self.data.join("worker/spares"));
+        self.handle.stop().await;
     }
 }
 

@@ -13,6 +13,7 @@ use prism_types::Reason;
 
 use crate::LocalError;
 use crate::RunObserver;
+use crate::backend;
 use crate::directory::{RunDir, open_lock};
 use crate::units;
 
@@ -70,17 +71,16 @@ impl RunDir {
         let is_superseded = self
             .job()
             .is_some_and(|(id, name)| newest.get(&name) > Some(&id));
-        is_superseded && !self.is_locked() && !prism_daemon::has_running_work(&self.data())
+        is_superseded && !self.is_locked() && !backend::has_running_work(&self.data())
     }
 
     /// Free bytes on the file system that stores the runs.
     fn free(&self) -> Option<u64> {
         let places = [&self.dir, &self.root];
-        let disk = places
+        let backend = backend::get()?;
+        places
             .into_iter()
-            .find_map(|place| prism_daemon::Disk::of(place))?;
-        // A ramfs reports no size.
-        (disk.bytes.total > 0).then_some(disk.bytes.free)
+            .find_map(|place| backend.free_bytes(place))
     }
 
     /// Checks the free space before a run, which would otherwise wait for space silently.
@@ -236,7 +236,7 @@ pub fn remove(id: &str) -> Result<(), LocalError> {
     let lock = open_lock(&run_dir.dir)
         .ok()
         .filter(|lock| lock.try_lock().is_ok());
-    if lock.is_none() || prism_daemon::has_running_work(&run_dir.data()) {
+    if lock.is_none() || backend::has_running_work(&run_dir.data()) {
         return Err(
             reject(format!("run {id} is still active")).next(format!("prismctl job cancel {id}"))
         );

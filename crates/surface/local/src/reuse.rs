@@ -5,6 +5,7 @@ use prism_types::JobState;
 
 use crate::LocalError;
 use crate::RunObserver;
+use crate::backend;
 use crate::directory::RunDir;
 
 /// File that stores a sweep's `prismctl run` arguments and spec.
@@ -64,7 +65,7 @@ impl RunDir {
             if let Some((last, run)) = same
                 && crate::limits::is_partial(&run)
                 && let Some(_lock) = last.try_lock()?
-                && !prism_daemon::has_running_work(&last.data())
+                && !backend::has_running_work(&last.data())
             {
                 return self.take_over(last);
             }
@@ -120,7 +121,7 @@ impl RunDir {
             return Ok(self);
         };
         let lock = last.try_lock()?;
-        if lock.is_none() || prism_daemon::has_running_work(&last.data()) {
+        if lock.is_none() || backend::has_running_work(&last.data()) {
             let text = format!(
                 "{name} is still running locally with some of these points; nothing was started"
             );

@@ -7,6 +7,7 @@ use std::time::Duration;
 use prism_spec::JobSpec;
 
 use crate::LocalError;
+use crate::backend;
 use crate::directory::RunDir;
 
 /// File that holds a run's ticket number and the name of its queue.
@@ -29,7 +30,7 @@ impl RunTicket {
         // A killed run's tasks continue until their lease expires. A restarted run gets a later number.
         self.ahead.retain(|(number, other)| {
             other.ticket_number(&self.queue) == Some(*number)
-                && (other.is_running() || prism_daemon::has_running_work(&other.data()))
+                && (other.is_running() || backend::has_running_work(&other.data()))
         });
         self.ahead.is_empty()
     }

@@ -5,7 +5,7 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
 use prism_runtime::RuntimeError;
-use prism_sandbox::transfer::{CopySummary, Target, pack, unpack};
+use prism_transfer::{CopySummary, Target, pack, unpack};
 use prism_types::Endpoint;
 use prism_vm_protocol::guest::{Request, open_channel};
 use prism_vm_protocol::machine::Machine;

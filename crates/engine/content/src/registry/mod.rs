@@ -7,11 +7,12 @@ use std::io;
 
 pub(crate) use client::Repository;
 use prism_http::Retry;
+use prism_spec::RegistryImage;
 use url::Url;
 
 use crate::error::invalid;
 
-const HUB: &str = "docker.io";
+const HUB: &str = RegistryImage::HUB;
 const HUB_API: &str = "registry-1.docker.io";
 
 /// `[REGISTRY/]REPOSITORY[:TAG][@sha256:DIGEST]`
@@ -34,46 +35,17 @@ impl Reference {
     /// # Errors
     /// Fails if the reference is malformed.
     pub fn parse(text: &str) -> io::Result<Self> {
-        let (name, digest) = text
-            .split_once("@sha256:")
-            .map_or((text, None), |(name, digest)| (name, Some(digest)));
-        let (name, tag) = name
-            .rsplit_once(':')
-            .filter(|(_, tag)| !tag.contains('/'))
-            .unwrap_or((name, "latest"));
-        let (registry, repository) = match name.split_once('/') {
-            Some(("index.docker.io" | "registry-1.docker.io", rest)) => (HUB, rest),
-            Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => (host, rest),
-            _ => (HUB, name),
-        };
-        let is_word = |part: &str| {
-            !part.is_empty()
-                && !part.starts_with('.')
-                && part
-                    .bytes()
-                    .all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
-        };
-        if !(registry
-            .split(':')
-            .chain(repository.split('/'))
-            .chain([tag])
-            .all(is_word)
-            && digest.is_none_or(prism_spec::is_digest))
-        {
-            return Err(invalid(
-                "expected a name such as python:3.12-slim or registry.example.com/team/app@sha256:…",
-            ));
-        }
-        let library = if registry == HUB && !repository.contains('/') {
-            "library/"
-        } else {
-            ""
-        };
+        let RegistryImage {
+            registry,
+            repository,
+            tag,
+            digest,
+        } = RegistryImage::parse(text).map_err(invalid)?;
         Ok(Self {
-            registry: registry.to_ascii_lowercase(),
-            repository: format!("{library}{repository}"),
-            tag: tag.to_owned(),
-            digest: digest.map(str::to_owned),
+            registry,
+            repository,
+            tag,
+            digest,
         })
     }
 
@@ -96,23 +68,19 @@ impl Reference {
 
     /// Returns the conventional short name, with the tag and without a digest.
     pub fn name(&self) -> String {
-        match self.registry == HUB
-            && !self
-                .repository
-                .split('/')
-                .next()
-                .is_some_and(|first| first.contains('.') || first == "localhost")
-        {
-            true => format!(
-                "{}:{}",
-                self.repository
-                    .strip_prefix("library/")
-                    .filter(|rest| !rest.contains('/'))
-                    .unwrap_or(&self.repository),
-                self.tag
-            ),
-            false => format!("{}/{}:{}", self.registry, self.repository, self.tag),
+        let Self {
+            registry,
+            repository,
+            tag,
+            digest,
+        } = self.clone();
+        RegistryImage {
+            registry,
+            repository,
+            tag,
+            digest,
         }
+        .name()
     }
 }
 

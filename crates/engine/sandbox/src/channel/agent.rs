@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use prism_runtime::RuntimeError;
 use prism_sys::process::{self, SingleThread};
 use prism_sys::{creds, filter, stdio};
+use prism_transfer::{self as transfer, FixedSizeReader, Target, path_error};
 use prism_types::Endpoint;
 use prism_types::file_session::SessionKind;
 
 use super::proc_file::ProcFile;
 use super::{AgentRequest, ports};
-use crate::transfer::{self, FixedSizeReader, Target, path_error};
 use crate::{procfs, seccomp, supervisor, wire};
 
 /// Memory limit of the helper. It runs outside the sandbox's limits, and an archive can declare names of any length.

@@ -18,8 +18,7 @@ use super::{SetupResult, Stdio, StepContext, WAKE_FD};
 use crate::hints;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// The default working directory.
-pub const DEFAULT_DIRECTORY: &str = "/work";
+pub use prism_runtime::work_paths::DEFAULT_DIRECTORY;
 
 /// The program's working directory, with `~` expanded to its `HOME`.
 pub fn working_dir(program: &Program) -> Cow<'_, str> {

@@ -5,11 +5,11 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use prism_runtime::work_paths::{exists_in, exists_in_host_work, rewrite, work_paths};
 use prism_runtime::{Launch, Program, Volume};
 
 use super::{SetupResult, StepContext, program};
 use crate::short_path;
-use crate::work_paths::{exists_in, exists_in_host_work, rewrite, work_paths};
 
 /// Creates, populates and enters the working directory under `scratch`. Returns the program with
 /// its `/work` paths rewritten to that directory.

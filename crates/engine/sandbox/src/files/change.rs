@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use prism_faults::point;
 use prism_sys::beneath::{FsIdGuard, open_beneath, remove_tree, reopen};
+use prism_transfer::times;
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Stat, Uid};
 use rustix::io::Errno;
 
 use super::error::FileError;
 use super::root::{FileKind, RootDir, display_path, io_error, require_kind, validate_path};
-use crate::transfer::times;
 
 /// Maximum number of symlinks followed in the final path component. Matches the kernel's limit.
 const LINKS_MAX: u32 = 40;

@@ -334,7 +334,12 @@ pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> ApiResult
     let jobs = |text: &str| Retention::parse_limit(text, u32::MAX);
     let size = |text: &str| Retention::parse_limit(text, Bytes(u64::MAX));
     let rule = Retention {
-        age: updated_limit("keep", body.keep.as_deref(), old.age, Retention::parse_age)?,
+        age: updated_limit(
+            "keep",
+            body.keep.as_deref(),
+            old.age,
+            prism_types::parse_retention_age,
+        )?,
         jobs: updated_limit("keep_jobs", body.keep_jobs.as_deref(), old.jobs, jobs)?,
         size: updated_limit("keep_size", body.keep_size.as_deref(), old.size, size)?,
     };

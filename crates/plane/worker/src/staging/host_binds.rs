@@ -100,7 +100,7 @@ fn inspect(path: &Path) -> PathStatus {
         .map_or(0, |it| u64::from(it.stx_btime.tv_nsec));
     PathStatus {
         missing: false,
-        identity: prism_content::path_identity(path).ok(),
+        identity: prism_fs::path_identity(path).ok(),
         inode: meta.is_dir().then(|| meta.ino() ^ (birth << 32)),
         readable: access(path, Access::READ_OK).is_ok(),
         writable: may_write(path) || path.parent().is_some_and(is_in_own_directory),

@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use prism_sandbox::IDS_PER_SLOT;
+use prism_runtime::IDS_PER_SLOT;
 use prism_spec::{ImageRef, JobSpec};
 use prism_types::MessageMarker;
 

@@ -1,6 +1,7 @@
 //! Hints about directories and shared memory for unsandboxed tasks.
 
 use prism_api::TaskView;
+use prism_local::backend;
 use rustix::process::Signal;
 
 use super::error_patterns::{SOCKET_PATH_TOO_LONG, contains_any};
@@ -21,7 +22,8 @@ pub(super) fn print_unsandboxed_hints(task: &TaskView, ran_locally: bool, out: &
     }
     if is_denied
         && ran_locally
-        && let Some(state) = dirs::state().filter(|state| prism_sandbox::is_noexec(state))
+        && let Some(state) =
+            dirs::state().filter(|state| backend::get().is_some_and(|it| it.is_noexec(state)))
     {
         out.note(&format!("tasks cannot run programs stored in {}, which is mounted noexec: set XDG_STATE_HOME to another directory", state.display()));
     }
@@ -30,7 +32,7 @@ pub(super) fn print_unsandboxed_hints(task: &TaskView, ran_locally: bool, out: &
     }
     let is_bus_error =
         task.signal == Some(Signal::BUS.as_raw()) || mentions(&["bus error", "Bus error"]);
-    if is_bus_error && prism_sandbox::in_container() {
+    if is_bus_error && backend::in_container() {
         out.note("a bus error can mean that /dev/shm is full (64 MB by default in Docker): docker run --shm-size=2g");
     }
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use prism_fs::{FileLock, open_lock_file};
+use prism_local::backend;
 use sha2::{Digest, Sha256};
 
 use crate::dirs;
@@ -63,7 +64,9 @@ fn spool(input: impl Read, dir: &Path, out: &CliOutput) -> io::Result<String> {
 
 /// Copies the input to `file` and returns its SHA-256.
 fn copy(mut input: impl Read, file: &mut File, dir: &Path, out: &CliOutput) -> io::Result<String> {
-    let max = prism_daemon::Disk::of(dir).map_or(0, |disk| disk.bytes.free / 2);
+    let max = backend::get()
+        .and_then(|it| it.free_bytes(dir))
+        .map_or(0, |free| free / 2);
     let (mut hash, mut chunk, mut size) = (Sha256::new(), Vec::new(), 0);
     while input.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk)? > 0 {
         size += chunk.len() as u64;

@@ -5,6 +5,7 @@ pub mod environment;
 mod job_words;
 mod outputs;
 mod packages;
+mod portability;
 pub mod scan;
 pub mod search_paths;
 pub mod upload;
@@ -104,6 +105,7 @@ pub fn read(
         .map(resolve_dir)
         .transpose()?;
     environment::find(submission, directory, root.as_deref())?;
+    portability::check(std::env::consts::OS, &submission.local.environments)?;
     submission.local.project = root.as_ref().map(|root| root.display().to_string());
     search_paths::adapt(submission, |_| true);
     if !files.is_empty() {

@@ -257,8 +257,8 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<ScannedFiles>
     // Skip files that this command writes, which would make every invocation look like a new run.
     skipped.extend(
         [
-            fs::read_link("/proc/self/fd/1").ok(),
-            fs::read_link("/proc/self/fd/2").ok(),
+            crate::platform::path_of(io::stdout()),
+            crate::platform::path_of(io::stderr()),
             crate::dirs::state(),
             crate::dirs::config(),
         ]

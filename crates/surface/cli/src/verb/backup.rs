@@ -194,9 +194,7 @@ impl Sink {
             None => Self::Plain(file),
             Some(passphrase) => {
                 let mut salt = [0; 16];
-                let filled =
-                    rustix::rand::getrandom(&mut salt, rustix::rand::GetRandomFlags::empty());
-                if filled != Ok(salt.len()) {
+                if getrandom::fill(&mut salt).is_err() {
                     return Err(io::Error::other("cannot get random bytes from the system").into());
                 }
                 Self::Encrypted(Box::new(EncryptingWriter::new(file, passphrase, salt)?))

@@ -105,7 +105,7 @@ pub async fn with_progress<T>(
 ) -> T {
     let image = image
         .filter(|name| *name != "host")
-        .and_then(|name| prism_content::Reference::parse(name).ok())
+        .and_then(|name| prism_spec::RegistryImage::parse(name).ok())
         .map(|image| image.name());
     let report = async {
         let backoff = Backoff::from_millis(1_000, 60_000);

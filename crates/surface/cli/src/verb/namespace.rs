@@ -142,7 +142,7 @@ pub struct RetentionArgs {
 
 fn age(text: &str) -> Result<String, String> {
     if text != "default" {
-        prism_daemon::Retention::parse_age(text)?;
+        prism_types::parse_retention_age(text)?;
     }
     Ok(text.to_owned())
 }

@@ -58,8 +58,7 @@ fn absolute_url(link: &LoginLink, api: &str) -> String {
 
 async fn launch(url: &str) -> io::Result<()> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let display = variable("DISPLAY").or(variable("WAYLAND_DISPLAY"));
-    let program = variable("BROWSER").or(display.map(|_| "xdg-open".to_owned()));
+    let program = variable("BROWSER").or(crate::platform::url_opener().map(str::to_owned));
     let program = program.ok_or_else(|| io::Error::other("no display is available"))?;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let mut child = Command::new(&program)

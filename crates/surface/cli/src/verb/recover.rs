@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use prism_daemon::{NodeError, RecoverySurvey};
+use prism_backup::RecoverySurvey;
+use prism_local::LocalError;
+use prism_local::backend;
 use prism_types::TimeMs;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -44,8 +46,11 @@ pub async fn run(args: &RecoverArgs, out: &CliOutput) -> CliResult {
 /// # Errors
 /// See [`run`].
 pub async fn recover(data: &Path, yes: bool, out: &CliOutput) -> CliResult {
-    let survivor = prism_daemon::survey(data).await.map_err(failure)?;
-    let survey = survivor.survey.clone();
+    let survivor = backend::require()?
+        .begin_recovery(data)
+        .await
+        .map_err(failure)?;
+    let survey = survivor.survey().clone();
     let printed = out.print(&format_survey(&survey, SystemTime::now()));
     if !yes || printed.is_err() {
         survivor.cancel().await;
@@ -62,13 +67,8 @@ pub async fn recover(data: &Path, yes: bool, out: &CliOutput) -> CliResult {
     Ok(Exit::Ok)
 }
 
-fn failure(e: NodeError) -> Failure {
-    let failure = Failure::internal(e.to_string()).code(e.code());
-    let failure = match &e {
-        NodeError::Rejected(_) => failure,
-        _ => failure.next(e.next_for_recovery()),
-    };
-    failure.state("nothing was changed")
+fn failure(e: LocalError) -> Failure {
+    Failure::from(e).state("nothing was changed")
 }
 
 /// Formats the time and age of the last write, if known.
@@ -150,7 +150,7 @@ fn format_survey(s: &RecoverySurvey, now: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prism_daemon::DroppedServer;
+    use prism_backup::DroppedServer;
     use std::time::Duration;
 
     #[test]
@@ -159,7 +159,7 @@ mod tests {
         let text = format_survey(
             &RecoverySurvey {
                 data_dir: "/data".into(),
-                cluster: prism_daemon::ClusterId(id),
+                cluster: prism_pki::ClusterId(id).to_string(),
                 name: "s3".parse().unwrap(),
                 number: 3,
                 voter: true,

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole, routes};
-use prism_daemon::BootstrapToken;
+use prism_pki::BootstrapToken;
 use prism_types::{Labels, Name};
 use serde_json::Value;
 

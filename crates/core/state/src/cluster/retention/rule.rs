@@ -34,28 +34,6 @@ impl Retention {
         }
     }
 
-    /// Parses a duration or `forever`.
-    ///
-    /// # Errors
-    /// Fails if the duration is invalid, has no unit or is under one second.
-    pub fn parse_age(text: &str) -> Result<Millis, String> {
-        if text == "forever" {
-            return Ok(Self::FOREVER);
-        }
-        // A bare number means seconds elsewhere, but here the user probably means days, and deletion is permanent.
-        if text.trim().parse::<f64>().is_ok() {
-            return Err(format!(
-                "expected a duration with a unit, such as {}d, or `forever`",
-                text.trim()
-            ));
-        }
-        match prism_types::parse_duration(text) {
-            Ok(age) if age.0 >= 1_000 => Ok(age),
-            Ok(_) => Err("expected at least 1s, or `forever`".to_owned()),
-            Err(why) => Err(format!("{why}, or `forever`")),
-        }
-    }
-
     /// Parses a count or size, mapping `none` to `unlimited`.
     ///
     /// # Errors

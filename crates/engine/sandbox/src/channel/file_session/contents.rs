@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
+use prism_transfer::FixedSizeReader;
 use prism_types::file_session::{FileReply, PathInfo};
 
 use super::FileSession;
@@ -12,7 +13,6 @@ use super::entries::OwnerNames;
 use super::staging::StagedUpload;
 use super::user::{FileUser, allow_fixed_owner};
 use crate::channel::proc_file::ProcFile;
-use crate::transfer::FixedSizeReader;
 
 const CHUNK_BYTES: usize = 128 << 10;
 /// Charged for each new file, so that the disk limit also bounds empty ones.

@@ -10,7 +10,7 @@ use super::entries::{attributes, set_attributes};
 use super::user::{FileUser, allow_fixed_owner};
 use super::{FileSession, remove};
 use crate::child::user::is_mounted;
-use crate::transfer::FixedSizeReader;
+use prism_transfer::FixedSizeReader;
 
 const DEPTH_MAX: usize = 256;
 

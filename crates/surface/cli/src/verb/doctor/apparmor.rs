@@ -3,6 +3,8 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use prism_local::backend;
+
 pub(super) struct AppArmorProfile {
     name: String,
     pub(super) text: String,
@@ -13,7 +15,9 @@ pub(super) fn required_profile() -> Option<AppArmorProfile> {
     // Like AppArmor, `current_exe` resolves symbolic links.
     let program = std::env::current_exe().ok()?;
     let directory = program.parent()?;
-    prism_sandbox::needs_apparmor_profile().then(|| AppArmorProfile::new(directory))
+    backend::get()?
+        .needs_apparmor_profile()
+        .then(|| AppArmorProfile::new(directory))
 }
 
 impl AppArmorProfile {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use prism_api::routes;
 use prism_client::Client;
+use prism_local::backend;
 use prism_runtime::Capability;
 
 use super::server_data_dir;
@@ -180,7 +181,7 @@ fn worker_data_dirs() -> impl Iterator<Item = std::path::PathBuf> {
 
 /// Returns a failed check if this account's worker is running but cannot reach a server.
 pub fn lost_session() -> Option<Capability> {
-    let why = worker_data_dirs().find_map(|data| prism_daemon::worker_without_session(&data))?;
+    let why = worker_data_dirs().find_map(|data| backend::get()?.worker_without_session(&data))?;
     Some(Capability {
         name: "worker-session".to_owned(),
         works: false,
@@ -219,7 +220,9 @@ pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Ve
         }
     }
     for data in worker_data_dirs() {
-        let found = prism_daemon::worker_capabilities(&data).unwrap_or_default();
+        let found = backend::get()
+            .and_then(|it| it.worker_capabilities(&data))
+            .unwrap_or_default();
         for c in found.iter().filter(|c| !c.works) {
             add(
                 "worker",

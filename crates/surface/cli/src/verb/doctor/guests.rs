@@ -1,14 +1,14 @@
 //! Reports on KVM and the virtual machine monitors. Sandboxes need neither, so they are listed apart.
 
-use prism_daemon::GuestSettings;
+use prism_local::backend::LocalBackend;
 use prism_runtime::Capability;
 
 use crate::output::{Column, Table, text};
 
 /// Blocking.
-pub fn checks() -> Vec<Capability> {
-    match GuestSettings::from_env() {
-        Ok(settings) => settings.checks(),
+pub fn checks(local: &dyn LocalBackend) -> Vec<Capability> {
+    match local.probe_guests() {
+        Ok(checks) => checks,
         Err(lost) => vec![Capability {
             name: "settings".to_owned(),
             works: false,

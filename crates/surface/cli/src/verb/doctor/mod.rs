@@ -4,6 +4,7 @@ mod apparmor;
 mod clusters;
 mod guests;
 mod network;
+mod remote_only;
 mod service;
 mod show;
 
@@ -11,6 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use prism_local::backend::{self, LocalBackend};
 use prism_runtime::{Capability, DISK_SANDBOX_CAPABILITY};
 
 use crate::dirs;
@@ -43,8 +45,8 @@ fn server_data_dir() -> Option<PathBuf> {
 
 /// Checks whether sandboxes can store files in `dir`. Also reports a probe that failed before
 /// reaching that check, as on a full disk.
-fn probe_disk(dir: &Path) -> Option<Capability> {
-    let all = prism_sandbox::probe(dir);
+fn probe_disk(local: &dyn LocalBackend, dir: &Path) -> Option<Capability> {
+    let all = local.probe_sandboxes(dir);
     let check = all
         .iter()
         .find(|c| c.name == DISK_SANDBOX_CAPABILITY)
@@ -66,8 +68,8 @@ fn probe_disk(dir: &Path) -> Option<Capability> {
 
 /// Probes the capabilities with data in `dir`. Repeats the disk check for the server's data
 /// directory if that is on another device.
-fn probe_capabilities(dir: &Path) -> Vec<Capability> {
-    let mut all = prism_sandbox::probe(dir);
+fn probe_capabilities(local: &dyn LocalBackend, dir: &Path) -> Vec<Capability> {
+    let mut all = local.probe_sandboxes(dir);
     if let Some((why, first)) = dirs::dangling_link(dir).zip(all.first_mut()) {
         first.found = why;
     }
@@ -82,7 +84,7 @@ fn probe_capabilities(dir: &Path) -> Vec<Capability> {
             .ancestors()
             .find(|dir| dir.exists())
             .unwrap_or(server);
-        let probed = probe_disk(nearest);
+        let probed = probe_disk(local, nearest);
         let at = all.iter().position(|c| c.name == DISK_SANDBOX_CAPABILITY);
         match (probed, at) {
             (Some(probed), Some(at)) if probed.works && !all[at].works => {
@@ -108,6 +110,9 @@ fn probe_capabilities(dir: &Path) -> Vec<Capability> {
 /// # Errors
 /// Fails if the output cannot be written.
 pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResult {
+    let Some(local) = backend::get() else {
+        return remote_only::run(globals, out).await;
+    };
     // Wait for a server that is still starting. Context errors are reported below.
     let _ = crate::server_startup::target(globals);
     let host = host();
@@ -116,12 +121,12 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     let probe = move || {
         (
             [
-                probe_capabilities(&dir),
+                probe_capabilities(local, &dir),
                 network::checks(),
                 service::failed_checks(),
             ]
             .concat(),
-            guests::checks(),
+            guests::checks(local),
         )
     };
     let (mut capabilities, virtualization) = prism_spawn::blocking(probe)
@@ -157,7 +162,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
         }
         out.doc(&document, Table::fields)?;
     }
-    if prism_sandbox::own_server_ends_at_logout() {
+    if local.server_ends_at_logout() {
         out.note("this account's server and its work stop at the last logout; to keep them running: sudo loginctl enable-linger $(id -un)");
     }
     if dirs::state().is_some_and(|state| dirs::is_temporary(&state)) {
@@ -177,9 +182,12 @@ fn host() -> Vec<(&'static str, String)> {
     let os = release
         .lines()
         .find_map(|l| l.strip_prefix("PRETTY_NAME="))
-        .map_or_else(|| "Linux".to_owned(), |n| n.trim_matches('"').to_owned());
-    let memory = prism_daemon::memory();
-    let memory = memory.map_or_else(|| "not available".to_owned(), |(_, all)| human::size(all));
+        .map_or_else(
+            || uname.sysname().to_string_lossy().into_owned(),
+            |n| n.trim_matches('"').to_owned(),
+        );
+    let memory = backend::get().and_then(|it| it.memory());
+    let memory = memory.map_or_else(|| "not available".to_owned(), human::size);
     let uid = rustix::process::getuid().as_raw();
     let user = if uid == 0 {
         "root".to_owned()

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use prism_daemon::{EmbeddedNode, UnsandboxedFallback};
-use prism_local::node::LocalNode;
+use prism_local::backend;
+use prism_local::node::{LocalNode, NodeRequest};
+use prism_runtime::UnsandboxedFallback;
 use prism_spec::{IsolationSpec, Submission, TASK_DIR};
 use prism_types::Resources;
 
@@ -39,9 +40,15 @@ pub async fn start(
         data.display()
     ));
     let microvm = submission.is_some_and(|sent| sent.spec.isolation.is_guest());
-    let local = LocalNode::start(data, port, capacity, microvm).await?;
+    let request = NodeRequest {
+        data,
+        port,
+        capacity,
+        microvm,
+    };
+    let local = backend::require()?.start_node(request).await?;
     let Some(submission) = submission else {
-        let runs_unsandboxed = local.embedded.unsandboxed == UnsandboxedFallback::All;
+        let runs_unsandboxed = local.unsandboxed == UnsandboxedFallback::All;
         return Ok(Node {
             local,
             runs_unsandboxed,
@@ -54,7 +61,7 @@ pub async fn start(
             volume.at
         ));
     }
-    let unsandboxed_reason = match local.embedded.unsandboxed {
+    let unsandboxed_reason = match local.unsandboxed {
         _ if job.isolation != IsolationSpec::Sandbox => None,
         UnsandboxedFallback::All => Some("sandboxes are unavailable on this machine"),
         UnsandboxedFallback::WithDisk if job.resources.disk.0 > 0 || job.has_outputs() => Some(
@@ -69,7 +76,7 @@ pub async fn start(
     }
     if unsandboxed_reason.is_some() || !job.isolation.is_isolated() {
         if let Err(why) = super::unsandboxed::check_volumes(job) {
-            local.embedded.shutdown().await;
+            local.stop().await;
             return Err(Failure::file(why));
         }
         super::unsandboxed::note_differences(submission, out);
@@ -105,7 +112,7 @@ impl Node {
     /// # Errors
     /// Fails if the address is invalid.
     pub fn server(&self, out: &CliOutput) -> Result<Server, Failure> {
-        let EmbeddedNode { api_url, token, .. } = &self.local.embedded;
+        let LocalNode { api_url, token, .. } = &self.local;
         let mut server = server(api_url.clone(), token.clone(), out)?;
         server.runs_unsandboxed = self.runs_unsandboxed;
         Ok(server)

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use prism_api::routes;
+use prism_local::backend;
 use prism_local::directory::RunDir;
 use prism_local::endpoint::{ReaderLock, describe_remote_host};
 use prism_types::{Fault, Reason, Resources};
@@ -33,11 +34,12 @@ pub enum RunAccess {
 
 /// Whether a local run with this name or ID exists and is in a state that allows `access`.
 pub fn has_run(job: &str, access: RunAccess) -> bool {
-    RunDir::of_job(job).is_some_and(|run_dir| match access {
-        RunAccess::Change => run_dir.is_locked(),
-        RunAccess::Cancel => run_dir.is_locked() || run_dir.is_unfinished(),
-        RunAccess::Read | RunAccess::Peek | RunAccess::Run => true,
-    })
+    !backend::is_remote_only()
+        && RunDir::of_job(job).is_some_and(|run_dir| match access {
+            RunAccess::Change => run_dir.is_locked(),
+            RunAccess::Cancel => run_dir.is_locked() || run_dir.is_unfinished(),
+            RunAccess::Read | RunAccess::Peek | RunAccess::Run => true,
+        })
 }
 
 /// Returns the saved view of the latest local job with this name or ID.
@@ -47,7 +49,7 @@ pub fn view_of(job: &str) -> Option<Value> {
 
 /// Whether any local run exists.
 pub fn has_any() -> bool {
-    RunDir::all().iter().any(|run_dir| run_dir.job().is_some())
+    !backend::is_remote_only() && RunDir::all().iter().any(|run_dir| run_dir.job().is_some())
 }
 
 /// Calls `work` with a server for the latest local job with this name or ID. Returns `None` if there is no such job.
@@ -60,6 +62,7 @@ pub async fn with_latest_run(
     out: &CliOutput,
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> Option<CliResult> {
+    backend::get()?;
     let Some(run_dir) = RunDir::of_job(job) else {
         return prism_local::retention::was_removed(job).then(|| {
             let text = format!("the run of {job} was removed to free disk space");
@@ -96,7 +99,7 @@ pub async fn with_latest_run(
             Ok(Some(_lock))
                 if (access == RunAccess::Peek || access == RunAccess::Read && is_earlier)
                     && run_dir.is_unfinished()
-                    && !prism_daemon::has_running_work(&run_dir.data()) =>
+                    && !backend::has_running_work(&run_dir.data()) =>
             {
                 if !is_earlier {
                     note_interrupted(&run_dir, out);
@@ -120,7 +123,7 @@ pub async fn with_latest_run(
             }
             Ok(Some(_lock)) => {
                 return Some(
-                    with_temp_node(&run_dir, prism_daemon::capacity(&run_dir.dir), out, work).await,
+                    with_temp_node(&run_dir, backend::capacity(&run_dir.dir), out, work).await,
                 );
             }
             Ok(None) if started.elapsed() < NODE_WAIT_TIMEOUT => {
@@ -231,9 +234,7 @@ async fn resume_sweep(
         .mark_running()?
         .ok_or_else(|| run_dir.already_running())?;
     let share = run_dir
-        .reserve_share(&spec, prism_daemon::capacity(&run_dir.dir), |why| {
-            out.note(why)
-        })
+        .reserve_share(&spec, backend::capacity(&run_dir.dir), |why| out.note(why))
         .await;
     run_dir.mark_unfinished(&file)?;
     let result = change(run_dir, share, out, work).await;
@@ -282,7 +283,7 @@ fn interrupted_error(run_dir: &RunDir, job: &str) -> Failure {
         let text = format!("the local run of {job} exited while it was being read");
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
     };
-    let saved = match prism_daemon::has_running_work(&run_dir.data()) {
+    let saved = match backend::has_running_work(&run_dir.data()) {
         true => "it is saved, and can be read once its running tasks finish",
         false => "it is saved",
     };

@@ -18,6 +18,7 @@ use std::time::Duration;
 use clap::Args;
 use prism_api::routes;
 use prism_local::admission::Admission;
+use prism_local::backend;
 use prism_local::claim::RunClaim;
 use prism_local::digest::digest;
 use prism_local::directory::RunDir;
@@ -86,6 +87,11 @@ pub struct RunArgs {
 /// # Errors
 /// Fails if the spec is invalid, the server or node is unusable, or the output cannot be written.
 pub fn run(args: &RunArgs, globals: &Globals, out: &CliOutput) -> CliResult {
+    if args.local {
+        backend::require()?;
+    } else if backend::is_remote_only() && globals.target()?.is_none() {
+        return Err(crate::settings::no_server(None));
+    }
     // Only an embedded node needs worker threads. Waking them for each request would slow down a
     // short run on a server.
     let single_threaded = crate::build_runtime(tokio::runtime::Builder::new_current_thread())?;
@@ -101,8 +107,11 @@ pub fn run(args: &RunArgs, globals: &Globals, out: &CliOutput) -> CliResult {
     done
 }
 
+/// Whether local runs replace this target, because it is a `prismd dev` that has stopped.
 pub fn is_stopped_dev(target: &crate::settings::Target) -> bool {
-    target.is_implicit_dev() && !crate::context::is_listening_locally(&target.api)
+    !backend::is_remote_only()
+        && target.is_implicit_dev()
+        && !crate::context::is_listening_locally(&target.api)
 }
 
 /// Runs the work on the server, or returns the submission and its digest for a local run.
@@ -181,7 +190,7 @@ async fn without_server(
     };
     embedded::fit_default_memory(
         &mut submission.spec.resources,
-        &prism_daemon::capacity(&run_dir.root),
+        &backend::capacity(&run_dir.root),
         out,
     );
     // Two pipeline filters may have identical or empty input, and each must produce its own output.
@@ -205,7 +214,7 @@ async fn resumes_locally(
     out: &CliOutput,
 ) -> Result<bool, Failure> {
     let run_dir = RunDir::latest_for_digest(digest)?;
-    if target.explicit || !run_dir.is_unfinished() {
+    if backend::is_remote_only() || target.explicit || !run_dir.is_unfinished() {
         return Ok(false);
     }
     let (false, Ok(server)) = (
@@ -301,7 +310,8 @@ async fn warn_unschedulable(
     }
     if let Some(why) = job::unschedulable_warning(id, driver.server).await {
         let requested = driver.submission.spec.reserves();
-        let advice = match requested.fits(&prism_daemon::capacity(&run_dir.root)) {
+        let advice = match requested.fits(&backend::capacity(&run_dir.root)) {
+            _ if backend::is_remote_only() => "request less, or add a node",
             true => "--local runs it without the server",
             false => "it is too large for this machine too: request less",
         };
@@ -372,7 +382,7 @@ async fn start_node<'a>(
     submission: &'a Submission,
     out: &CliOutput,
 ) -> Result<(embedded::Node, Admission<'a>), Failure> {
-    let machine = prism_daemon::capacity(&run_dir.dir);
+    let machine = backend::capacity(&run_dir.dir);
     check_fits(&machine, &submission.spec.reserves())?;
     if let Some(aggregate) = &submission.spec.aggregate_resources {
         check_fits(&machine, aggregate)?;
@@ -471,12 +481,12 @@ fn finish_run(
     stopped_cleanly: bool,
     out: &CliOutput,
 ) -> CliResult {
-    let survivors = prism_daemon::take_survivors(&run_dir.data());
+    let host = backend::require()?;
+    let survivors = host.take_survivors(&run_dir.data());
     survivors.lines().for_each(|line| out.note(line));
     match run_result {
         Ok(Some(exit)) => {
-            if stopped_cleanly && let Some(warning) = prism_daemon::remove_scratch(&run_dir.data())
-            {
+            if stopped_cleanly && let Some(warning) = host.remove_scratch(&run_dir.data()) {
                 out.note(&warning);
             }
             if !result::note_if_unread(exit, out) {
@@ -523,7 +533,7 @@ fn resume_message(submission: &Submission, run_dir: &RunDir) -> String {
         }
         false => "",
     };
-    let place = match prism_sandbox::is_ephemeral_in_container(&run_dir.dir) {
+    let place = match backend::get().is_some_and(|it| it.is_ephemeral(&run_dir.dir)) {
         true if run_dir.dir.starts_with(crate::dirs::SYSTEM_DATA_DIR) => {
             " in this container (docker run -v NAME:/var/lib/prism keeps it for the next container)"
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use prism_api::routes;
 use prism_client::ClientError;
+use prism_local::backend;
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, after_target};
 use prism_types::Reason;
 
@@ -40,6 +41,7 @@ pub async fn reachable(
         return Ok(Some(server.retrying_across_reboots(globals)));
     };
     if target.is_implicit_dev()
+        && !backend::is_remote_only()
         && let Some(detail) = address_occupant(&error)
     {
         out.note(&format!(
@@ -55,14 +57,17 @@ pub async fn reachable(
     if let ClientError::Tls { .. } | ClientError::UntrustedServer { .. } = error {
         return Err(error.into());
     }
-    Err(Failure::from(error).next("run it on this machine with --local, or start that server"))
+    Err(Failure::from(error).next(match backend::is_remote_only() {
+        true => "start that server, or select another with --context",
+        false => "run it on this machine with --local, or start that server",
+    }))
 }
 
 /// Whether to run on this server. False for a local server that cannot provide the job's sandbox or
 /// host volumes. Warns if the job builds on a local run that the server does not know.
 pub async fn should_use_server(server: &Server, spec: &JobSpec, out: &CliOutput) -> bool {
     // This machine's limits do not apply to work that can run elsewhere.
-    if crate::offload_args::may_leave(spec) || spec.attached.verify {
+    if backend::is_remote_only() || crate::offload_args::may_leave(spec) || spec.attached.verify {
         return true;
     }
     let target = server.target();

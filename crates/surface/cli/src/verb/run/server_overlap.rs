@@ -1,6 +1,7 @@
 //! Handles local runs when a server, which has no record of them, is also configured.
 
 use prism_api::routes;
+use prism_local::backend;
 use prism_local::directory::RunDir;
 
 use crate::exit::Failure;
@@ -12,6 +13,9 @@ use crate::server::Server;
 pub fn note_hidden_local_runs(noun: &str, out: &CliOutput) {
     const RECENT: std::time::Duration = std::time::Duration::from_secs(24 * 3_600);
     const NAMES_MAX: usize = 5;
+    if backend::is_remote_only() {
+        return;
+    }
     let idle_time = |run_dir: &RunDir| {
         std::fs::metadata(run_dir.dir.join("lock"))
             .ok()?

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use prism_sandbox::{exists_in_host_work, work_paths};
+use prism_runtime::work_paths::{exists_in_host_work, work_paths};
 use prism_spec::{JobSpec, Submission, TASK_DIR};
 use prism_types::JobId;
 

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use clap::Args;
 use prism_api::routes;
 use prism_client::{Channel, ClientError};
-use prism_sandbox::transfer::{self, CopySummary, Target};
+use prism_transfer::{self as transfer, CopySummary, Target};
 use prism_types::{Endpoint, Fault, Reason};
 use tokio::sync::mpsc;
 

@@ -145,11 +145,14 @@ impl ScannedBind {
     }
 }
 
-/// Ignores SELinux labels, which every file has on some hosts.
+/// Ignores SELinux labels and macOS provenance, which every file has on some hosts.
 fn has_extended_attributes(path: &Path) -> bool {
     let mut names = [0_u8; 256];
     match rustix::fs::llistxattr(path, &mut names[..]) {
-        Ok(length) => !matches!(&names[..length], b"" | b"security.selinux\0"),
+        Ok(length) => !matches!(
+            &names[..length],
+            b"" | b"security.selinux\0" | b"com.apple.provenance\0"
+        ),
         Err(error) => error == rustix::io::Errno::RANGE,
     }
 }

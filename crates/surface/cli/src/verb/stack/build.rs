@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prism_api::{ImageLoad, routes};
 use prism_checkout::{BuiltImage, DiskFiles, ImageBuilder};
-use prism_content::Reference;
+use prism_spec::RegistryImage;
 use prism_spec::StackEngine;
 use prism_stack::BuildInput;
 
@@ -106,8 +106,9 @@ async fn load(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let name = image.reference.clone();
-    let canonical =
-        |name: &str| Reference::parse(name).map_or_else(|_| name.to_owned(), |image| image.name());
+    let canonical = |name: &str| {
+        RegistryImage::parse(name).map_or_else(|_| name.to_owned(), |image| image.name())
+    };
     for stored in listing::fetch_all(server, routes::ImageList, u32::MAX).await? {
         if canonical(&stored.name) == canonical(&name) {
             nodes.retain(|node| !stored.nodes.contains(node));

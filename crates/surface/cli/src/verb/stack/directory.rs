@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ignore::WalkBuilder;
 use prism_api::{ClientBind, ClientDirectory};
-use prism_content::path_identity;
+use prism_fs::path_identity;
 use prism_stack::sources_overlap;
 
 use super::project::LocalProject;

@@ -10,6 +10,8 @@ use std::path::Path;
 use rustix::fs::{self as at, AtFlags, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid};
 use rustix::io::Errno;
 
+use crate::platform;
+
 const DIR_FLAGS: OFlags = OFlags::DIRECTORY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
@@ -28,7 +30,8 @@ pub(super) fn open_or_create_dir(
     inherits_owner: bool,
 ) -> io::Result<OwnedFd> {
     for name in path {
-        let open = |dir: &OwnedFd| at::openat(dir, name, DIR_FLAGS | OFlags::PATH, Mode::empty());
+        let open =
+            |dir: &OwnedFd| at::openat(dir, name, DIR_FLAGS | platform::LOOKUP, Mode::empty());
         dir = match open(&dir) {
             Err(Errno::NOENT) => {
                 let new = StagedPath {
@@ -81,9 +84,7 @@ impl StagedPath {
         &mut self,
         create_temp: impl FnOnce(&OwnedFd, &str) -> Result<T, Errno>,
     ) -> io::Result<T> {
-        let mut random = [0; 8];
-        rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty())?;
-        let name = format!(".prism-copy-{:x}", u64::from_ne_bytes(random));
+        let name = format!(".prism-copy-{:x}", platform::random()?);
         let created = create_temp(&self.dir, &name)?;
         self.temp_name = Some(name);
         Ok(created)

@@ -10,7 +10,7 @@ const ALTERNATIVES_MAX: usize = 1_000;
 
 /// Expands all patterns. A pattern without matches is kept literally, so that packing reports it.
 /// Fails if no pattern matches.
-pub(crate) fn expand_all(paths: &[String]) -> io::Result<Vec<PathBuf>> {
+pub fn expand_all(paths: &[String]) -> io::Result<Vec<PathBuf>> {
     let mut pending: Vec<String> = paths.iter().rev().cloned().collect();
     let (mut found, mut missing, mut any_matched, mut expansions) = (Vec::new(), None, false, 0);
     while let Some(path) = pending.pop() {

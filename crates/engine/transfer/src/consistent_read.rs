@@ -15,9 +15,11 @@ const SINGLE_READ_BYTES: u64 = 8 << 10;
 const WRITEBACK_DELAY_MAX: Duration = Duration::from_secs(120);
 
 /// Reads exactly the size that the file had when opened, padding with zeroes if it has shrunk.
-pub(crate) struct FixedSizeReader {
+#[derive(Debug)]
+pub struct FixedSizeReader {
     file: File,
-    pub(crate) meta: Metadata,
+    /// The metadata at the time of opening.
+    pub meta: Metadata,
     offset: u64,
     remaining: u64,
     checksum: Crc,
@@ -25,11 +27,12 @@ pub(crate) struct FixedSizeReader {
 }
 
 impl FixedSizeReader {
-    pub(crate) fn open(path: &Path, offset: u64) -> io::Result<Self> {
+    /// Opens a regular file for reading from `offset`.
+    pub fn open(path: &Path, offset: u64) -> io::Result<Self> {
         let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
         let mut file = File::options().read(true).custom_flags(flags).open(path)?;
         let meta = file.metadata()?;
-        if !meta.is_file() || rustix::fs::fstatfs(&file)?.f_type == rustix::fs::PROC_SUPER_MAGIC {
+        if !meta.is_file() || crate::platform::is_in_procfs(&file)? {
             return Err(io::Error::other("it is not a regular file, or is in /proc"));
         }
         file.seek(SeekFrom::Start(offset))?;
@@ -50,7 +53,7 @@ impl FixedSizeReader {
     }
 
     /// Fails if the bytes that were read have changed. Appends, as to a log, are allowed.
-    pub(crate) fn check(mut self) -> io::Result<()> {
+    pub fn check(mut self) -> io::Result<()> {
         let version = |m: &Metadata| (m.mtime(), m.mtime_nsec(), m.len());
         let is_unchanged = version(&self.file.metadata()?) == version(&self.meta);
         if !self.shrunk && is_unchanged && !self.may_be_mapped() {

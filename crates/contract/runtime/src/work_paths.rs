@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use crate::child::DEFAULT_DIRECTORY;
+/// The default working directory in a sandbox.
+pub const DEFAULT_DIRECTORY: &str = "/work";
 
 /// Finds the `/work` paths in `text`, such as in a command line, after `=` or between `:`. Yields
 /// each offset with the next path component, which is empty for `/work` itself.
@@ -27,12 +28,13 @@ pub fn exists_in_host_work(name: &str) -> bool {
     exists_in(Path::new(DEFAULT_DIRECTORY), name)
 }
 
-pub(crate) fn exists_in(directory: &Path, name: &str) -> bool {
+/// Whether `directory` has an entry with this name.
+pub fn exists_in(directory: &Path, name: &str) -> bool {
     !["", "."].contains(&name) && directory.join(name).symlink_metadata().is_ok()
 }
 
 /// Replaces `/work` with `work` wherever `should_rewrite` accepts the next path component.
-pub(crate) fn rewrite(input: &str, work: &str, should_rewrite: impl Fn(&str) -> bool) -> String {
+pub fn rewrite(input: &str, work: &str, should_rewrite: impl Fn(&str) -> bool) -> String {
     let mut text = String::with_capacity(input.len());
     let mut from = 0;
     for (offset, _) in work_paths(input).filter(|(_, name)| should_rewrite(name)) {

@@ -1,19 +1,22 @@
 //! Copies files into and out of sandboxes as tar streams. Sender diagnostics travel as global PAX
 //! comments, which other tar readers ignore.
 
+#![forbid(unsafe_code)]
+
 mod consistent_read;
 mod pack;
 mod patterns;
+mod platform;
 mod staged_path;
-pub(crate) mod times;
+pub mod times;
 mod unpack;
 
 use std::io;
 use std::path::Path;
 
-pub(crate) use consistent_read::FixedSizeReader;
+pub use consistent_read::FixedSizeReader;
 pub use pack::pack;
-pub(crate) use patterns::expand_all;
+pub use patterns::expand_all;
 pub use unpack::{Target, unpack};
 
 /// PAX comment: several sources follow, so the target is a directory.
@@ -41,7 +44,7 @@ pub struct CopySummary {
 }
 
 /// Prefixes an error with its path.
-pub(crate) fn path_error(path: &Path, e: impl Into<io::Error>) -> io::Error {
+pub fn path_error(path: &Path, e: impl Into<io::Error>) -> io::Error {
     let e = e.into();
     io::Error::new(e.kind(), format!("{}: {e}", path.display()))
 }

@@ -14,8 +14,8 @@ use rustix::fs::{self as at, AtFlags, FileType, Mode, OFlags, Timespec};
 use tar::{Archive, Entry, EntryType};
 
 use super::staged_path::{StagedPath, open_or_create_dir};
-use super::times;
 use super::{CopySummary, FAILED, MULTIPLE_SOURCES, SKIPPED, TORN, path_error};
+use super::{platform, times};
 
 /// The destination and options for unpacking.
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl Unpacker {
         let Some(before) = staged.stat() else {
             return Ok(false);
         };
-        let mode = before.st_mode & 0o7777;
+        let mode = platform::mode_bits(&before) & 0o7777;
         match FileType::from_raw_mode(before.st_mode) {
             FileType::Directory => {
                 let set_writable =
@@ -252,7 +252,7 @@ impl Unpacker {
                     .unwrap_or(&base_dir);
                 let root = at::open(
                     existing,
-                    OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
+                    platform::LOOKUP | OFlags::DIRECTORY | OFlags::CLOEXEC,
                     Mode::empty(),
                 )?;
                 open_or_create_dir(
@@ -296,7 +296,7 @@ impl Unpacker {
                 at::mkdirat(
                     &staged.dir,
                     &staged.name,
-                    Mode::RWXU | Mode::from_raw_mode(mode & 0o777),
+                    Mode::RWXU | platform::permissions(mode),
                 )?;
                 self.deferred_dirs
                     .push((path.to_owned(), mode & 0o1777, time));

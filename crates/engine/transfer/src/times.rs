@@ -15,7 +15,8 @@ const SOURCE_BYTES_MAX: u64 = 1 << 20;
 /// Maximum number of seconds by which rapid earlier changes may have advanced a file's mtime.
 const AHEAD_SECONDS_MAX: i64 = 60;
 
-pub(crate) fn from_seconds(seconds: u64) -> Timespec {
+/// Converts whole seconds since the Unix epoch.
+pub fn from_seconds(seconds: u64) -> Timespec {
     Timespec {
         tv_sec: i64::try_from(seconds).unwrap_or(0),
         tv_nsec: 0,
@@ -27,7 +28,7 @@ pub(super) fn modified(entry: &mut Entry<'_, impl Read>) -> io::Result<Timespec>
     let mut records = entry.pax_extensions()?.into_iter().flatten().flatten();
     let exact = records
         .find(|record| record.key_bytes() == b"mtime")
-        .and_then(|record| prism_image::parse_pax_time(record.value_bytes()).ok());
+        .and_then(|record| prism_types::parse_pax_time(record.value_bytes()));
     match exact {
         Some((tv_sec, nanos)) => Ok(Timespec {
             tv_sec,
@@ -39,7 +40,7 @@ pub(super) fn modified(entry: &mut Entry<'_, impl Read>) -> io::Result<Timespec>
 
 /// Chooses the mtime for `new`, which replaces `old` at `location` (directory and name). `mtime`
 /// comes from the archive and may be truncated to whole seconds.
-pub(crate) fn replacement_mtime(
+pub fn replacement_mtime(
     location: (&OwnedFd, &OsStr),
     old: &Stat,
     new: &mut File,

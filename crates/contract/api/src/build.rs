@@ -33,7 +33,7 @@ wire! {
         pub dockerfile: String,
         /// The Dockerfile's name in messages. Default: `Dockerfile`.
         pub file_name: Option<String>,
-        /// SHA-256 of the uploaded context's manifest. Default: an empty context.
+        /// SHA-256 of the uploaded context's manifest. Required if a step reads the context.
         pub context: Option<String>,
         /// Stage to build. Default: the last one.
         pub target: Option<String>,
@@ -43,7 +43,7 @@ wire! {
         pub labels: Option<Labels>,
         /// Maps the `id` of each secret mount to a secret of the namespace.
         pub secrets: Option<Labels>,
-        /// Network rules of `RUN` steps, as in a sandbox. Default: the public internet.
+        /// Network rules of `RUN` steps, as in a sandbox, or `none`. Default: the public internet.
         pub network: Option<Vec<String>>,
         /// CPU limit of a step. Default: all of the node's CPUs.
         pub cpu: Option<MilliCpu>,
@@ -77,11 +77,11 @@ wire! {
         pub node: Option<String>,
         /// The result with its digest, for a spec's `image`.
         pub image: Option<String>,
-        /// Compressed size of the image in bytes.
+        /// Size of the image in bytes.
         pub bytes: Option<u64>,
         /// Whether a newer build had already taken the name, which was left unchanged.
         pub superseded: bool,
-        /// The image's exposed ports, such as `8080/tcp`.
+        /// The image's exposed TCP ports, such as `8080/tcp`.
         pub ports: Vec<String>,
         /// Number of steps started.
         pub steps: u32,

@@ -27,6 +27,8 @@ wire! {
         pub id: String,
         /// Name of the job, sweep, sandbox, workload or agent; `null` for an unnamed sandbox.
         pub name: Option<String>,
+        /// ID of the build, if the sandbox runs one of its steps.
+        pub build: Option<prism_types::Id>,
         /// Namespace.
         pub namespace: Name,
         /// Last known state of the job or instance.

@@ -268,7 +268,7 @@ impl ReconcileQueue {
 
     fn push_parent_of(&mut self, state: &State, instance: &InstanceRecord) {
         match instance.parent {
-            Parent::Sandbox => {}
+            Parent::Sandbox | Parent::Build { .. } => {}
             Parent::Agent { id, queue } => {
                 self.push(ParentId::Agent(id));
                 if state.agent_backlog(queue).next().is_some() {

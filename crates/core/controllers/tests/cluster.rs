@@ -17,7 +17,7 @@ pub const WORKLOAD: WorkloadId = WorkloadId(Id(1 << 100));
 fn revision(instance: &InstanceRecord) -> u64 {
     match instance.parent {
         Parent::Workload { revision, .. } => revision,
-        Parent::Sandbox | Parent::Agent { .. } => 0,
+        Parent::Sandbox | Parent::Build { .. } | Parent::Agent { .. } => 0,
     }
 }
 

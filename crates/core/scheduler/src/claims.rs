@@ -34,7 +34,7 @@ pub(crate) enum Claimant {
 impl Claimant {
     pub fn of(instance: &InstanceRecord) -> Self {
         match instance.parent {
-            Parent::Sandbox => Self::Sandbox(instance.id),
+            Parent::Sandbox | Parent::Build { .. } => Self::Sandbox(instance.id),
             Parent::Workload { id, .. } => Self::Workload(id),
             Parent::Agent { queue, .. } => Self::Agents(queue),
         }

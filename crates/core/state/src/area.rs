@@ -9,6 +9,7 @@ use crate::access::audit::AuditSubject;
 use crate::agents::area::Agents;
 use crate::allowances::area::Allowances;
 use crate::backups::area::Backups;
+use crate::builds::area::Builds;
 use crate::cluster::area::Cluster;
 use crate::decide::clock::ClockStep;
 use crate::decide::draft::ChangeBuilder;
@@ -34,6 +35,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Workloads, Workloads::PREFIXES),
     (&Stacks, Stacks::PREFIXES),
     (&Templates, Templates::PREFIXES),
+    (&Builds, Builds::PREFIXES),
     (&Schedules, Schedules::PREFIXES),
     (&Agents, Agents::PREFIXES),
     (&Pools, Pools::PREFIXES),

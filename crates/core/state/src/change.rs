@@ -33,6 +33,8 @@ area_enum! {
         Allowance(crate::AllowanceChange),
         /// Templates.
         Template(TemplateChange),
+        /// Image builds.
+        Build(crate::BuildChange),
         /// Schedules.
         Schedule(ScheduleRecordChange),
         /// Agents.
@@ -185,7 +187,7 @@ pub enum Reply {
     },
     /// The agent table's reply.
     Agent(CommandReply),
-    /// The volume operation is queued.
+    /// The volume operation or build is accepted.
     OperationCreated {
         /// Operation ID.
         id: Id,

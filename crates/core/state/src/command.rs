@@ -26,6 +26,8 @@ area_enum! {
         Allowance(crate::AllowanceCommand),
         /// Templates.
         Template(TemplateCommand),
+        /// Image builds.
+        Build(crate::BuildCommand),
         /// Schedules.
         Schedule(ScheduleCommand),
         /// Agents.

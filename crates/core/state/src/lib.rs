@@ -9,6 +9,7 @@ mod agents;
 mod allowances;
 mod area;
 mod backups;
+mod builds;
 mod change;
 mod cluster;
 mod codec;
@@ -70,6 +71,10 @@ pub use backups::{
     BackupRetention, BackupScope, BackupStatus, BackupTiming, CATALOG_BATCH_MAX, DataSubject,
     OperationKind, OperationOutcome, OperationRecord, OperationRequest, OperationState,
     RepositoryLocation, RepositoryRecord, RestorePoint, RetentionTerms,
+};
+pub use builds::{
+    BuildChange, BuildCommand, BuildRecord, BuildReport, BuildSummary, NewBuild, build_log_key,
+    decode_build_log,
 };
 pub use change::{Action, Change, Changes, Reply};
 pub use cluster::arguments::{Expiry, Join, Registration, ServerLiveness};

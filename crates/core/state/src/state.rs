@@ -47,6 +47,7 @@ pub struct State {
     pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
     pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
     pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
+    pub(crate) builds: BTreeMap<Id, crate::BuildRecord>,
     pub(crate) volumes: crate::volumes::VolumeTable,
     pub(crate) backups: crate::backups::BackupTable,
     pub(crate) ledger: crate::ledger::LedgerTable,

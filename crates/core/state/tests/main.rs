@@ -8,6 +8,7 @@ mod after;
 mod attempts;
 mod audit;
 mod backups;
+mod builds;
 mod conditions;
 mod data_format;
 mod drain;

@@ -98,6 +98,9 @@ fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a
         Change::Access(AccessChange::Namespace(_))
         | Change::Access(AccessChange::NamespaceRemoved(_)) => (Noun::Namespaces, None),
         Change::Cluster(ClusterChange::Event(event)) => (Noun::Events, event.namespace.as_ref()),
+        Change::Build(prism_state::BuildChange::Put(record)) => {
+            (Noun::Sandboxes, Some(&record.namespace))
+        }
         Change::Volume(_) | Change::Backup(_) => (Noun::Volumes, None),
         _ => return None,
     })

@@ -80,6 +80,7 @@ pub(crate) struct GatewayShared {
 pub(crate) struct App {
     pub(crate) control: Control,
     pub(crate) agents: Arc<AgentService>,
+    pub(crate) builds: Arc<prism_builds::BuildService>,
     pub(crate) federation: Arc<dyn RemoteClusters>,
     pub(crate) backups: Option<Arc<dyn crate::backups::BackupService>>,
     pub(crate) archive_uploads: crate::api_cluster::volume_data::archives::ArchiveUploads,
@@ -112,6 +113,7 @@ impl App {
         };
         Arc::new_cyclic(|app| Self {
             agents: Arc::new(AgentService::new(control.clone(), Weak::<Self>::clone(app))),
+            builds: prism_builds::BuildService::new(control.clone(), stop.clone()),
             federation,
             archive_uploads: Default::default(),
             backups: common.config.backups.map(|create| create(control.clone())),

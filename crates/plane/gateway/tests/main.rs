@@ -8,6 +8,7 @@ mod access;
 mod agents;
 mod audit;
 mod auth;
+mod builds;
 mod hostile;
 mod jobs;
 mod matrix;

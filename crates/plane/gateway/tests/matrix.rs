@@ -111,6 +111,15 @@ impl Fixture {
             Noun::Jobs | Noun::Explain => self.job.clone(),
             Noun::Sweeps => self.sweep.clone(),
             Noun::Sandboxes if route.op == Op::SnapshotDelete => "snap-0".to_owned(),
+            Noun::Sandboxes if route.path.contains("/builds/") => {
+                let body = json!({"name": MARKER, "dockerfile": "FROM host"}).to_string();
+                let create =
+                    Request::post("/api/v1/builds?namespace=amber", body).token(&self.admin);
+                self.server.send(create).await.ok().json()["id"]
+                    .as_str()
+                    .unwrap()
+                    .to_owned()
+            }
             Noun::Sandboxes => self.sandbox.clone(),
             Noun::Workloads if matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan) => {
                 "applied".to_owned()

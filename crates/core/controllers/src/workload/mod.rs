@@ -100,14 +100,14 @@ fn bound_node(instance: &InstanceRecord) -> Option<NodeId> {
 fn slot_of(instance: &InstanceRecord) -> u32 {
     match instance.parent {
         Parent::Workload { slot, .. } => slot,
-        Parent::Sandbox | Parent::Agent { .. } => 0,
+        Parent::Sandbox | Parent::Build { .. } | Parent::Agent { .. } => 0,
     }
 }
 
 fn revision_of(instance: &InstanceRecord) -> u64 {
     match instance.parent {
         Parent::Workload { revision, .. } => revision,
-        Parent::Sandbox | Parent::Agent { .. } => 0,
+        Parent::Sandbox | Parent::Build { .. } | Parent::Agent { .. } => 0,
     }
 }
 

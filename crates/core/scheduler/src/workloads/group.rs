@@ -61,7 +61,7 @@ impl<'a> PendingGroup<'a> {
         let (state, first) = (pool.state, *instances.first()?);
         let namespace = &first.spec.namespace;
         let (workload, priority, is_first) = match first.parent {
-            Parent::Sandbox => return None,
+            Parent::Sandbox | Parent::Build { .. } => return None,
             Parent::Agent { queue, .. } => (None, queue.priority, !state.has_placed_runs(queue)),
             Parent::Workload { id, .. } => {
                 let workload = state.workload(id)?;

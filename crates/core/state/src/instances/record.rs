@@ -40,6 +40,11 @@ pub enum Parent {
         /// The queue that the run started from.
         queue: crate::StartQueue,
     },
+    /// The instance runs one step of an image build. It is never pending. Since data format 4.
+    Build {
+        /// The build.
+        id: prism_types::Id,
+    },
 }
 
 impl Parent {
@@ -48,6 +53,7 @@ impl Parent {
         match self {
             Self::Sandbox => "sandbox",
             Self::Workload { .. } => "workload",
+            Self::Build { .. } => "build",
             Self::Agent { .. } => "agent",
         }
     }
@@ -56,7 +62,7 @@ impl Parent {
     pub fn agent(self) -> Option<AgentId> {
         match self {
             Self::Agent { id, .. } => Some(id),
-            Self::Sandbox | Self::Workload { .. } => None,
+            Self::Sandbox | Self::Build { .. } | Self::Workload { .. } => None,
         }
     }
 
@@ -68,7 +74,7 @@ impl Parent {
     /// The position in the workload. Only [`InstanceRecord::replica`] includes the address.
     pub fn replica(self) -> Option<ReplicaIdentity> {
         match self {
-            Self::Sandbox | Self::Agent { .. } => None,
+            Self::Sandbox | Self::Build { .. } | Self::Agent { .. } => None,
             Self::Workload { id, slot, revision } => Some(ReplicaIdentity {
                 workload: id,
                 slot,
@@ -81,7 +87,7 @@ impl Parent {
 
     pub(crate) fn revision_key(self) -> Option<RevisionKey> {
         match self {
-            Self::Sandbox | Self::Agent { .. } => None,
+            Self::Sandbox | Self::Build { .. } | Self::Agent { .. } => None,
             Self::Workload { id, revision, .. } => Some((id, revision)),
         }
     }

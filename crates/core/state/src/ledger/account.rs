@@ -17,7 +17,7 @@ impl State {
         let owned = match self.instances.get(&InstanceId(id)).map(|it| it.parent) {
             Some(Parent::Workload { id, .. }) => id.0,
             Some(Parent::Agent { id, .. }) => id.0,
-            Some(Parent::Sandbox) | None => id,
+            Some(Parent::Sandbox | Parent::Build { .. }) | None => id,
         };
         match (self.owner(owned), self.ledger.removed.get(&InstanceId(id))) {
             (Some(owner), _) => self.account_of_owner(owner),
@@ -77,7 +77,7 @@ impl State {
             namespace: instance.spec.namespace.clone(),
             account: self.account_of(instance.id.0),
             kind: match (instance.parent, &instance.spec.kind) {
-                (Parent::Sandbox, _) => WorkKind::Sandbox,
+                (Parent::Sandbox | Parent::Build { .. }, _) => WorkKind::Sandbox,
                 (Parent::Agent { .. }, _) => WorkKind::Agent,
                 (_, KindSpec::Docker(_)) => WorkKind::Docker,
                 (_, KindSpec::Vm(_) | KindSpec::MicroVm(_)) => WorkKind::Vm,

@@ -76,6 +76,9 @@ impl Control {
                 | Change::Schedule(ScheduleRecordChange::Removed(_)) => {
                     self.shared.revisions_changed.notify_one();
                 }
+                Change::Build(prism_state::BuildChange::Put(record)) => {
+                    self.shared.waits.changed(record.id)
+                }
                 Change::Job(JobChange::Put(record)) => self.shared.waits.changed(record.id.0),
                 Change::Cluster(ClusterChange::Denied(_))
                 | Change::Cluster(ClusterChange::DeniedRemoved(_))

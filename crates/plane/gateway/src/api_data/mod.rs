@@ -1,6 +1,7 @@
 //! Images, uploads, secrets, volumes and events, which jobs and instances both use.
 
 pub(crate) mod admission;
+pub(crate) mod builds;
 pub(crate) mod contents;
 pub(crate) mod events;
 pub(crate) mod images;
@@ -13,6 +14,11 @@ pub(crate) mod volumes;
 use crate::handler::registry::{Handler, handlers};
 
 pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
+    BuildCreate => builds::create(app, &request),
+    BuildList => builds::list(app, &request),
+    BuildGet => builds::get(app, &request),
+    BuildLogs => builds::logs(app, &request),
+    BuildCancel => builds::cancel(app, &request),
     ContentMissing => contents::missing(app, &request),
     ContentWrite => contents::write(app, &request),
     EventList => events::list(app, &request),

@@ -124,6 +124,9 @@ impl LeaderRouter {
         let mut leader_watch = self.deps.leader_watch.clone();
         while let Some(control) = self.stop.run_until_cancelled(leader_watch.control()).await {
             let app = self.app(control);
+            app.stop
+                .run_until_cancelled(app.builds.fail_interrupted())
+                .await;
             let federation = app.federation.clone().run();
             prism_spawn::task(app.stop.clone().run_until_cancelled_owned(federation));
             if let Ok(backups) = app.backups() {

@@ -39,6 +39,15 @@ pub async fn storage() -> Vec<Op> {
     a.finish().await
 }
 
+pub async fn builds() -> Vec<Op> {
+    let a = Auditor::start().await;
+    let mut body = crate::builds::body();
+    body["args"] = json!({"PASSWORD": "hunter2"});
+    a.check(Op::BuildCreate, "", &body.to_string()).await;
+    a.check(Op::BuildCancel, "web", "").await;
+    a.finish().await
+}
+
 pub async fn webhooks() -> Vec<Op> {
     let a = Auditor::start().await;
     // The server rejects the delivery, which is audited all the same.

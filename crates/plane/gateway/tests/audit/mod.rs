@@ -27,6 +27,7 @@ async fn every_writing_route_is_audited_as_designed() {
         cluster::members().boxed_local(),
         cluster::nodes_and_pools().boxed_local(),
         cluster::remote_clusters().boxed_local(),
+        data::builds().boxed_local(),
         data::storage().boxed_local(),
         data::webhooks().boxed_local(),
         instances::sandbox_io().boxed_local(),

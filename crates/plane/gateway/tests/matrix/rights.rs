@@ -72,6 +72,11 @@ fn spec_cases() -> Vec<RightsCase> {
             "git",
         ));
     }
+    cases.push((
+        Op::BuildCreate,
+        merged(&crate::builds::body(), &network.0),
+        network.1,
+    ));
     cases.push((Op::PoolApply, pools::spec(), "unsandboxed"));
     cases
 }

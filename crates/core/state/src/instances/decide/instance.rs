@@ -131,6 +131,8 @@ pub(crate) fn emit(
     let (subject, message) = match instance.parent {
         // Every wake-up is a new instance, so these events would crowd out all others.
         Parent::Agent { .. } => return,
+        // The build has its own events and log.
+        Parent::Build { .. } => return,
         Parent::Sandbox => (Subject::Sandbox(instance.id), message),
         Parent::Workload { id, slot, revision } => (
             Subject::Workload(id),

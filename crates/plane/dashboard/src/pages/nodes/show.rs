@@ -121,7 +121,10 @@ fn work_table(cx: &PageContext, node: &NodeView, work: Page<NodeWork>) -> Table 
         };
         let state = Cell::state(&item.status);
         let cells = vec![
-            Cell::link(name, href),
+            match item.build {
+                Some(id) => Cell::text(format!("build {id}")),
+                None => Cell::link(name, href),
+            },
             Cell::text(item.kind),
             Cell::text(&item.namespace),
             if is_stale(node) {

@@ -48,6 +48,7 @@ fn work_on(state: &State, node: &Node) -> Vec<NodeWork> {
         },
         id: job.id().to_string(),
         name: Some(job.spec().name.to_string()),
+        build: None,
         namespace: job.spec().namespace.clone(),
         status: job.record().state.to_string(),
         tasks: Some(job.placed_on(number)),
@@ -55,7 +56,7 @@ fn work_on(state: &State, node: &Node) -> Vec<NodeWork> {
     });
     let instances = state.instances_on(node).map(|instance| NodeWork {
         kind: match instance.parent {
-            Parent::Sandbox => WorkKind::Sandbox,
+            Parent::Sandbox | Parent::Build { .. } => WorkKind::Sandbox,
             Parent::Workload { .. } => WorkKind::Workload,
             Parent::Agent { .. } => WorkKind::Agent,
         },
@@ -63,6 +64,10 @@ fn work_on(state: &State, node: &Node) -> Vec<NodeWork> {
         name: match &instance.spec.agent {
             Some(agent) => Some(agent.name.to_string()),
             None => instance.spec.name.as_ref().map(ToString::to_string),
+        },
+        build: match instance.parent {
+            Parent::Build { id } => Some(id),
+            _ => None,
         },
         namespace: instance.spec.namespace.clone(),
         status: instance.state.to_string(),

@@ -1,0 +1,199 @@
+//! Builds the stages of a plan in order.
+
+use std::collections::BTreeMap;
+
+use prism_api::BuildEventKind;
+use prism_dockerfile::{
+    BaseImage, BuildPlan, BuildStep, FileSource, ImageConfig, PlannedStage, StepAction,
+};
+use prism_protocol::{BuildStepRequest, rpc};
+use prism_types::image_build::{BuildBase, StageRoot, StepOutcome};
+use prism_types::{Reason, Rejection};
+use tokio::time::Instant;
+
+use crate::run_step;
+use crate::task::BuildTask;
+
+/// The files and configuration of a stage or a base image.
+#[derive(Clone, Default)]
+pub(crate) struct StageImage {
+    pub root: StageRoot,
+    pub config: ImageConfig,
+}
+
+struct StageBuilder<'a> {
+    task: &'a BuildTask,
+    stages: BTreeMap<usize, StageImage>,
+    /// Each name is resolved once, so that all stages see the same version.
+    images: BTreeMap<String, StageImage>,
+}
+
+/// Returns the target stage.
+pub(crate) async fn build(task: &BuildTask, mut plan: BuildPlan) -> Result<StageImage, Rejection> {
+    let mut builder = StageBuilder {
+        task,
+        stages: BTreeMap::new(),
+        images: BTreeMap::new(),
+    };
+    let (request, planned) = (&task.request, plan.stages().to_vec());
+    let mut image = StageImage::default();
+    for stage in planned {
+        image = builder
+            .base(&stage)
+            .await
+            .map_err(|error| request.at_line(stage.line, error))?;
+        let evaluated = plan
+            .evaluate(stage.index, &image.config)
+            .map_err(|error| request.refusal(error))?;
+        image.config = evaluated.config;
+        for step in &evaluated.steps {
+            let root = builder.step(step, &image.root).await.map_err(|mut error| {
+                error.message = format!("{}: {}", abbreviated(&step.text), error.message);
+                request.at_line(step.line, error)
+            })?;
+            if root.layers.len() == image.root.layers.len() {
+                image.config.mark_empty(step);
+            }
+            image.root = root;
+        }
+        builder.stages.insert(stage.index, image.clone());
+    }
+    Ok(image)
+}
+
+fn abbreviated(text: &str) -> String {
+    match text.char_indices().nth(80) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+impl StageBuilder<'_> {
+    async fn base(&mut self, stage: &PlannedStage) -> Result<StageImage, Rejection> {
+        let from = match &stage.base {
+            BaseImage::Scratch => "scratch".to_owned(),
+            BaseImage::Host => "host".to_owned(),
+            BaseImage::Image(name) => name.clone(),
+            BaseImage::Stage(index) => format!("stage {index}"),
+        };
+        let name = stage
+            .name
+            .as_ref()
+            .map(|name| format!(" AS {name}"))
+            .unwrap_or_default();
+        self.task
+            .report(BuildEventKind::Info, &format!("FROM {from}{name}"));
+        match &stage.base {
+            BaseImage::Scratch => Ok(StageImage::default()),
+            BaseImage::Host => self.open(None).await,
+            BaseImage::Image(name) => self.image(name).await,
+            BaseImage::Stage(index) => self.stage(*index),
+        }
+    }
+
+    fn stage(&self, index: usize) -> Result<StageImage, Rejection> {
+        let found = self.stages.get(&index).cloned();
+        found.ok_or_else(|| {
+            Rejection::new(Reason::Invalid, format!("stage {index} has not been built"))
+        })
+    }
+
+    async fn image(&mut self, name: &str) -> Result<StageImage, Rejection> {
+        if let Some(known) = self.images.get(name) {
+            return Ok(known.clone());
+        }
+        let namespace = self.task.request.namespace();
+        let built = self
+            .task
+            .control()
+            .read(|state| {
+                state
+                    .resolve_built_image(namespace, name)
+                    .map(|found| found.map(|it| it.reference))
+            })
+            .await?;
+        let image = self
+            .open(Some(built.unwrap_or_else(|| name.to_owned())))
+            .await?;
+        self.images.insert(name.to_owned(), image.clone());
+        Ok(image)
+    }
+
+    async fn open(&self, image: Option<String>) -> Result<StageImage, Rejection> {
+        let (build, refresh) = (self.task.id, self.task.request.body.pull == Some(true));
+        let call = || rpc::OpenBuildBase {
+            build,
+            image: image.clone(),
+            refresh,
+        };
+        let BuildBase { root, config } = self.task.node.wait_for(call).await?;
+        let config = config
+            .map(|json| ImageConfig::from_json(json.as_bytes()))
+            .transpose();
+        let config = config.map_err(|error| {
+            Rejection::new(
+                Reason::Invalid,
+                format!("the image's configuration is invalid: {error}"),
+            )
+        })?;
+        Ok(StageImage {
+            root,
+            config: config.unwrap_or_default(),
+        })
+    }
+
+    async fn step(&mut self, step: &BuildStep, root: &StageRoot) -> Result<StageRoot, Rejection> {
+        let (task, started) = (self.task, Instant::now());
+        task.report(BuildEventKind::Step, &step.text);
+        let request = Box::new(BuildStepRequest {
+            sources: self.sources(&step.action).await?,
+            namespace: task.request.namespace().clone(),
+            context: task.request.body.context.clone().unwrap_or_default(),
+            root: root.clone(),
+            action: step.action.clone(),
+            no_cache: task.request.body.no_cache == Some(true),
+        });
+        let call = || rpc::ApplyBuildStep {
+            build: task.id,
+            step: request.clone(),
+        };
+        let root = match (task.node.wait_for(call).await?, &step.action) {
+            (StepOutcome::Cached(root), _) => {
+                task.report(BuildEventKind::Cached, "");
+                return Ok(root);
+            }
+            (StepOutcome::Built(root), _) => root,
+            (StepOutcome::NeedsRun(key), StepAction::Run(run)) => {
+                Box::pin(run_step::run(task, run, &request, &key)).await?
+            }
+            (StepOutcome::NeedsRun(_), _) => return Err(prism_protocol::invalid_response()),
+        };
+        task.report(
+            BuildEventKind::Done,
+            &format!("{:.1}s", started.elapsed().as_secs_f64()),
+        );
+        Ok(root)
+    }
+
+    async fn sources(
+        &mut self,
+        action: &StepAction,
+    ) -> Result<Vec<(FileSource, StageRoot)>, Rejection> {
+        let mut roots = Vec::new();
+        for source in action.sources() {
+            let image = match source {
+                FileSource::Context if self.task.request.body.context.is_some() => continue,
+                FileSource::Context => {
+                    return Err(Rejection::new(
+                        Reason::Invalid,
+                        "the build has no `context` to read",
+                    ));
+                }
+                FileSource::Stage(index) => self.stage(*index)?,
+                FileSource::Image(name) => self.image(name).await?,
+            };
+            roots.push((source.clone(), image.root));
+        }
+        Ok(roots)
+    }
+}

@@ -96,6 +96,17 @@ pub trait Driver: Debug + Send + Sync + 'static {
         Box::pin(async move { Err(DriverError::Unsupported(problem)) })
     }
 
+    /// Adds a built image to the driver's own store, unless it is there. The directory `blobs` has
+    /// its blobs by digest. Called before [`Self::fetch_image`].
+    fn import_image<'a>(
+        &'a self,
+        _image: &'a prism_types::BuiltImage,
+        _blobs: &'a Path,
+    ) -> DriverFuture<'a, ()> {
+        let problem = "this driver cannot run built images".to_owned();
+        Box::pin(async move { Err(DriverError::Unsupported(problem)) })
+    }
+
     /// Makes the spec's image available. Called before each `prepare`, and dropped if the start is
     /// cancelled.
     fn fetch_image<'a>(&'a self, _spec: &'a InstanceSpec) -> DriverFuture<'a, ()> {

@@ -195,8 +195,18 @@ impl ImageRef {
         Some(name.split_once("@sha256:")?.1).filter(|hex| crate::is_digest(hex))
     }
 
+    /// The parts of the reference, if it pins an image that the cluster built.
+    pub fn built(&self) -> Option<prism_types::BuiltReference<'_>> {
+        let Self::Named(name) = self else { return None };
+        prism_types::BuiltReference::parse(name)
+    }
+
     /// Whether this matches the reference in a spec file, ignoring a digest added by the server.
     pub fn is_written_as(&self, written: &Self) -> bool {
+        if let (Some(built), Self::Named(name)) = (self.built(), written) {
+            return written.digest() == Some(built.digest)
+                || name.strip_suffix(":latest").unwrap_or(name) == built.name;
+        }
         match (self, written) {
             (Self::Named(resolved), Self::Named(written)) => {
                 resolved == written || resolved.split('@').next() == Some(written)

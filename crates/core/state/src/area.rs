@@ -15,6 +15,7 @@ use crate::decide::clock::ClockStep;
 use crate::decide::draft::ChangeBuilder;
 use crate::decide::restore::{RestoreBuilder, RestoreConflicts};
 use crate::federation::area::Federation;
+use crate::images::area::BuiltImages;
 use crate::instances::area::Instances;
 use crate::jobs::area::Jobs;
 use crate::ledger::area::UsageLedger;
@@ -34,6 +35,7 @@ pub(crate) const AREAS: &[(&dyn Area, &[Prefix])] = &[
     (&Instances, Instances::PREFIXES),
     (&Workloads, Workloads::PREFIXES),
     (&Stacks, Stacks::PREFIXES),
+    (&BuiltImages, BuiltImages::PREFIXES),
     (&Templates, Templates::PREFIXES),
     (&Builds, Builds::PREFIXES),
     (&Schedules, Schedules::PREFIXES),

@@ -33,6 +33,8 @@ area_enum! {
         Allowance(crate::AllowanceChange),
         /// Templates.
         Template(TemplateChange),
+        /// Built images.
+        Image(crate::ImageChange),
         /// Image builds.
         Build(crate::BuildChange),
         /// Schedules.

@@ -26,6 +26,8 @@ area_enum! {
         Allowance(crate::AllowanceCommand),
         /// Templates.
         Template(TemplateCommand),
+        /// Built images.
+        Image(crate::ImageCommand),
         /// Image builds.
         Build(crate::BuildCommand),
         /// Schedules.

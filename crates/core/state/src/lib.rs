@@ -16,6 +16,7 @@ mod codec;
 mod command;
 mod decide;
 mod federation;
+mod images;
 mod impact;
 mod instances;
 #[doc(hidden)]
@@ -107,6 +108,9 @@ pub use decide::{
 };
 pub use federation::change::FederationChange;
 pub use federation::*;
+pub use images::change::ImageChange;
+pub use images::command::{ImageCommand, ImagePublication};
+pub use images::record::ImageRecord;
 pub use impact::{DataAction, DataEffect, DataImpact, DataKind, KnownSnapshot, data_impact};
 pub use instances::change::InstanceChange;
 pub use instances::command::InstanceCommand;

@@ -46,6 +46,7 @@ pub struct State {
     pub(crate) history: crate::HistoryRecord,
     pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
     pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
+    pub(crate) images: BTreeMap<(Name, String), crate::ImageRecord>,
     pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
     pub(crate) builds: BTreeMap<Id, crate::BuildRecord>,
     pub(crate) volumes: crate::volumes::VolumeTable,

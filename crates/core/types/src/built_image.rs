@@ -29,6 +29,11 @@ impl BuiltImage {
         format!("{name}+{}@sha256:{}", self.arch, self.digest)
     }
 
+    /// The layers' digests and sizes, from the bottom.
+    pub fn layers(&self) -> &[(String, u64)] {
+        self.blobs.get(2..).unwrap_or_default()
+    }
+
     /// The compressed size.
     pub fn size(&self) -> Bytes {
         Bytes(self.blobs.iter().map(|(_, size)| size).sum())

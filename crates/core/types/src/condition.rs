@@ -41,6 +41,8 @@ crate::named_enum! {
         BucketUpload = "bucket_upload",
         /// A server cannot copy the files of workloads.
         FileReplication = "file_replication",
+        /// A built image is unavailable, or cannot get its second copy.
+        ImageReplication = "image_replication",
         /// Agents' data cannot be archived, repaired or collected.
         AgentStorage = "agent_storage",
         /// A deleted workload's volumes cannot be removed.

@@ -88,6 +88,14 @@ impl Driver for DockerDriver {
         Box::pin(self.host.resolve_image(name))
     }
 
+    fn import_image<'a>(
+        &'a self,
+        image: &'a prism_types::BuiltImage,
+        blobs: &'a Path,
+    ) -> DriverFuture<'a, ()> {
+        Box::pin(self.host.import_image(image, blobs))
+    }
+
     fn fetch_image<'a>(&'a self, spec: &'a InstanceSpec) -> DriverFuture<'a, ()> {
         Box::pin(async move { self.host.fetch_image(spec).await.map(drop) })
     }

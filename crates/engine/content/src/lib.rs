@@ -13,7 +13,9 @@ mod trees;
 
 pub use bucket::{Bucket, BucketObject, BucketOptions, DownloadSummary};
 pub use host_paths::open_unused_directory;
-pub use images::{DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress};
+pub use images::{
+    ArchivePart, DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress, archive_parts,
+};
 pub use prism_http::roots_pem;
 pub use registry::{Reference, Registries};
 pub use store::{Peers, Scope, Store};

@@ -5,6 +5,7 @@
 //! state.prism               a backup file without objects
 //! keys                      the keys of the secrets, concatenated
 //! agents/NAMESPACE/ID       agent data
+//! images/SHA256             blobs of built images
 //! uploads/NAMESPACE/SHA256  uploaded files and their manifests
 //! ```
 
@@ -24,6 +25,7 @@ use prism_types::{Name, NodeId, Rejection};
 use tokio::runtime::Handle;
 
 use crate::backup::{copy, read_failed, write_failed};
+use crate::built_images::backup as image_backup;
 use crate::program_backup::{self, Digests};
 use crate::restore::invalid;
 use crate::{Control, RestoreOutcome};
@@ -67,9 +69,10 @@ impl Control {
                 crate::blobs::live_roots(s),
                 inputs(s),
                 crate::secrets::key_ids(s),
+                Vec::from_iter(s.built_images().cloned()),
             )
         });
-        let (pin, cluster, roots, inputs, key_ids) =
+        let (pin, cluster, roots, inputs, key_ids, images) =
             runtime.block_on(crate::ReadMode::BetweenRounds.scope(read));
         let pin = pin.map_err(|why| read_failed(&why))?;
         runtime.block_on(self.confirm())?;
@@ -100,6 +103,7 @@ impl Control {
             lost.intersection(&needed.trees)
                 .map(|(namespace, _)| format!("some uploaded files of namespace {namespace}")),
         );
+        missing.extend(image_backup::export(self, &images, &dir.join("images"))?);
         missing.dedup();
         Ok(DirectoryBackup {
             images: needed.images,
@@ -153,7 +157,7 @@ fn inputs(state: &State) -> (prism_protocol::RetainedInputs, Digests) {
     (needed, finished)
 }
 
-fn list(dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+pub(crate) fn list(dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     if !dir.try_exists()? {
         return Ok(Vec::new());
     }
@@ -295,12 +299,13 @@ impl DirectoryRestore {
                 program_backup::call(control, DataCall::Write(namespace.clone(), batch, data))?;
             }
         }
+        image_backup::import(control, state, &self.dir.join("images"))?;
         (self.prepare)(state)?;
         Ok(digests)
     }
 }
 
-fn read_pieces(dir: &Path, pieces: &[ContentRange]) -> io::Result<Vec<u8>> {
+pub(crate) fn read_pieces(dir: &Path, pieces: &[ContentRange]) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
     for piece in pieces {
         let start = data.len();

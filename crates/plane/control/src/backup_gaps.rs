@@ -31,6 +31,7 @@ fn omitted(state: &State) -> Option<String> {
             state.sandboxes().next().is_some(),
             "sandbox files and snapshots",
         ),
+        (state.built_images().next().is_some(), "built images"),
         (has_uploads, "uploaded projects of jobs and workloads"),
         (
             state

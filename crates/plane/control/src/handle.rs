@@ -56,6 +56,7 @@ pub(crate) struct ControlShared {
     /// The images and trees of all retained revisions. `None` until they are first collected.
     pub(crate) retained: watch::Sender<Option<Arc<RetainedInputs>>>,
     pub(crate) revisions_changed: Notify,
+    pub(crate) images: crate::built_images::ImageTracker,
     /// Notified when a server connects, to repair the replicas of agent data.
     pub(crate) server_connected: Notify,
     pub(crate) copies: Arc<crate::replication::ActiveCopies>,

@@ -16,6 +16,7 @@ mod blob_backup;
 mod blobs;
 mod borrowed;
 mod borrowed_uploads;
+mod built_images;
 mod certificates;
 mod change_feed;
 mod clock;
@@ -60,6 +61,7 @@ pub use agent_calls::AgentHandler;
 pub use agent_signals::AgentSignal;
 pub use backup_directory::DirectoryBackup;
 pub use backup_gaps::backup_warning;
+pub use built_images::StoredCopies;
 pub use certificates::{
     AcmeHost, CertificateId, CertificateState, CertificateStatus, IssuedCertificate,
     PublishedChallenge, ValidityPeriod,

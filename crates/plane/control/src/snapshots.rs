@@ -77,7 +77,7 @@ pub(crate) fn ages(state: &State, now: TimeMs) -> BTreeSet<Millis> {
 
 impl Control {
     /// Waits for a node to connect, unless it is offline. No node is connected right after the server starts.
-    async fn wait_connected(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
+    pub(crate) async fn wait_connected(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
         loop {
             if let Some(node) = self.node(id) {
                 return Some(node);

@@ -310,6 +310,19 @@ impl Control {
         query: ContentQuery,
     ) -> Result<(NodeId, DataAnswer), String> {
         let mut tried = [&[requester], excluded].concat();
+        let holders = match &image {
+            Some(digest) => self.image_holders(digest).await,
+            None => Vec::new(),
+        };
+        for &id in &holders {
+            if let Some(node) = self.node(id).filter(|_| !tried.contains(&id)) {
+                tried.push(id);
+                let call = DataCall::Content(scope.to_owned(), query.clone());
+                if let Ok(response) = node.call(call).await {
+                    return Ok((id, response));
+                }
+            }
+        }
         // The first holder usually answers. A node that has just pulled the image may not have reported it yet.
         let (image, tried_max) = (image.as_deref(), QUERIED_NODES_MAX + 1);
         for (limit, image) in [(1, image), (tried_max, image), (tried_max, None)] {
@@ -323,6 +336,9 @@ impl Control {
                     return Ok((node.id, response));
                 }
             }
+        }
+        if !holders.is_empty() {
+            return Err(crate::built_images::UNAVAILABLE.to_owned());
         }
         Err("no connected node has all of the files; resubmit the job, apply the workload again or upgrade the agent (with the HTTP API, upload them to /contents first)".to_owned())
     }

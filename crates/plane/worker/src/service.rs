@@ -26,6 +26,7 @@ mod changes;
 pub(crate) mod data;
 pub(crate) mod followers;
 pub(crate) mod fork_snapshots;
+mod image_calls;
 mod instance_calls;
 mod log_calls;
 mod metrics;
@@ -378,6 +379,11 @@ impl NodeRpc for Service {
                 crate::data_tasks::cluster_files::install_image(s, &image, layers)
             }),
             Images {} => self.images(),
+            HoldImage { digest } => self.hold_image(digest),
+            ImageInventory {} => self.image_inventory(),
+            ReleaseImages { digests } => self.release_images(digests),
+            WriteImageBlobs { batch, data } => self.write_image_blobs(batch, data),
+            ImportImage { namespace, tree, path, name } => self.import_image(namespace, tree, path, name),
             Channel { sandbox, call } => crate::channels::call(self.shared.clone(), sandbox, call),
             SnapshotCall { call } => self.snapshot_call(call),
             IsStopped { sandbox } => self.is_stopped(sandbox),

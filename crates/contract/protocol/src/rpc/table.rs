@@ -128,10 +128,21 @@ node_calls! {
     ReadMeters -> Vec<MeterReading>, since STREAMS;
     /// Discards final readings that are in the usage ledger.
     ForgetMeters { runs: Vec<MeteredRun> } -> (), since STREAMS;
+    /// Stores a built image durably, fetching missing blobs from other nodes.
+    HoldImage { digest: String } -> Box<prism_types::BuiltImage>, since STREAMS;
+    /// Lists built images by digest: `true` for a durable copy, `false` for a cached or partial one.
+    ImageInventory -> std::collections::BTreeMap<String, bool>, since STREAMS;
+    /// Deletes built images, except those that are in use or were stored in the last minute.
+    ReleaseImages { digests: Vec<String> } -> (), since STREAMS;
+    /// Stores pieces of image blobs from a backup.
+    WriteImageBlobs { batch: Vec<prism_spec::ContentRange>, data: crate::RedactedBytes } -> (), since STREAMS;
+    /// Loads the archive or layout directory at `path` in an uploaded tree, and returns its name.
+    ImportImage { namespace: prism_types::Name, tree: String, path: String, name: Option<String> } -> String,
+        since STREAMS;
     /// Opens an image for a build, or the host image. This and the next three calls return `None`
     /// if the work is still in progress after 15 s. Repeating the call continues to wait.
     OpenBuildBase { build: Id, image: Option<String>, refresh: bool } -> Option<BuildBase>, since STREAMS;
-    /// Finds a step in the cache, carries it out, or prepares the files of its sandbox.
+    /// Finds a step in the cache, carries it out, or reports that it needs a sandbox.
     ApplyBuildStep { build: Id, step: Box<crate::BuildStepRequest> } -> Option<StepOutcome>, since STREAMS;
     /// Turns the changes of a `RUN` step's sandbox into a layer.
     CommitBuildStep { build: Id, step: String, sandbox: InstanceId } -> Option<StageRoot>, since STREAMS;

@@ -103,6 +103,7 @@ pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeM
         .or_else(|| lacks_storage_pool(node, spec))
         .or_else(|| has_old_image_volume(node, spec))
         .or_else(|| lacks_image(node, spec.image()))
+        .or_else(|| built_image_mismatch(node, spec.resolved.image.as_ref()?))
         .or_else(|| lacks_attached(node, &spec.attached))
 }
 
@@ -320,8 +321,23 @@ fn lacks_image(node: &NodeRecord, image: &ImageRef) -> Option<NodeMismatch> {
             };
             Some(NodeMismatch::new(FailureCause::ImageMissing, message))
         }
-        _ => None,
+        _ => built_image_mismatch(node, image),
     }
+}
+
+fn built_image_mismatch(node: &NodeRecord, image: &ImageRef) -> Option<NodeMismatch> {
+    let prism_types::BuiltReference { name, arch, .. } = image.built()?;
+    if !crate::images::copies::supports_built_images(node) {
+        return Some(NodeMismatch::other(format!(
+            "needs a newer prismd to run the built image {name}"
+        )));
+    }
+    let own = &node.facts.arch;
+    (own != arch).then(|| {
+        NodeMismatch::other(format!(
+            "is {own}, and the image {name} was built for {arch}"
+        ))
+    })
 }
 
 /// Whether `images` contains `name`, by digest, full name or short name. Nodes report names with a

@@ -11,6 +11,12 @@ const FAILURE_MEMORY: Millis = Millis(10 * 60_000);
 
 /// Why a job cannot run on another cluster, if it cannot.
 pub(crate) fn travel_obstacle(spec: &JobSpec) -> Option<String> {
+    if let Some(image) = spec.image.built() {
+        return Some(format!(
+            "the image {} was built on this cluster, so the job cannot run on another one; use an image from a registry, or run the job here",
+            image.name
+        ));
+    }
     let attached = &spec.attached;
     let local = [
         (

@@ -78,6 +78,8 @@ pub enum DataKind {
     Stack,
     /// A backup repository in a directory.
     Repository,
+    /// A built image.
+    Image,
 }
 
 impl DataKind {
@@ -96,6 +98,7 @@ impl DataKind {
             Self::Stack => "stack",
             Self::Secret => "secret",
             Self::Repository => "repository",
+            Self::Image => "image",
         }
     }
 
@@ -113,6 +116,7 @@ impl DataKind {
             Self::Stack => "stack",
             Self::Secret => "secret",
             Self::Repository => "repository",
+            Self::Image => "image",
         }
     }
 }

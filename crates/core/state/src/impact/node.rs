@@ -27,6 +27,10 @@ pub(super) fn drain(state: &State, id: NodeId, snapshots: &[KnownSnapshot]) -> V
                 DataEffect::Keep,
                 "removing the node loses it, unless the bucket has a copy",
             ),
+            DataKind::Image => (
+                DataEffect::Keep,
+                "it is copied once another node is available; removing the node before then loses it",
+            ),
             DataKind::Repository => (
                 DataEffect::Unavailable,
                 "a drain does not move its backups, and removing the node loses them; back up to another repository first",
@@ -83,6 +87,7 @@ pub(super) fn remove(
             entries.extend(task_files(state, node.record()));
         }
     }
+    entries.extend(last_image_copies(state, ids));
     for data in state.workloads().flat_map(|it| MountedData::all(state, it)) {
         let is_listed = data.mount.managed.is_some() || data.mount.source.is_per_slot();
         if !is_listed && ids.contains(&data.node) {
@@ -99,6 +104,32 @@ pub(super) fn remove(
         );
     }
     entries
+}
+
+/// A copy on an offline node does not count, because that node may never return.
+fn last_image_copies(state: &State, ids: &BTreeSet<NodeId>) -> Vec<DataImpact> {
+    let remains = |id: &NodeId| {
+        !ids.contains(id)
+            && state
+                .node(*id)
+                .is_some_and(|it| it.record.state != prism_types::NodeState::Offline)
+    };
+    state
+        .built_images()
+        .filter(|it| !it.holders.iter().any(remains))
+        .filter_map(|record| {
+            let node = *record.holders.intersection(ids).next()?;
+            let mut entry = DataImpact::new(
+                Abandon,
+                DataKind::Image,
+                record.shown_name(),
+                "no other online node has a copy",
+            );
+            entry.users.extend(state.image_user(record));
+            let is_needed = !record.names.is_empty() || !entry.users.is_empty();
+            is_needed.then(|| entry.within(&record.namespace).on(Some(node)))
+        })
+        .collect()
 }
 
 /// Leaves out repositories that are known to be empty.

@@ -129,6 +129,9 @@ pub(super) fn namespace(
     for secret in state.secrets().filter(|it| it.namespace == *name) {
         entries.push(DataImpact::new(Delete, DataKind::Secret, &secret.name, "").within(name));
     }
+    for image in state.images_in(name).flat_map(|it| it.names.keys()) {
+        entries.push(DataImpact::new(Delete, DataKind::Image, image, "").within(name));
+    }
     let scratch = state.volumes_in(name).filter(|it| it.owner().is_some());
     entries.extend(scratch.map(|it| DataImpact::of_volume(Delete, it)));
     let sandboxes = state.sandboxes().filter(|it| it.spec.namespace == *name);

@@ -1,5 +1,6 @@
 //! Resolves and pulls images. Pulls are by digest, so they never move a tag in the engine.
 
+mod import;
 mod platform;
 mod retention;
 mod tags;
@@ -81,6 +82,17 @@ impl DockerHost {
         };
         let engine = self.engine().await?;
         let wanted = self.required_platform(&engine, spec, name).await?;
+        if let Some(built) = prism_types::BuiltReference::parse(name) {
+            let found = engine.image(&self.hold_tag(built.digest)).await?;
+            let found = found.ok_or_else(|| {
+                DriverError::NotFound(format!(
+                    "the Docker engine did not keep the built image {name}"
+                ))
+            })?;
+            return self
+                .select_platform(&engine, found, wanted.as_deref())
+                .await;
+        }
         let found = if spec.resolved.local_image {
             let found = engine.image(&format!("sha256:{}", hex_of(name))).await?;
             let found = found.ok_or_else(|| {

@@ -37,13 +37,13 @@ pub struct Progress {
 pub(super) struct Document {
     manifests: Vec<Descriptor>,
     pub(super) config: Option<Descriptor>,
-    layers: Vec<Descriptor>,
+    pub(super) layers: Vec<Descriptor>,
 }
 
 #[derive(Deserialize)]
 pub(super) struct Descriptor {
     digest: String,
-    size: u64,
+    pub(super) size: u64,
     #[serde(default)]
     platform: Value,
 }
@@ -139,7 +139,8 @@ impl Document {
 
 pub(super) struct Download<'a> {
     pub scope: &'a Scope,
-    pub repositories: Vec<Repository>,
+    /// `None` for a built image, which only nodes have.
+    pub repositories: Option<Vec<Repository>>,
     pub peers: &'a dyn Peers,
     pub progress: &'a Progress,
     pub max_size: Bytes,
@@ -172,11 +173,11 @@ impl Download<'_> {
         self.scope.object(digest)?;
         self.scope
             .document(digest, DOCUMENT_MAX, self.peers)
-            .or_else(|_| {
-                let (_, bytes) =
-                    first_success(&self.repositories, Retry::Transient, |repository| {
-                        repository.manifest(&format!("sha256:{digest}"))
-                    })?;
+            .or_else(|error| {
+                let repositories = self.repositories.as_deref().ok_or(error)?;
+                let (_, bytes) = first_success(repositories, Retry::Transient, |repository| {
+                    repository.manifest(&format!("sha256:{digest}"))
+                })?;
                 self.scope
                     .write(&[ContentRange::rest(digest, bytes.len() as u64, 0)], &bytes)?;
                 Ok(bytes)
@@ -257,6 +258,9 @@ impl Download<'_> {
             })
         };
         let from_peers = self.peers.fetch(self.scope, &[(sha256, size)], &count);
-        from_peers.or_else(|_| first_success(&self.repositories, Retry::Transient, from_registry))
+        from_peers.or_else(|error| {
+            let repositories = self.repositories.as_deref().ok_or(error)?;
+            first_success(repositories, Retry::Transient, from_registry)
+        })
     }
 }

@@ -60,7 +60,7 @@ impl ImageCache {
     }
 }
 
-fn read_verified(from: impl Read, digest: &str) -> io::Result<Vec<u8>> {
+pub(super) fn read_verified(from: impl Read, digest: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(DOCUMENT_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > DOCUMENT_MAX {

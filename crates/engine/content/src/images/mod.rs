@@ -1,13 +1,18 @@
 //! Cache of pulled images. `pulled/DIGEST` is an OCI layout; its `name` file appears after
 //! unpacking and is hard-linked by each user of the image. `tags` caches tag lookups.
 
+mod archive;
+mod built;
 mod download;
 mod inspect;
+#[cfg(test)]
+mod tests;
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub use archive::{ArchivePart, archive_parts};
 pub use download::Progress;
 use download::{Document, Download};
 use prism_fs::{FileLock, entries, private_dir, replace};
@@ -120,24 +125,48 @@ impl ImageCache {
         unpack: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<bool> {
         let digest = image.digest.as_deref().unwrap_or_default();
-        let dir = self.scope.digest_path("pulled", digest)?;
-        let (_lock, name) = (FileLock::directory(&dir)?, dir.join("name"));
-        let is_new = !name.exists();
-        if is_new {
+        let fill = |dir: &Path| -> io::Result<()> {
             let download = Download {
                 scope: &self.scope,
-                repositories: self.registries.repositories(image),
+                repositories: Some(self.registries.repositories(image)),
                 peers,
                 progress,
                 max_size: self.max_size,
             };
-            if let Err(e) = download.layout(digest, &dir).and_then(|()| unpack(&dir)) {
+            let result = download.layout(digest, dir).and_then(|()| unpack(dir));
+            if result.is_err() {
                 // Make the next pull resolve the tag again.
                 let _ = fs::remove_file(self.tag(image)?);
+            }
+            result
+        };
+        self.get_or_fill(digest, &image.name(), holder, fill)
+    }
+
+    /// The OCI layout directory of a pulled image.
+    ///
+    /// # Errors
+    /// Fails if the digest is invalid.
+    pub fn layout(&self, digest: &str) -> io::Result<PathBuf> {
+        self.scope.digest_path("pulled", digest)
+    }
+
+    fn get_or_fill(
+        &self,
+        digest: &str,
+        image_name: &str,
+        holder: Option<&Path>,
+        fill: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let dir = self.layout(digest)?;
+        let (_lock, name) = (FileLock::directory(&dir)?, dir.join("name"));
+        let is_new = !name.exists();
+        if is_new {
+            if let Err(e) = fill(&dir) {
                 fs::remove_dir_all(&dir)?;
                 return Err(e);
             }
-            replace(&name, image.name().as_bytes())?;
+            replace(&name, image_name.as_bytes())?;
         }
         if let Some(holder) = holder {
             holder.parent().map_or(Ok(()), private_dir)?;
@@ -146,8 +175,14 @@ impl ImageCache {
         Ok(is_new)
     }
 
-    /// Lists the cached images as (name, digest).
+    /// Lists the images from registries as (name, digest).
     pub fn list(&self) -> Vec<(String, String)> {
+        let mut all = self.list_all();
+        all.retain(|(name, _)| name != built::BUILT_NAME);
+        all
+    }
+
+    fn list_all(&self) -> Vec<(String, String)> {
         let all = entries(&self.scope.0.join("pulled"));
         all.filter_map(|(digest, dir)| Some((fs::read_to_string(dir.join("name")).ok()?, digest)))
             .collect()

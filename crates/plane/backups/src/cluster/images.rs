@@ -1,4 +1,4 @@
-//! Loaded and built images in a cluster backup, as one tar archive for each layer.
+//! Loaded images in a cluster backup, as one tar archive for each layer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -76,6 +76,7 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> ControlWith
         blobs: Arc::default(),
         copies: Arc::default(),
         revisions_changed: Notify::new(),
+        images: crate::built_images::ImageTracker::default(),
         server_connected: Notify::new(),
         volumes_released: Notify::new(),
         agent_handler: Default::default(),

@@ -118,6 +118,9 @@ impl Leader {
             background.spawn(prism_spawn::boxed(services::announce_addresses(
                 self.control.clone(),
             )));
+            background.spawn(prism_spawn::boxed(crate::built_images::maintain(
+                self.control.clone(),
+            )));
             background.spawn(prism_spawn::boxed(certificates::run(self.control.clone())));
             background.spawn(prism_spawn::boxed(crate::templates::run(
                 self.control.clone(),

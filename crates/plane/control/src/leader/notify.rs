@@ -79,6 +79,10 @@ impl Control {
                 Change::Build(prism_state::BuildChange::Put(record)) => {
                     self.shared.waits.changed(record.id)
                 }
+                Change::Image(_)
+                | Change::Cluster(ClusterChange::Node(_) | ClusterChange::NodeRemoved(_)) => {
+                    self.shared.images.changed.notify_one()
+                }
                 Change::Job(JobChange::Put(record)) => self.shared.waits.changed(record.id.0),
                 Change::Cluster(ClusterChange::Denied(_))
                 | Change::Cluster(ClusterChange::DeniedRemoved(_))

@@ -109,6 +109,7 @@ impl Control {
                 self.shared.server_connected.notify_one();
             }
             if self.read(|s| s.pool_of(node).is_none()).await {
+                self.shared.images.changed.notify_one();
                 self.share_keys(node).await;
                 tokio::join!(self.share_trees(node), self.send_retained(node));
             }

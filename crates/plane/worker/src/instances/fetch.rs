@@ -60,6 +60,16 @@ pub(super) async fn run(
         let turn = registered.fetches.turn(inputs).lock_owned().await;
         guards = Some((turn, registered.fetches.slots.clone().acquire_owned().await));
     }
+    if registered.driver.manages_images()
+        && let Some(built) = spec.resolved.image.as_ref().and_then(ImageRef::built)
+    {
+        let digest = built.digest.to_owned();
+        let held = blocking(shared, move |s| staging::built_images::hold(s, &digest)).await?;
+        let (image, blobs) =
+            held.map_err(|e| OperationError::Pull(format!("image {}: {e}", built.name)))?;
+        let imported = registered.driver.import_image(&image, &blobs).await;
+        imported.map_err(|e| OperationError::Pull(e.to_string()))?;
+    }
     let fetched = registered.driver.fetch_image(&spec).await;
     fetched.map_err(|e| OperationError::Pull(e.to_string()))?;
     let pulls = !registered.driver.manages_images() && spec.image().digest().is_some();

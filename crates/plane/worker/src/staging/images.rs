@@ -12,14 +12,14 @@ use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference};
 use prism_fs::entries;
 use prism_runtime::{ImageInfo, PULLED_PREFIX};
 use prism_spec::ImageRef;
-use prism_types::{ImageConfig, ResolvedImage};
+use prism_types::{BuiltReference, ImageConfig, ResolvedImage};
 
 use crate::session::WorkerShared;
 
 /// Pulls in progress, by image name.
 pub(crate) type Pulls = Mutex<BTreeMap<String, Arc<Progress>>>;
 
-fn cache(shared: &WorkerShared) -> ImageCache {
+pub(crate) fn cache(shared: &WorkerShared) -> ImageCache {
     ImageCache::new(
         &super::store(&shared.config),
         shared.config.offers.registries.clone(),
@@ -74,6 +74,9 @@ fn full_config(loaded: ImageInfo) -> io::Result<ImageConfig> {
 
 /// Pulls an image pinned by digest. It is not evicted while the file `holder` exists.
 pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> io::Result<()> {
+    if let Some(built) = BuiltReference::parse(name) {
+        return pull_built(shared, built.digest, holder);
+    }
     if lookup(shared, name)?.is_some_and(|loaded| !loaded.name.starts_with(PULLED_PREFIX)) {
         return Ok(());
     }
@@ -81,34 +84,53 @@ pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> 
     let digest = image.digest.as_deref().unwrap_or_default();
     let pulls = || shared.pulls.lock();
     let progress = pulls().entry(image.name()).or_default().clone();
-    let unpack = |layout: &Path| {
-        shared
-            .files
-            .image_load(layout, Some(&format!("{PULLED_PREFIX}{digest}")))
-            .map(drop)
-            .map_err(io::Error::other)
-    };
-    let is_new = cache.pull(
-        &image,
-        holder,
-        (
-            &shared.data_requester.peers(IMAGES_SCOPE, Some(digest)),
-            &progress,
-        ),
-        unpack,
-    );
+    let peers = shared.data_requester.peers(IMAGES_SCOPE, Some(digest));
+    let is_new = cache.pull(&image, holder, (&peers, &progress), |layout| {
+        unpack(shared, layout, digest)
+    });
     pulls().remove(&image.name());
     if is_new? {
-        let retained = [digests_in_use(shared), vec![digest.to_owned()]].concat();
-        cache.trim(shared.config.offers.image_cache.0, &retained, &|digest| {
-            remove_unpacked(shared, digest)
-        });
+        trim(shared, digest);
         shared.offers_changed.notify_one();
     }
     Ok(())
 }
 
-fn remove_unpacked(shared: &WorkerShared, digest: &str) -> io::Result<()> {
+fn pull_built(shared: &WorkerShared, digest: &str, holder: Option<&Path>) -> io::Result<()> {
+    let (cache, peers) = (
+        cache(shared),
+        shared.data_requester.peers(IMAGES_SCOPE, Some(digest)),
+    );
+    if cache.pull_built(digest, holder, &peers, |layout| {
+        unpack(shared, layout, digest)
+    })? {
+        // The node reports only the images from registries.
+        let reported = cache.list().len();
+        trim(shared, digest);
+        if cache.list().len() != reported {
+            shared.offers_changed.notify_one();
+        }
+    }
+    Ok(())
+}
+
+fn unpack(shared: &WorkerShared, layout: &Path, digest: &str) -> io::Result<()> {
+    let name = format!("{PULLED_PREFIX}{digest}");
+    shared
+        .files
+        .image_load(layout, Some(&name))
+        .map(drop)
+        .map_err(io::Error::other)
+}
+
+fn trim(shared: &WorkerShared, new_digest: &str) {
+    let retained = [digests_in_use(shared), vec![new_digest.to_owned()]].concat();
+    cache(shared).trim(shared.config.offers.image_cache.0, &retained, &|digest| {
+        remove_unpacked(shared, digest)
+    });
+}
+
+pub(super) fn remove_unpacked(shared: &WorkerShared, digest: &str) -> io::Result<()> {
     shared
         .files
         .image_remove(&format!("{PULLED_PREFIX}{digest}"))
@@ -138,7 +160,7 @@ pub(crate) fn pulled(shared: &WorkerShared) -> impl Iterator<Item = String> {
 }
 
 /// The digests of the images that instances, snapshots and retained revisions need.
-fn digests_in_use(shared: &WorkerShared) -> Vec<String> {
+pub(super) fn digests_in_use(shared: &WorkerShared) -> Vec<String> {
     let data_dir = &shared.config.data_dir;
     let instances = shared
         .table

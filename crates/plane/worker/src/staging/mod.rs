@@ -4,6 +4,7 @@
 pub(crate) mod bucket_inputs;
 pub(crate) mod build_caches;
 pub(crate) mod build_step;
+pub(crate) mod built_images;
 pub(crate) mod data_requester;
 pub(crate) mod directory_keys;
 pub(crate) mod gpus;

@@ -51,6 +51,7 @@ mod programs;
 mod projects;
 mod recoveries;
 mod recovery;
+mod remote_only;
 mod rotation;
 mod sandboxes;
 mod schedules;

@@ -25,6 +25,7 @@ pub enum Suite {
     Observability,
     Pools,
     Programs,
+    RemoteOnly,
     Sandbox,
     Services,
     Stacks,
@@ -71,6 +72,7 @@ impl TestRun {
             ("prism-e2e" | "prism-bench", "e2b") => Suite::E2b,
             ("prism-e2e", "grpc") => Suite::Grpc,
             ("prism-e2e", "observability") => Suite::Observability,
+            ("prism-e2e", "remote_only") => Suite::RemoteOnly,
             ("prism-e2e", "pools") => Suite::Pools,
             ("prism-e2e", "services") => Suite::Services,
             ("prism-e2e", "stacks" | "volume_backups") => Suite::Stacks,
@@ -92,6 +94,21 @@ impl TestRun {
             ("prism-driver-native", _) => Suite::Sandbox,
             _ => Suite::Unit,
         }
+    }
+
+    /// Whether to run this with the remote-only `prismctl`.
+    pub fn tests_remote_cli(&self) -> bool {
+        const MODULES: &[&str] = &[
+            "access",
+            "builds",
+            "login",
+            "remote_only",
+            "sandboxes",
+            "schedules",
+            "ssh",
+            "workloads",
+        ];
+        self.program.package_name == "prism-e2e" && MODULES.contains(&self.module())
     }
 
     /// Whether to repeat this run as an ordinary user. Protocols and storage do not depend on the account.

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::catalog::Suite;
 use super::report::Outcome;
 use super::session::{RunAs, Session};
-use super::{checks, host, machines, readme};
+use super::{checks, host, machines, readme, remote_only};
 
 /// A named part of the tests.
 pub struct Group {
@@ -119,6 +119,22 @@ pub const GROUPS: &[Group] = &[
         long_only: true,
         skip_reason: host::programs,
         work: GroupWork::Tests(Suite::Programs, RunAs::Caller),
+    },
+    Group {
+        name: "remote-cli",
+        about: "end-to-end tests with the remote-only prismctl",
+        phase: GroupPhase::Serial,
+        long_only: true,
+        skip_reason: |_| None,
+        work: GroupWork::Check(remote_only::test),
+    },
+    Group {
+        name: "macos",
+        about: "the remote-only prismctl compiles and links for macOS",
+        phase: GroupPhase::Lint,
+        long_only: true,
+        skip_reason: |_| host::missing(remote_only::MACOS_TOOLS).map(|why| why + " with --long"),
+        work: GroupWork::Check(remote_only::build_for_macos),
     },
     Group {
         name: "chaos",

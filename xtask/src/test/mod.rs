@@ -10,6 +10,7 @@ pub mod machines;
 mod options;
 mod readme;
 mod released;
+mod remote_only;
 mod report;
 mod runner;
 mod session;
@@ -146,7 +147,9 @@ fn run_group(group: &Group, session: &Session<'_>) -> Option<Result<Outcome>> {
         return Some(Ok(Outcome::Skipped(reason)));
     }
     Some(match group.work {
-        GroupWork::Tests(_, who) => runner::run_all(session, &runs, who),
+        GroupWork::Tests(_, who) => session
+            .built()
+            .and_then(|built| runner::run_all(session, &runs, who, &built.binaries)),
         GroupWork::Check(check) => check(session),
     })
 }

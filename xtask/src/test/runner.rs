@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,8 +13,13 @@ use super::report::{Counts, Outcome};
 use super::session::{RunAs, Session, command_as, set_home};
 use super::skips;
 
-/// Runs all of `runs` and sums their results.
-pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: RunAs) -> Result<Outcome> {
+/// Runs all of `runs` and sums their results. The caller's account tests the programs in `binaries`.
+pub fn run_all(
+    session: &Session<'_>,
+    runs: &[&TestRun],
+    who: RunAs,
+    binaries: &Path,
+) -> Result<Outcome> {
     let (slots, threads) = match runs.first().map(|run| run.suite()) {
         // These count the host's cgroups, mounts and memory.
         Some(Suite::Sandbox) => (&session.slots, 1),
@@ -24,7 +30,7 @@ pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: RunAs) -> Result<O
     let work = || -> Result<Outcome> {
         let mut outcome = Outcome::empty();
         while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            outcome = outcome.and(slots.run(|| run_one(session, run, who))?);
+            outcome = outcome.and(slots.run(|| run_one(session, run, who, binaries))?);
         }
         Ok(outcome)
     };
@@ -38,9 +44,9 @@ pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: RunAs) -> Result<O
     })
 }
 
-fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs) -> Result<Outcome> {
+fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs, binaries: &Path) -> Result<Outcome> {
     let uid = session.account(who);
-    let mut command = command(session, run, uid)?;
+    let mut command = command(session, run, uid, binaries)?;
     // Without the variable, the sandbox tests would repeat themselves as an ordinary user.
     command
         .args(["--quiet", "--exact"])
@@ -78,22 +84,27 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs) -> Result<Outcome> 
     })
 }
 
-fn command(session: &Session<'_>, run: &TestRun, uid: Option<u32>) -> Result<Command> {
+fn command(
+    session: &Session<'_>,
+    run: &TestRun,
+    uid: Option<u32>,
+    binaries: &Path,
+) -> Result<Command> {
     let program = &run.program;
     let (path, [package, binaries, repo]) = match uid {
         None => (
             program.path.clone(),
             [
-                &program.directory,
-                &session.built()?.binaries,
-                &session.repo.root,
+                program.directory.as_path(),
+                binaries,
+                session.repo.root.as_path(),
             ],
         ),
         Some(_) => (
             session
                 .stage
                 .join(program.path.file_name().unwrap_or_default()),
-            [&session.stage; 3],
+            [session.stage.as_path(); 3],
         ),
     };
     let mut command = command_as(uid, path);

@@ -115,7 +115,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     };
     // Wait for a server that is still starting. Context errors are reported below.
     let _ = crate::server_startup::target(globals);
-    let host = host();
+    let host = host(local.memory());
     // Probe the data directory of `run`, because capabilities depend on the file system.
     let dir = dirs::state().unwrap_or_else(std::env::temp_dir);
     let probe = move || {
@@ -175,7 +175,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
 }
 
 /// Describes this machine as name/value pairs.
-fn host() -> Vec<(&'static str, String)> {
+fn host(memory: Option<u64>) -> Vec<(&'static str, String)> {
     let uname = rustix::system::uname();
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let release = read("/etc/os-release");
@@ -186,7 +186,6 @@ fn host() -> Vec<(&'static str, String)> {
             || uname.sysname().to_string_lossy().into_owned(),
             |n| n.trim_matches('"').to_owned(),
         );
-    let memory = backend::get().and_then(|it| it.memory());
     let memory = memory.map_or_else(|| "not available".to_owned(), human::size);
     let uid = rustix::process::getuid().as_raw();
     let user = if uid == 0 {

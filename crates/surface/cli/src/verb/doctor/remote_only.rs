@@ -7,7 +7,7 @@ use crate::settings::Globals;
 
 /// Exits with status 1 unless some server is usable.
 pub(super) async fn run(globals: &Globals, out: &CliOutput) -> CliResult {
-    let mut host = super::host();
+    let mut host = super::host(None);
     host.retain(|(name, _)| *name != "memory");
     host.push(("build", "remote-only".to_owned()));
     let (contexts, file_error) = clusters::contexts(globals).await;

@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn host_facts_are_populated() {
-        let facts = host();
+        let facts = host(Some(2 << 30));
         let get = |name| {
             facts
                 .iter()
@@ -158,6 +158,6 @@ mod tests {
                 .unwrap()
         };
         assert!(!get("kernel").is_empty() && get("processors") != "0");
-        assert!(get("memory").ends_with("iB"), "{}", get("memory"));
+        assert_eq!(get("memory"), "2.0 GiB");
     }
 }

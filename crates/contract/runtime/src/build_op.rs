@@ -90,14 +90,3 @@ pub struct ContextEntry {
     /// The modification time in Unix milliseconds.
     pub modified_ms: u64,
 }
-
-/// The host paths that the sandbox of a `RUN` step mounts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RunInputs {
-    /// The stage's layers, topmost first. Never empty.
-    pub layers: Vec<PathBuf>,
-    /// Whether the host image lies below the layers.
-    pub has_host_base: bool,
-    /// A private copy of each bind mount's source, in the order of the mounts.
-    pub binds: Vec<PathBuf>,
-}

@@ -190,20 +190,6 @@ pub trait HostFiles: Send + Sync + 'static {
         ))
     }
 
-    /// Returns the files that were prepared for a build's `RUN` step.
-    ///
-    /// # Errors
-    /// `NotFound` if the step was not prepared or the build was released.
-    fn build_run_inputs(
-        &self,
-        build: prism_types::Id,
-        step: &str,
-    ) -> Result<crate::RunInputs, RuntimeError> {
-        Err(RuntimeError::NotFound(format!(
-            "build {build} has no step {step} on this node"
-        )))
-    }
-
     /// Whether a sandbox can rename the directories of a shared layer.
     fn renames_lower_directories(&self) -> bool {
         false

@@ -121,7 +121,7 @@ pub enum ArchiveViolation {
 }
 
 impl ArchiveViolation {
-    fn image_advice(&self) -> &'static str {
+    pub(crate) fn image_advice(&self) -> &'static str {
         match self {
             Self::TooManyBytes { .. } | Self::TooManyEntries { .. } => {
                 "; raise --max-image-size (PRISM_MAX_IMAGE_SIZE)"

@@ -55,7 +55,7 @@ pub(super) fn ensure_all(
 }
 
 /// The entries and bytes of a stored layer. Older releases did not record them.
-fn usage(published: &Path) -> Option<(u64, u64)> {
+pub(super) fn usage(published: &Path) -> Option<(u64, u64)> {
     let text = fs::read_to_string(published.join("usage")).ok()?;
     let (entries, bytes) = text.split_once(' ')?;
     Some((entries.parse().ok()?, bytes.parse().ok()?))
@@ -141,9 +141,18 @@ fn unpack_into(
     let opened = OwnedFd::from(File::open(&root).map_err(to_error)?);
     let (entries, bytes) = (budget.entries(), budget.bytes());
     let implied_dirs = unpack(source, layer, blob, opened, budget)?;
-    let usage = format!("{} {}", budget.entries() - entries, budget.bytes() - bytes);
-    fs::write(staging_dir.join("usage"), usage).map_err(to_error)?;
-    implied::write(staging_dir, &implied_dirs).map_err(to_error)
+    let usage = (budget.entries() - entries, budget.bytes() - bytes);
+    write_summary(staging_dir, usage, &implied_dirs).map_err(to_error)
+}
+
+/// Records a layer's entries, bytes and implied directories next to its files.
+pub(super) fn write_summary(
+    staging_dir: &Path,
+    (entries, bytes): (u64, u64),
+    implied_dirs: &[Vec<u8>],
+) -> io::Result<()> {
+    fs::write(staging_dir.join("usage"), format!("{entries} {bytes}"))?;
+    implied::write(staging_dir, implied_dirs)
 }
 
 fn unpack(
@@ -215,8 +224,11 @@ fn verify_blob_digest(source: &Source, layer: &Layer, blob: Slice) -> Result<(),
 }
 
 /// As root, keeps the image's own IDs, which are mapped into the sandbox's range at mount time.
-fn owners() -> OwnerMapping {
-    if rustix::process::geteuid().is_root() {
+pub(super) fn owners() -> OwnerMapping {
+    // An account without subordinate IDs is root in a user namespace that has no other user.
+    let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
+    let is_only_user = map.split_whitespace().skip(2).eq(["1"]);
+    if rustix::process::geteuid().is_root() && !is_only_user {
         OwnerMapping::Offset(0)
     } else {
         OwnerMapping::Caller

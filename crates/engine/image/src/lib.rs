@@ -1,6 +1,6 @@
 //! Loads OCI images from archives or layout directories into overlay layers. All input is
 //! untrusted, and each layer is unpacked once and published atomically. Calls block.
-//! [`snapshot`] saves and restores a sandbox's upper layer.
+//! [`snapshot`] saves and restores a sandbox's upper layer. [`ImageStore::build`] builds images.
 
 #![deny(
     clippy::print_stderr,
@@ -8,6 +8,7 @@
     reason = "they panic when the write fails, such as on a full disk"
 )]
 
+mod build;
 mod disk;
 mod error;
 mod implied;
@@ -28,6 +29,7 @@ mod unpack;
 pub mod ext4;
 pub mod snapshot;
 
+pub use build::HostImage;
 pub use disk::usable_space;
 pub use error::{ArchiveError, ArchiveViolation, ImageError, printable};
 pub use limits::Limits;

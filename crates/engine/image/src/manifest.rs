@@ -11,7 +11,7 @@ use super::error::ImageError;
 use super::source::{DOCUMENT_MAX, Source};
 
 /// Maximum number of layers per image, in line with other container runtimes.
-const LAYERS_MAX: usize = 127;
+pub(crate) const LAYERS_MAX: usize = 127;
 /// Maximum number of manifests examined in one index.
 const MANIFESTS_MAX: usize = 1024;
 /// An index may point to an index, which may point to manifests.
@@ -189,6 +189,8 @@ pub(super) struct LayoutImage {
     /// Bottom layer first.
     pub(super) layers: Vec<Layer>,
     pub(super) start: StartConfig,
+    /// The configuration blob.
+    pub(super) config: Vec<u8>,
 }
 
 /// The image of `source` to load: the only one, or the one called `wanted`.
@@ -257,8 +259,8 @@ fn find_oci(
     let (hex, bytes) = manifest_bytes(source, descriptor, 0)?;
     let name = format!("manifest sha256:{hex}");
     let manifest: Manifest = parse(source, &name, &bytes)?;
-    let (_, config) = document(source, &manifest.config)?;
-    let config: Config = parse(source, "image configuration", &config)?;
+    let (_, config_blob) = document(source, &manifest.config)?;
+    let config: Config = parse(source, "image configuration", &config_blob)?;
     let mut layers = Vec::new();
     for (layer, diff) in manifest
         .layers
@@ -279,6 +281,7 @@ fn find_oci(
         digest: format!("sha256:{hex}"),
         layers,
         start,
+        config: config_blob,
     })
 }
 
@@ -375,6 +378,7 @@ fn find_docker(
         digest: format!("sha256:{hex}"),
         layers,
         start,
+        config: bytes,
     })
 }
 

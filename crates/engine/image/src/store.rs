@@ -8,9 +8,12 @@
 //! layers/<diff digest>/fs      unpacked layer, read-only by convention
 //! layers/<diff digest>/implied directories that the layer uses but does not list
 //! layers/<diff digest>/usage   the layer's entries and bytes
+//! blobs/<digest>               archives of loaded and built layers
+//! builds/, steps/              running builds and their cache; see `build`
 //! tmp/                         work in progress, cleared by the next lock holder
 //! ```
 
+mod blobs;
 mod copies;
 
 use std::collections::BTreeSet;
@@ -21,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use prism_faults::{id, point};
 use prism_fs::{AtomicWrite, FileLock, WriteStep, open_lock_file};
-use prism_runtime::checksummed;
+use prism_runtime::{PULLED_PREFIX, checksummed};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -30,7 +33,7 @@ use super::error::ImageError;
 use super::implied;
 use super::layer;
 use super::limits::Limits;
-use super::manifest::{self, StartConfig};
+use super::manifest::{self, LayoutImage, StartConfig};
 use super::name::ImageName;
 use super::source::{DOCUMENT_MAX, Source};
 
@@ -65,13 +68,15 @@ struct Record {
     config: StartConfig,
     #[serde(default)]
     has_full_config: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    blobs: Option<blobs::ImageBlobs>,
 }
 
 /// The images of one node.
 #[derive(Debug, Clone)]
 pub struct ImageStore {
-    dir: PathBuf,
-    limits: Limits,
+    pub(crate) dir: PathBuf,
+    pub(crate) limits: Limits,
 }
 
 impl ImageStore {
@@ -139,22 +144,39 @@ impl ImageStore {
             let why = "the image has no name; specify one";
             return Err(ImageError::layout(&source.label, why));
         };
-        layer::ensure_all(&self.dir, &source, &found.layers, self.limits)?;
-        let mut layers = topmost_first(found.layers.into_iter().map(|layer| layer.diff));
-        if let Some(correction) = implied::correction_layer(&self.dir, &layers)? {
-            layers.insert(0, correction);
-        }
+        let layers = self.unpack(&source, &found, &lock)?;
+        // The image runs without its blobs. A build that needs them reports their absence.
+        let blobs = match first.as_str().starts_with(PULLED_PREFIX) {
+            true => None,
+            false => self.keep_blobs(&source, &found).ok(),
+        };
         let record = Record {
             name: String::new(),
             digest: found.digest,
             layers,
             config: found.start,
             has_full_config: true,
+            blobs,
         };
         for name in &names {
             self.write(name, &record)?;
         }
         self.image(first.clone(), record)
+    }
+
+    /// Unpacks an image's missing layers. Returns the names of the layers to mount, topmost first.
+    pub(crate) fn unpack(
+        &self,
+        source: &Source,
+        image: &LayoutImage,
+        _lock: &FileLock,
+    ) -> Result<Vec<String>, ImageError> {
+        layer::ensure_all(&self.dir, source, &image.layers, self.limits)?;
+        let mut layers = topmost_first(image.layers.iter().map(|layer| layer.diff.clone()));
+        if let Some(correction) = implied::correction_layer(&self.dir, &layers)? {
+            layers.insert(0, correction);
+        }
+        Ok(layers)
     }
 
     /// All images, sorted by name.
@@ -186,6 +208,11 @@ impl ImageStore {
     /// # Errors
     /// [`ImageError::NotFound`] if no image matches.
     pub fn resolve(&self, name: &str) -> Result<LoadedImage, ImageError> {
+        let (name, record) = self.find_record(name)?;
+        self.image(name, record)
+    }
+
+    fn find_record(&self, name: &str) -> Result<(ImageName, Record), ImageError> {
         let (name, digest) = match name
             .find("@sha256:")
             .filter(|at| name.len() - at == "@sha256:".len() + 64)
@@ -203,7 +230,7 @@ impl ImageStore {
             record = read_record(&self.replaced_path(digest))?;
         }
         match record {
-            Some(record) => self.image(name, record),
+            Some(record) => Ok((name, record)),
             None => Err(ImageError::NotFound(name.to_string())),
         }
     }
@@ -225,18 +252,29 @@ impl ImageStore {
         }
     }
 
-    /// Deletes the layers that no name refers to, except those in `in_use` (the `layers` of
+    /// Deletes the layers that no name or build refers to, except those in `in_use` (the `layers` of
     /// images that sandboxes run on).
     ///
     /// # Errors
     /// When a record cannot be read or a layer not deleted; nothing that is referred to is
     /// touched.
     pub fn collect_garbage(&self, in_use: &[PathBuf]) -> Result<RemovedLayers, ImageError> {
-        let lock = self.lock(FileLock::acquire)?;
-        self.clear_tmp(&lock)?;
+        self.collect_locked(in_use, &self.lock(FileLock::acquire)?)
+    }
+
+    pub(crate) fn collect_locked(
+        &self,
+        in_use: &[PathBuf],
+        lock: &FileLock,
+    ) -> Result<RemovedLayers, ImageError> {
+        self.clear_tmp(lock)?;
         let records = self.records()?;
+        let built = crate::build::retained_names(&self.dir);
         let mut keep: BTreeSet<PathBuf> = in_use.iter().cloned().collect();
-        let referenced = records.iter().flat_map(|record| &record.layers);
+        let referenced = records
+            .iter()
+            .flat_map(|record| &record.layers)
+            .chain(&built);
         keep.extend(referenced.map(|diff| layer::directory(&self.dir, diff)));
         let mut removed = RemovedLayers::default();
         let layers = self.dir.join("layers");
@@ -251,7 +289,8 @@ impl ImageStore {
                 .map_err(|error| ImageError::store("cannot remove", &from, error))?;
             removed.layers += 1;
         }
-        self.clear_tmp(&lock)?;
+        self.clear_tmp(lock)?;
+        self.collect_blobs(records, built)?;
         Ok(removed)
     }
 
@@ -348,6 +387,7 @@ impl ImageStore {
             digest: record.digest.clone(),
             layers: record.layers.clone(),
             config: record.config.clone(),
+            blobs: record.blobs.clone(),
             has_full_config: record.has_full_config,
         };
         let store_error = |error: io::Error| ImageError::store("cannot write", &path, error);
@@ -366,7 +406,7 @@ impl ImageStore {
             .map_err(store_error)
     }
 
-    fn spool(&self) -> Result<(File, DiskGuard), ImageError> {
+    pub(crate) fn spool(&self) -> Result<(File, DiskGuard), ImageError> {
         let path = self.dir.join("tmp").join("archive");
         let options = fs::OpenOptions::new()
             .read(true)
@@ -389,7 +429,7 @@ impl ImageStore {
         Ok(())
     }
 
-    fn lock<T>(&self, acquire: fn(File) -> io::Result<T>) -> Result<T, ImageError> {
+    pub(crate) fn lock<T>(&self, acquire: fn(File) -> io::Result<T>) -> Result<T, ImageError> {
         let path = self.dir.join("lock");
         open_lock_file(&path)
             .and_then(acquire)

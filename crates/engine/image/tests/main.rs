@@ -4,6 +4,7 @@
 
 mod kit;
 
+mod builds;
 mod damage;
 mod images;
 mod images_hostile;

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use prism_image::{ImageError, ImageStore, Limits};
 use prism_runtime::{
-    Entry, HostFiles, ImageInfo, LayerOp, LayerReport, OpenedChannel, PULLED_PREFIX, Runtime,
-    RuntimeError, SnapshotSize,
+    BuildOp, BuildReport, Entry, HostFiles, ImageInfo, LayerOp, LayerReport, OpenedChannel,
+    PULLED_PREFIX, Runtime, RuntimeError, SnapshotSize,
 };
 use prism_sandbox::{FileOp, FileOutcome, Helpers, image_error};
-use prism_types::{Bytes, Endpoint, RunId};
+use prism_types::{Bytes, Endpoint, Id, RunId};
 
 /// How long a sandbox's measured disk usage is cached, as in the supervisor. This avoids a
 /// directory walk for each small upload.
@@ -230,6 +230,15 @@ impl HostFiles for EngineFiles {
             &FileOp::Layer(op),
         )? {
             FileOutcome::Layer(report) => Ok(report),
+            other => unexpected(&other),
+        }
+    }
+
+    fn build(&self, build: Id, op: BuildOp) -> Result<BuildReport, RuntimeError> {
+        let op = FileOp::Build(self.store.clone(), self.max_image_size.0, build, op);
+        let users = self.runtime()?.user_namespace();
+        match self.helpers.run_as_root(users.as_deref(), &op)? {
+            FileOutcome::Build(report) => Ok(report),
             other => unexpected(&other),
         }
     }

@@ -7,12 +7,14 @@
 
 mod blobs;
 mod borrowed;
+mod builds;
 mod channels;
 mod config;
 mod cpu_time;
 mod data_guards;
 mod data_tasks;
 mod disk;
+mod entered_tasks;
 mod facts;
 mod inherited_env;
 mod inputs;

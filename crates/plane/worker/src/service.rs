@@ -18,7 +18,9 @@ use prism_runtime::RuntimeError;
 use prism_spec::InstanceSpec;
 use prism_types::{DesiredState, FailureCause, InstanceId, Millis, Reason, Rejection};
 
+use crate::builds;
 use crate::data_tasks;
+use crate::entered_tasks;
 use crate::instances::{ExecRecord, ExecutorInbox, base_command};
 use crate::session::{WorkerShared, now};
 
@@ -167,8 +169,7 @@ impl Service {
             {
                 return Ok(known);
             }
-            let record = running(&shared, sandbox)?;
-            let facet = shared.drivers.exec(&record.spec).map_err(rejection)?;
+            let spawn = exec_spawner(&shared, sandbox)?;
             let added = shared.table.add_exec(sandbox, &request, now());
             let (new, receiver) = added
                 .map_err(|e| disk_error("save the exec record", &e))?
@@ -187,9 +188,7 @@ impl Service {
                     ))
                 };
             }
-            exec_command(&shared, &record, request)
-                .and_then(|command| facet.spawn(sandbox, &record.spec, command))
-                .map_err(rejection)?;
+            spawn(request).map_err(rejection)?;
             Ok(receiver)
         };
         let mut receiver = prism_spawn::blocking(work).await.map_err(|e| {
@@ -208,6 +207,21 @@ impl Service {
             )),
         }
     }
+}
+
+type ExecSpawner<'a> = Box<dyn FnOnce(ExecRequest) -> Result<(), RuntimeError> + 'a>;
+
+/// Checks that an instance or task can run commands, and returns the function that starts one.
+fn exec_spawner(shared: &WorkerShared, id: InstanceId) -> Result<ExecSpawner<'_>, NodeError> {
+    if id.is_task_alias() {
+        let task = shared.entered_tasks.get(id)?;
+        return Ok(Box::new(move |request| task.spawn(shared, request)));
+    }
+    let record = running(shared, id)?;
+    let facet = shared.drivers.exec(&record.spec).map_err(rejection)?;
+    Ok(Box::new(move |request| {
+        facet.spawn(id, &record.spec, exec_command(shared, &record, request)?)
+    }))
 }
 
 fn not_running_error(sandbox: InstanceId) -> NodeError {
@@ -339,6 +353,7 @@ impl NodeRpc for Service {
         serve_calls!(request, {
             Exec { sandbox, exec } => self.exec(sandbox, exec),
             ExecInfo { sandbox, exec, wait } => self.exec_info(sandbox, exec, wait),
+            EnterTask { task, point } => self.blocking(move |s| entered_tasks::enter(s, task, point)),
             Execs { sandbox } => self.execs(sandbox),
             ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
             ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
@@ -409,6 +424,11 @@ impl NodeRpc for Service {
             },
             SetDataGuards { guards } =>
                 self.blocking(move |s| crate::data_guards::set(s, guards).map_err(data::io_rejection)),
+            OpenBuildBase { build, image, refresh } => builds::open_base(&self.shared, build, image, refresh),
+            ApplyBuildStep { build, step } => builds::apply(&self.shared, build, *step),
+            CommitBuildStep { build, step, sandbox } => builds::commit(&self.shared, build, step, sandbox),
+            FinishBuild { build, root, config } => builds::finish(&self.shared, build, *root, config),
+            ReleaseBuild { build } => self.blocking(move |s| builds::release(s, build)),
             DiscardCopy { copy } => self.blocking(move |s| data_tasks::discard(s, copy)),
         })
     }
@@ -670,6 +690,13 @@ fn exec_facet<'a>(
     sandbox: InstanceId,
     exec: &str,
 ) -> Result<&'a dyn ExecFacet, NodeError> {
+    if sandbox.is_task_alias() {
+        // Tasks share their runtime with the driver of this kind.
+        let driver = shared.drivers.ready("process").map_err(rejection)?;
+        return driver
+            .exec()
+            .ok_or_else(|| not_found(format!("exec {exec} is not running")));
+    }
     let record = shared.table.get(sandbox);
     let record = record.ok_or_else(|| not_found(format!("exec {exec} is not running")))?;
     shared.drivers.exec(&record.spec).map_err(rejection)

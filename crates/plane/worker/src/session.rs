@@ -90,11 +90,13 @@ pub(crate) struct WorkerShared {
     pub(crate) subpaths: staging::subpath_guard::SubpathGuard,
     pub(crate) pulls: staging::images::Pulls,
     pub(crate) lookups: service::ImageLookups,
+    pub(crate) build_calls: crate::builds::BuildCalls,
     pub(crate) data_requester: staging::data_requester::DataRequester,
     pub(crate) write_gate: crate::data_tasks::write_gate::WriteGate,
     pub(crate) data_tasks: crate::data_tasks::DataTasks,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
+    pub(crate) entered_tasks: crate::entered_tasks::EnteredTasks,
     /// Notified when the node's images or volumes change.
     pub(crate) offers_changed: tokio::sync::Notify,
     /// Notified when a start creates a volume. A burst of these shares one hello message.
@@ -269,6 +271,7 @@ impl Worker {
             subpaths: Default::default(),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
+            build_calls: crate::builds::BuildCalls::default(),
             data_requester,
             write_gate: Default::default(),
             data_tasks: Default::default(),
@@ -279,6 +282,7 @@ impl Worker {
             traces: TraceTable::default(),
             readers: crate::instances::Readers::default(),
             channels: crate::channels::Channels::default(),
+            entered_tasks: Default::default(),
             offers_changed: tokio::sync::Notify::new(),
             volume_created: tokio::sync::Notify::new(),
             volume_inventory: parking_lot::Mutex::default(),
@@ -524,6 +528,7 @@ impl Worker {
         self.measure_volumes();
         self.poll_offers();
         self.shared.channels.sweep();
+        crate::entered_tasks::sweep(&self.shared, |job| self.jobs.contains_key(job));
     }
 
     /// Requests a lease renewal if the node has agents, guarded data or single-instance tasks.

@@ -128,6 +128,9 @@ node_calls! {
     ReadMeters -> Vec<MeterReading>, since STREAMS;
     /// Discards final readings that are in the usage ledger.
     ForgetMeters { runs: Vec<MeteredRun> } -> (), since STREAMS;
+    /// Lets execs and channels reach a running task as [`InstanceId::task_alias`]. `point` is the
+    /// JSON of the parameters that an adaptive search chose.
+    EnterTask { task: prism_types::TaskRef, point: Option<Bytes> } -> (), since STREAMS;
     /// Stores a built image durably, fetching missing blobs from other nodes.
     HoldImage { digest: String } -> Box<prism_types::BuiltImage>, since STREAMS;
     /// Lists built images by digest: `true` for a durable copy, `false` for a cached or partial one.

@@ -14,7 +14,7 @@ const ATTRIBUTES_MAX: usize = 256;
 const ATTRIBUTE_BYTES_MAX: usize = 960 << 10;
 
 /// Returns a PAX record that disambiguates `path` if any component looks like a whiteout.
-pub(super) fn literal_name_records(path: &[u8], value: &[u8]) -> Vec<(String, Vec<u8>)> {
+pub(crate) fn literal_name_records(path: &[u8], value: &[u8]) -> Vec<(String, Vec<u8>)> {
     let looks_like_whiteout = path
         .split(|byte| *byte == b'/')
         .any(|part| part.starts_with(b".wh."));
@@ -25,7 +25,7 @@ pub(super) fn literal_name_records(path: &[u8], value: &[u8]) -> Vec<(String, Ve
     }
 }
 
-pub(super) fn join(parent: &[u8], name: &[u8]) -> Vec<u8> {
+pub(crate) fn join(parent: &[u8], name: &[u8]) -> Vec<u8> {
     if parent.is_empty() {
         name.to_vec()
     } else {
@@ -33,7 +33,7 @@ pub(super) fn join(parent: &[u8], name: &[u8]) -> Vec<u8> {
     }
 }
 
-pub(super) fn is_opaque(directory: &OwnedFd) -> bool {
+pub(crate) fn is_opaque(directory: &OwnedFd) -> bool {
     let is_set = |name: &str| {
         let mut value = [0_u8; 4];
         rustix::fs::fgetxattr(directory, name, &mut value)
@@ -46,10 +46,10 @@ pub(super) fn is_opaque(directory: &OwnedFd) -> bool {
 }
 
 /// PAX records: key and value.
-pub(super) type Records = Vec<(String, Vec<u8>)>;
+pub(crate) type Records = Vec<(String, Vec<u8>)>;
 
 /// The `user.*` attributes as PAX records, and how many cannot be expressed as such.
-pub(super) fn attributes(file: impl AsFd) -> Result<(Records, u64), Errno> {
+pub(crate) fn attributes(file: impl AsFd) -> Result<(Records, u64), Errno> {
     let file = file.as_fd();
     let mut names = vec![0; 64 << 10];
     let length = match rustix::fs::flistxattr(file, &mut names) {
@@ -90,7 +90,7 @@ pub(super) fn attributes(file: impl AsFd) -> Result<(Records, u64), Errno> {
 
 /// Finds the data extents of a file. After `EXTENTS_MAX` extents, or if the file system cannot
 /// report holes, the remainder is one extent.
-pub(super) fn extents(file: &File, size: u64) -> Result<Vec<Extent>, Errno> {
+pub(crate) fn extents(file: &File, size: u64) -> Result<Vec<Extent>, Errno> {
     let mut extents = Vec::new();
     let mut offset = 0;
     while offset < size {

@@ -6,7 +6,7 @@ const BLOCK: usize = 512;
 
 /// The type of a tar entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EntryType {
+pub(crate) enum EntryType {
     File,
     HardLink,
     Symlink,
@@ -28,22 +28,22 @@ impl EntryType {
 
 /// One entry to write.
 #[derive(Debug)]
-pub(super) struct TarEntry<'a> {
-    pub(super) entry_type: EntryType,
-    pub(super) path: &'a [u8],
-    pub(super) link: &'a [u8],
-    pub(super) mode: u32,
-    pub(super) uid: u32,
-    pub(super) gid: u32,
-    pub(super) mtime: (i64, u32),
+pub(crate) struct TarEntry<'a> {
+    pub(crate) entry_type: EntryType,
+    pub(crate) path: &'a [u8],
+    pub(crate) link: &'a [u8],
+    pub(crate) mode: u32,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    pub(crate) mtime: (i64, u32),
     /// Bytes of content in the archive.
-    pub(super) size: u64,
+    pub(crate) size: u64,
     /// Further PAX records.
-    pub(super) records: Vec<(String, Vec<u8>)>,
+    pub(crate) records: Vec<(String, Vec<u8>)>,
 }
 
 /// Writes the header blocks of `entry`; its content and [`padding`] follow.
-pub(super) fn header(writer: &mut impl Write, entry: &TarEntry<'_>) -> io::Result<()> {
+pub(crate) fn header(writer: &mut impl Write, entry: &TarEntry<'_>) -> io::Result<()> {
     let mut records = Vec::new();
     let (seconds, nanos) = entry.mtime;
     record(&mut records, "mtime", time(seconds, nanos).as_bytes());
@@ -85,7 +85,7 @@ pub(super) fn header(writer: &mut impl Write, entry: &TarEntry<'_>) -> io::Resul
 }
 
 /// Pads `size` bytes of content to a block boundary.
-pub(super) fn padding(writer: &mut impl Write, size: u64) -> io::Result<()> {
+pub(crate) fn padding(writer: &mut impl Write, size: u64) -> io::Result<()> {
     let remainder = usize::try_from(size % BLOCK as u64).unwrap_or_default();
     if remainder == 0 {
         Ok(())
@@ -95,7 +95,7 @@ pub(super) fn padding(writer: &mut impl Write, size: u64) -> io::Result<()> {
 }
 
 /// The two blocks of zeros that end an archive.
-pub(super) fn end(writer: &mut impl Write) -> io::Result<()> {
+pub(crate) fn end(writer: &mut impl Write) -> io::Result<()> {
     writer.write_all(&[0; 2 * BLOCK])
 }
 

@@ -4,11 +4,11 @@
 
 mod capture;
 mod error;
-mod examine;
-mod format;
+pub(crate) mod examine;
+pub(crate) mod format;
 mod layers;
 mod restore;
-mod stack;
+pub(crate) mod stack;
 mod version;
 mod writer;
 

@@ -18,18 +18,18 @@ use super::examine::is_opaque;
 use crate::PATH_MAX;
 
 /// Holds the former path of a renamed directory.
-pub(super) const REDIRECT: &str = "trusted.overlay.redirect";
+pub(crate) const REDIRECT: &str = "trusted.overlay.redirect";
 /// Bounds the work of one walk, which nested redirects can multiply.
 const STEPS_MAX: u64 = 20_000_000;
 
 /// A directory in one layer. Layer 0 is the topmost.
-pub(super) struct LayerDir {
+pub(crate) struct LayerDir {
     pub layer: usize,
     pub fd: OwnedFd,
 }
 
 /// The topmost entry of a name.
-pub(super) struct StackEntry {
+pub(crate) struct StackEntry {
     /// An `O_PATH` descriptor.
     pub handle: OwnedFd,
     pub stat: Stat,
@@ -41,22 +41,22 @@ pub(super) struct StackEntry {
 }
 
 impl StackEntry {
-    pub(super) fn kind(&self) -> FileType {
+    pub(crate) fn kind(&self) -> FileType {
         FileType::from_raw_mode(self.stat.st_mode)
     }
 
-    pub(super) fn is_whiteout(&self) -> bool {
+    pub(crate) fn is_whiteout(&self) -> bool {
         self.kind() == FileType::CharacterDevice && self.stat.st_rdev == 0
     }
 }
 
-pub(super) struct LayerStack {
+pub(crate) struct LayerStack {
     pub roots: Vec<LayerDir>,
     steps: Cell<u64>,
 }
 
 impl LayerStack {
-    pub(super) fn open(layers: impl IntoIterator<Item = impl AsRef<Path>>) -> io::Result<Self> {
+    pub(crate) fn open(layers: impl IntoIterator<Item = impl AsRef<Path>>) -> io::Result<Self> {
         let mut roots = Vec::new();
         for (layer, path) in layers.into_iter().enumerate() {
             roots.push(LayerDir {
@@ -79,7 +79,7 @@ impl LayerStack {
         }
     }
 
-    pub(super) fn names(&self, parts: &[LayerDir]) -> io::Result<BTreeSet<Vec<u8>>> {
+    pub(crate) fn names(&self, parts: &[LayerDir]) -> io::Result<BTreeSet<Vec<u8>>> {
         let mut names = BTreeSet::new();
         for part in parts {
             for entry in Dir::read_from(&part.fd)? {
@@ -91,7 +91,7 @@ impl LayerStack {
         Ok(names)
     }
 
-    pub(super) fn lookup(
+    pub(crate) fn lookup(
         &self,
         parents: &[LayerDir],
         name: &[u8],
@@ -148,7 +148,7 @@ impl LayerStack {
         Ok(entry)
     }
 
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         &self,
         first_layer: usize,
         path: &[u8],
@@ -167,7 +167,7 @@ impl LayerStack {
     }
 }
 
-pub(super) fn open_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
+pub(crate) fn open_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
     open_beneath_same_mount(
         parent,
         OsStr::from_bytes(name),
@@ -175,7 +175,7 @@ pub(super) fn open_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedF
     )
 }
 
-pub(super) fn read_redirect(directory: &OwnedFd) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_redirect(directory: &OwnedFd) -> io::Result<Option<Vec<u8>>> {
     let mut value = vec![0_u8; PATH_MAX];
     match rustix::fs::fgetxattr(directory, REDIRECT, &mut value[..]) {
         Ok(length) => Ok(Some(value[..length].to_vec())),
@@ -184,7 +184,7 @@ pub(super) fn read_redirect(directory: &OwnedFd) -> io::Result<Option<Vec<u8>>> 
     }
 }
 
-pub(super) fn check_depth(depth: usize) -> io::Result<()> {
+pub(crate) fn check_depth(depth: usize) -> io::Result<()> {
     let max = crate::DEPTH_MAX;
     match depth > max {
         true => Err(io::Error::other(crate::ArchiveViolation::TooDeep { max })),

@@ -1,5 +1,6 @@
 //! Serializable operations on sandbox and image files, run directly or by a [`helper`] process.
 
+mod build;
 mod helper;
 mod layers;
 
@@ -11,9 +12,11 @@ use std::path::{Path, PathBuf};
 
 use prism_image::snapshot::{self, SnapshotError};
 use prism_image::{ImageError, ImageStore, Limits};
-use prism_runtime::{Entry, EntryKind, LayerOp, LayerReport, RuntimeError, SnapshotSize};
+use prism_runtime::{
+    BuildOp, BuildReport, Entry, EntryKind, LayerOp, LayerReport, RuntimeError, SnapshotSize,
+};
 use prism_sys::beneath::remove_tree;
-use prism_types::{MessageMarker, TimeMs};
+use prism_types::{Id, MessageMarker, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{self, FileError, RootDir, WriteOptions};
@@ -109,6 +112,9 @@ pub enum FileOp<'a> {
     },
     /// Works on shared layers: [`FileOutcome::Layer`]. Needs [`Helpers::run_as_root`].
     Layer(LayerOp),
+    /// Works on a build, given the image store and its limit on an image's size. Returns
+    /// [`FileOutcome::Build`]. Needs [`Helpers::run_as_root`].
+    Build(PathBuf, u64, Id, BuildOp),
 }
 
 /// The result of a [`FileOp`].
@@ -130,6 +136,8 @@ pub enum FileOutcome {
     Name(String),
     /// The result of a [`LayerOp`].
     Layer(LayerReport),
+    /// The result of a [`BuildOp`].
+    Build(BuildReport),
 }
 
 impl FileOp<'_> {
@@ -185,6 +193,7 @@ impl FileOp<'_> {
                 .map_err(|e| removal_error(dir, &e)),
             Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
             Self::Layer(op) => layers::run(op),
+            Self::Build(store, bytes_max, id, op) => build::run(store, *bytes_max, *id, op),
             Self::Reclaim(dir) => take_ownership(dir).map_err(|e| unavailable("read", dir, &e)),
             Self::PackLayers { layers, target } => pack_layers(layers, target),
             Self::LoadImage {

@@ -42,6 +42,8 @@ pub enum GroupPhase {
 pub enum GroupWork {
     /// The selected tests of a suite.
     Tests(Suite, RunAs),
+    /// Some of the selected tests again, with other binaries.
+    Rerun(fn(&Session<'_>) -> Result<Outcome>),
     /// A tool or script.
     Check(fn(&Session<'_>) -> Result<Outcome>),
 }
@@ -126,7 +128,7 @@ pub const GROUPS: &[Group] = &[
         phase: GroupPhase::Serial,
         long_only: true,
         skip_reason: |_| None,
-        work: GroupWork::Check(remote_only::test),
+        work: GroupWork::Rerun(remote_only::test),
     },
     Group {
         name: "macos",

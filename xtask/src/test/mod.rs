@@ -150,6 +150,6 @@ fn run_group(group: &Group, session: &Session<'_>) -> Option<Result<Outcome>> {
         GroupWork::Tests(_, who) => session
             .built()
             .and_then(|built| runner::run_all(session, &runs, who, &built.binaries)),
-        GroupWork::Check(check) => check(session),
+        GroupWork::Check(check) | GroupWork::Rerun(check) => check(session),
     })
 }

@@ -138,7 +138,7 @@ mod tests {
             for group in GROUPS {
                 let expected: usize = match group.work {
                     GroupWork::Check(_) => 1,
-                    GroupWork::Tests(..) => count,
+                    GroupWork::Tests(..) | GroupWork::Rerun(_) => count,
                 };
                 let found = shards.iter().filter(|s| s.has_group(group.name)).count();
                 assert_eq!(found, expected, "{}", group.name);

@@ -26,7 +26,13 @@ pub fn test(session: &Session<'_>) -> Result<Outcome> {
         cargo.arg(&target).arg(session.options.profile.flag()),
     )?;
     let client = target
-        .join(session.options.profile.directory())
+        .join(
+            session
+                .options
+                .profile
+                .directory()
+                .trim_start_matches("target/"),
+        )
         .join("prismctl");
     let binaries = session.directory()?;
     fs::copy(client, binaries.join("prismctl"))?;

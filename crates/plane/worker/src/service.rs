@@ -349,6 +349,7 @@ impl NodeRpc for Service {
         self.shared.data_requester.attach_links(links);
     }
 
+    #[allow(clippy::too_many_lines, reason = "a table with one row for each call")]
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
         serve_calls!(request, {
             Exec { sandbox, exec } => self.exec(sandbox, exec),

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use prism_content::IMAGES_SCOPE;
 use prism_dockerfile::ImageConfig;
-use prism_protocol::{BuildStepRequest, NodeError, invalid_response};
+use prism_protocol::{BuildStepRequest, NodeError, invalid_response, not_found};
 use prism_runtime::{BuildOp, BuildReport};
 use prism_types::image_build::{BuildBase, BuildOutput, StageRoot, StepOutcome};
 use prism_types::{Id, InstanceId, Reason, Rejection};
@@ -75,6 +75,11 @@ pub(crate) async fn commit(
     let work = move |shared: &WorkerShared| {
         // A cancellation must not delete files during the commit, or a partial layer would be cached.
         let _reading = shared.readers.register(sandbox);
+        if !shared.table.get(sandbox).is_some_and(|it| it.has_disk) {
+            return Err(not_found(format!(
+                "the files of build step {sandbox} were deleted"
+            )));
+        }
         let upper = staging::build_step::finished_upper(shared, sandbox)
             .map_err(|why| Rejection::new(Reason::WrongState, why))?;
         run(shared, build, BuildOp::Commit { step, upper })

@@ -49,7 +49,7 @@ wire! {
         pub cpu: Option<MilliCpu>,
         /// Memory limit of a step. Default: half of the free memory, at most `8Gi`.
         pub memory: Option<Bytes>,
-        /// Limit on the files that a step writes.
+        /// Limit on the files that a step writes. Default: `10Gi`, or half of the free disk quota.
         pub disk: Option<Bytes>,
         /// Time limit of the whole build, at most `24h`. Default: `1h`.
         pub timeout: Option<String>,

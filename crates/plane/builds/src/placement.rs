@@ -25,6 +25,7 @@ pub(crate) fn choose<'a>(
         None => state.nodes().collect(),
     };
     let earlier = Vec::from_iter(state.builds().filter(|it| it.namespace == *namespace));
+    let pinned = Vec::from_iter(plan.images().into_iter().filter(|name| name.contains('@')));
     let rank = |node: &&Node| {
         let (record, link) = (node.record(), control.node(node.record().id));
         let memory = state
@@ -33,6 +34,11 @@ pub(crate) fn choose<'a>(
         let builds = earlier.iter().filter(|it| it.node == record.id);
         (
             DataFormat::from_reported(record.facts.data_format) >= DataFormat::Volumes,
+            // A name with a digest rules out no node, although it may be that of a loaded image.
+            pinned
+                .iter()
+                .filter(|name| has_image(&record.facts.images, name))
+                .count(),
             link.is_some(),
             memory >= USEFUL_MEMORY && request.sandbox.reserves().fits(&node.free()),
             builds

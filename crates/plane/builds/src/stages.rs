@@ -6,7 +6,7 @@ use prism_api::BuildEventKind;
 use prism_dockerfile::{
     BaseImage, BuildPlan, BuildStep, FileSource, ImageConfig, PlannedStage, StepAction,
 };
-use prism_protocol::{BuildStepRequest, rpc};
+use prism_protocol::{BuildStepRequest, DataCall, rpc};
 use prism_types::image_build::{BuildBase, StageRoot, StepOutcome};
 use prism_types::{Reason, Rejection};
 use tokio::time::Instant;
@@ -112,11 +112,38 @@ impl StageBuilder<'_> {
                     .map(|found| found.map(|it| it.reference))
             })
             .await?;
-        let image = self
-            .open(Some(built.unwrap_or_else(|| name.to_owned())))
-            .await?;
+        let image = match built {
+            Some(reference) => self.open(Some(reference)).await?,
+            None => self.open_external(name).await?,
+        };
         self.images.insert(name.to_owned(), image.clone());
         Ok(image)
+    }
+
+    /// A node that cannot reach the registry copies the image from one that can.
+    async fn open_external(&self, name: &str) -> Result<StageImage, Rejection> {
+        let error = match self.open(Some(name.to_owned())).await {
+            Ok(image) => return Ok(image),
+            Err(error) => error,
+        };
+        let refresh = self.task.request.body.pull == Some(true);
+        for other in self.task.control().pullers().await {
+            if other.id != self.task.node.id
+                && let Ok(pinned) = other
+                    .service
+                    .call(rpc::PinImage(name.to_owned(), refresh))
+                    .await
+                && other
+                    .service
+                    .call(DataCall::Pull(pinned.clone()))
+                    .await
+                    .is_ok()
+            {
+                return self.open(Some(pinned)).await;
+            }
+        }
+        let message = format!("cannot use image {name}: {}", error.message);
+        Err(Rejection { message, ..error })
     }
 
     async fn open(&self, image: Option<String>) -> Result<StageImage, Rejection> {

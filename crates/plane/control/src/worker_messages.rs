@@ -151,12 +151,14 @@ impl Control {
             let job = state.job(JobId(id)).map(|job| &job.spec().namespace);
             let instance = || Some(&state.instance(InstanceId(id))?.spec.namespace);
             let agent = || Some(&state.agents().agent(prism_types::AgentId(id))?.namespace);
+            let build = || Some(&state.build(id).filter(|it| it.is_active())?.namespace);
             let workload = || Some(&state.workload(prism_types::WorkloadId(id))?.namespace);
             (
                 id,
                 job.or_else(instance)
                     .or_else(agent)
                     .or_else(workload)
+                    .or_else(build)
                     .cloned(),
             )
         };

@@ -2,6 +2,7 @@
 
 mod inputs;
 mod logs;
+mod reach;
 mod rollouts;
 mod scaling;
 

@@ -348,6 +348,17 @@ impl Route {
         self
     }
 
+    /// For writes to an open exec or channel, which must not be repeated.
+    pub(crate) const fn stream_input(self) -> Self {
+        self.optional()
+            .replay(crate::Replay::Cached)
+            .no_failover()
+            .unaudited()
+            .untraced()
+            .no_retry()
+            .direct_body()
+    }
+
     pub(crate) const fn large(mut self) -> Self {
         self.body_max = BODY_MAX_LARGE;
         self

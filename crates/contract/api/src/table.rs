@@ -22,6 +22,7 @@ mod logs;
 mod nodes;
 mod overview;
 mod pools;
+mod running_work;
 mod sandboxes;
 mod schedules;
 mod stacks;
@@ -63,6 +64,7 @@ parts! {
     agents,
     agent_messages,
     agent_program,
+    running_work,
     access,
     usage,
     logins,

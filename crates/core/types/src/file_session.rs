@@ -75,6 +75,11 @@ pub enum FileAction {
     },
     /// Replies with `Done` once the watch is active. The session then carries only events.
     Watch(WatchOptions),
+    /// Replies with `Done`. The session then carries only [POSIX calls](crate::posix_files).
+    Posix {
+        /// New files belong to the owner of their directory instead of the call's user.
+        inherit_owner: bool,
+    },
 }
 
 /// Settings of a directory watch.

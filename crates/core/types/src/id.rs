@@ -191,6 +191,23 @@ pub fn fence_of(job: JobId, attempt: u32) -> u64 {
 #[serde(transparent)]
 pub struct RunId(String);
 
+/// No real instance has this creation time, which is in the year 10889.
+const TASK_ALIAS_TIME: u64 = (1 << 48) - 1;
+
+impl InstanceId {
+    /// The ID under which a node keeps the execs and channels of a task's attempt.
+    pub fn task_alias(task: TaskRef) -> Self {
+        let digest = crate::Digest::of(RunId::task(task).as_str().as_bytes());
+        let [high, low, ..] = <[u64; 4]>::from(digest);
+        Self::new(TASK_ALIAS_TIME, (u128::from(high) << 64) | u128::from(low))
+    }
+
+    /// Whether [`Self::task_alias`] returned this ID.
+    pub fn is_task_alias(self) -> bool {
+        self.0.unix_ms() == TASK_ALIAS_TIME
+    }
+}
+
 impl RunId {
     /// Validates and wraps a string.
     ///
@@ -275,6 +292,21 @@ mod tests {
             assert_eq!(id.to_string().parse::<Id>(), Ok(id));
         }
         assert_eq!(Id::new(1_700_000_000_000, 7).unix_ms(), 1_700_000_000_000);
+    }
+
+    #[test]
+    fn each_attempt_has_its_own_alias() {
+        let job = JobId::new(1, 1);
+        let alias = |index, attempt| {
+            InstanceId::task_alias(TaskRef {
+                job,
+                index,
+                attempt,
+            })
+        };
+        assert_ne!(alias(0, 1), alias(0, 2));
+        assert_ne!(alias(0, 1), alias(1, 1));
+        assert!(alias(0, 1).is_task_alias() && !InstanceId(job.0).is_task_alias());
     }
 
     #[test]

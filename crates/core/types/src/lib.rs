@@ -41,6 +41,7 @@ mod notes;
 pub mod offer;
 mod opaque_debug;
 mod output_digests;
+pub mod posix_files;
 pub mod proc_files;
 mod quantity;
 mod reason;

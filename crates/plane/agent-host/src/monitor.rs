@@ -56,7 +56,7 @@ impl HostedRun {
             };
             let cpu = self.cpu_time().await.unwrap_or(Millis(0));
             let sandbox = self.config.sandbox.clone();
-            let busy = blocking(move || sandbox.has_busy_thread()).await;
+            let busy = blocking(move || sandbox.has_session() || sandbox.has_busy_thread()).await;
             let at = Millis(started.elapsed().as_millis() as u64);
             let sample = IdleSample {
                 at,

@@ -26,6 +26,11 @@ pub trait RunSandbox: Send + Sync {
         false
     }
 
+    /// Whether a command, file transfer or forwarded connection is open. May block.
+    fn has_session(&self) -> bool {
+        false
+    }
+
     /// Whether a process has outlived the command that started it. May block.
     fn has_background_process(&self) -> bool {
         false

@@ -168,10 +168,20 @@ fn request(route: &Route, subject: &str) -> Request {
         Op::SandboxTimeout => json!({"timeout": "1h"}),
         Op::WorkloadScale => json!({"replicas": 1}),
         Op::WorkloadApply | Op::WorkloadPlan => json!({"workload": "applied", "command": ["x"]}),
-        Op::ChannelOpen => json!({"connect": 80}),
-        Op::ExecStart | Op::WorkloadExecStart => json!({"argv": ["true"]}),
-        Op::ExecSignal | Op::WorkloadExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),
-        Op::ExecResize | Op::WorkloadExecResize => json!({"rows": 24, "columns": 80}),
+        Op::ChannelOpen | Op::WorkloadChannelOpen | Op::AgentChannelOpen | Op::TaskChannelOpen => {
+            json!({"connect": 80})
+        }
+        Op::ExecStart | Op::WorkloadExecStart | Op::AgentExecStart | Op::TaskExecStart => {
+            json!({"argv": ["true"]})
+        }
+        Op::ExecSignal
+        | Op::WorkloadExecSignal
+        | Op::AgentExecSignal
+        | Op::TaskExecSignal
+        | Op::SandboxSignal => json!({"signal": "TERM"}),
+        Op::ExecResize | Op::WorkloadExecResize | Op::AgentExecResize | Op::TaskExecResize => {
+            json!({"rows": 24, "columns": 80})
+        }
         _ => return request,
     };
     request.body = body.to_string().into_bytes();

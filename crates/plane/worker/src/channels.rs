@@ -160,6 +160,12 @@ impl Channels {
             .is_some_and(|open| open.values().any(Channel::may_change_files))
     }
 
+    pub(crate) fn has_any(&self, sandbox: InstanceId) -> bool {
+        self.lock()
+            .get(&sandbox)
+            .is_some_and(|open| !open.is_empty())
+    }
+
     fn is_upload(&self, sandbox: InstanceId, number: u64) -> bool {
         self.lock()
             .get(&sandbox)
@@ -255,14 +261,7 @@ pub(crate) async fn call(
 ) -> Result<ChannelAnswer, NodeError> {
     let channels = &shared.channels;
     match call {
-        ChannelCall::Open(target) => {
-            if let Endpoint::Listen(port) = target {
-                channels.free_port(sandbox, port).await;
-            }
-            prism_spawn::blocking(move || open(&shared, sandbox, target))
-                .await
-                .map_err(|e| io_error(e.into()))?
-        }
+        ChannelCall::Open(target) => open(shared.clone(), sandbox, target).await,
         ChannelCall::OpenConsole => prism_spawn::blocking(move || open_console(&shared, sandbox))
             .await
             .map_err(|e| io_error(e.into()))?,
@@ -369,14 +368,41 @@ fn open_console(shared: &WorkerShared, id: InstanceId) -> Result<ChannelAnswer, 
     shared.channels.add(id, opened, None)
 }
 
-fn open(
+async fn open(
+    shared: Arc<WorkerShared>,
+    id: InstanceId,
+    target: Endpoint,
+) -> Result<ChannelAnswer, NodeError> {
+    if let Endpoint::Listen(port) = target {
+        shared.channels.free_port(id, port).await;
+    }
+    check_limit(&shared, id, Some(&target))?;
+    // Docker containers and VMs have ports, but no file access.
+    if let Endpoint::Connect(port) = target
+        && let Some(record) = shared.table.get(id).filter(|it| it.is_running())
+        && shared.drivers.files(&record.spec).is_err()
+    {
+        let driver = shared
+            .drivers
+            .ready(record.spec.kind.name())
+            .map_err(rejection)?;
+        let socket = driver.connect(id, port).await.map_err(rejection)?;
+        let opened = OpenedChannel {
+            socket,
+            outcome: Box::new(|| Ok(())),
+        };
+        return shared.channels.add(id, opened, Some(target));
+    }
+    prism_spawn::blocking(move || open_inside(&shared, id, target))
+        .await
+        .map_err(|e| io_error(e.into()))?
+}
+
+fn open_inside(
     shared: &WorkerShared,
     sandbox: InstanceId,
     target: Endpoint,
 ) -> Result<ChannelAnswer, NodeError> {
-    let spec = running(shared, sandbox)?.spec;
-    check_limit(shared, sandbox, Some(&target))?;
-    let files = shared.drivers.files(&spec).map_err(rejection)?;
     if target == WATCH && shared.channels.watches(sandbox) >= WATCH_MAX {
         return Err(Rejection::new(
             Reason::WrongState,
@@ -386,13 +412,21 @@ fn open(
         ));
     }
     let endpoint = Some(target.clone());
-    shared.channels.add(
-        sandbox,
-        files
-            .open_channel(sandbox, &spec, target)
-            .map_err(rejection)?,
-        endpoint,
-    )
+    let opened = if sandbox.is_task_alias() {
+        shared.entered_tasks.get(sandbox)?.open(shared, target)
+    } else {
+        let spec = running(shared, sandbox)?.spec;
+        match (shared.drivers.files(&spec), target) {
+            (Err(_), Endpoint::Listen(_)) => Err(RuntimeError::Unsupported(format!(
+                "the kind {:?} does not support reverse forwarding",
+                spec.kind.name()
+            ))),
+            (files, target) => files.and_then(|files| files.open_channel(sandbox, &spec, target)),
+        }
+    };
+    shared
+        .channels
+        .add(sandbox, opened.map_err(rejection)?, endpoint)
 }
 
 /// Streams a channel's output. While idle, it has no buffer and no timer.

@@ -50,7 +50,13 @@ pub fn task_logs(data_dir: &Path, task: TaskRef) -> PathBuf {
 
 /// The directory of an exec's output.
 pub(crate) fn exec_logs(data_dir: &Path, sandbox: InstanceId, exec: &str) -> PathBuf {
-    data_dir.join("logs").join(sandbox.to_string()).join(exec)
+    // The leader decides which owners stay in `logs`, and it does not know aliases.
+    let parent = if sandbox.is_task_alias() {
+        "task-execs"
+    } else {
+        "logs"
+    };
+    data_dir.join(parent).join(sandbox.to_string()).join(exec)
 }
 
 /// The scratch directory of a run that writes to disk.

@@ -693,7 +693,10 @@ fn exec_facet<'a>(
 ) -> Result<&'a dyn ExecFacet, NodeError> {
     if sandbox.is_task_alias() {
         // Tasks share their runtime with the driver of this kind.
-        let driver = shared.drivers.ready("process").map_err(rejection)?;
+        let driver = shared
+            .drivers
+            .ready(prism_spec::ProcessSpec::KIND)
+            .map_err(rejection)?;
         return driver
             .exec()
             .ok_or_else(|| not_found(format!("exec {exec} is not running")));

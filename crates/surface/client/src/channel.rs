@@ -1,42 +1,53 @@
-//! Byte streams to ports and files in a sandbox, and to consoles.
+//! Byte streams to ports and files in running work, and to consoles.
 
+use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prism_api::{ApiRequest, BODY_MAX, routes};
-use prism_types::{Endpoint, InstanceId};
+use prism_types::{Endpoint, Reason};
 use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::{ByteStream, Client, Result};
+use crate::{ByteStream, Client, Result, Target};
 
 /// Extra time for the remote end, on top of the client's timeout.
 const CHANNEL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time without outgoing data after which a relay sends a keepalive.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// An open channel. The node closes one that is not used for a minute.
 #[derive(Clone, Debug)]
 pub struct Channel {
-    client: Client,
-    /// The sandbox or workload.
-    owner: String,
-    /// Set for a console.
-    instance: Option<InstanceId>,
+    target: Target,
+    is_console: bool,
     id: String,
 }
 
-async fn open(client: &Client, sandbox_id: &str, endpoint: Value) -> Result<Option<Channel>> {
-    let request = routes::ChannelOpen.at(sandbox_id).any_json(&endpoint);
-    let view = client.call(request.extra_timeout(CHANNEL_TIMEOUT)).await?;
+async fn open(target: &Target, endpoint: Value) -> Result<Option<Channel>> {
+    let request = target.request([
+        routes::ChannelOpen,
+        routes::WorkloadChannelOpen,
+        routes::AgentChannelOpen,
+        routes::TaskChannelOpen,
+    ]);
+    let request = request.any_json(&endpoint).extra_timeout(CHANNEL_TIMEOUT);
+    let view = target.client.call(request).await?;
     Ok(view.id.map(|id| Channel {
-        client: client.clone(),
-        owner: sandbox_id.to_owned(),
-        instance: None,
+        target: target.clone(),
+        is_console: false,
         id,
     }))
 }
 
-impl Client {
-    /// Opens a channel to an endpoint in a sandbox.
-    pub async fn channel(&self, id: &str, endpoint: Endpoint) -> Result<Channel> {
+impl Target {
+    /// Connects to a TCP port inside the target.
+    pub async fn connect(&self, port: u16) -> Result<Channel> {
+        self.channel(Endpoint::Connect(port)).await
+    }
+
+    /// Opens a channel to a port or to files.
+    pub async fn channel(&self, endpoint: Endpoint) -> Result<Channel> {
         let endpoint = match endpoint {
             Endpoint::Connect(port) => json!({"connect": port}),
             Endpoint::Listen(port) => json!({"listen": port}),
@@ -44,12 +55,21 @@ impl Client {
             Endpoint::Unpack(path) => json!({"unpack": path}),
             Endpoint::Files(kind) => json!({"files": kind}),
             Endpoint::File(..) => {
-                return Err(self.protocol("use `routes::FileGet` to read a single file".to_owned()));
+                return Err(self
+                    .client
+                    .protocol("use `routes::FileGet` to read a single file".to_owned()));
             }
         };
-        open(self, id, endpoint)
+        open(self, endpoint)
             .await?
-            .ok_or_else(|| self.protocol("the channel has no id".to_owned()))
+            .ok_or_else(|| self.client.protocol("the channel has no id".to_owned()))
+    }
+}
+
+impl Client {
+    /// Opens a channel to an endpoint in a sandbox.
+    pub async fn channel(&self, id: &str, endpoint: Endpoint) -> Result<Channel> {
+        self.sandbox(id).channel(endpoint).await
     }
 
     /// Attaches to a serial console. `instance` is an ID or a slot; the lowest slot by default.
@@ -62,9 +82,8 @@ impl Client {
             .maybe("instance", instance);
         let view = self.call(request.extra_timeout(CHANNEL_TIMEOUT)).await?;
         Ok(Channel {
-            client: self.clone(),
-            owner: name.to_owned(),
-            instance: Some(view.instance),
+            target: self.instance(name, view.instance),
+            is_console: true,
             id: view.id,
         })
     }
@@ -74,19 +93,52 @@ impl Channel {
     /// Addresses this channel with the route for its kind.
     fn request<B, R>(
         &self,
-        sandbox: ApiRequest<B, R>,
+        by_kind: [ApiRequest<B, R>; 4],
         console: ApiRequest<B, R>,
     ) -> ApiRequest<B, R> {
-        let route = self
-            .instance
-            .map_or(sandbox, |id| console.query("instance", id));
-        route.at(&self.owner).at(&self.id)
+        let route = match self.is_console {
+            true => self.target.address(console),
+            false => self.target.request(by_kind),
+        };
+        route.at(&self.id)
+    }
+
+    /// Copies both directions until each has ended. The caller then closes the channel.
+    ///
+    /// # Errors
+    /// If either side breaks, so that data may be missing.
+    pub async fn relay(&self, local: impl AsyncRead + AsyncWrite) -> io::Result<()> {
+        let (from, to) = tokio::io::split(local);
+        tokio::try_join!(self.send_all(from), self.receive_all(to)).map(drop)
+    }
+
+    async fn send_all(&self, mut from: impl AsyncRead + Unpin) -> io::Result<()> {
+        loop {
+            let mut chunk = BytesMut::with_capacity(256 << 10);
+            let read = tokio::time::timeout(KEEPALIVE_INTERVAL, from.read_buf(&mut chunk)).await;
+            let last = read.ok().transpose()? == Some(0);
+            match self.write(chunk.freeze(), last).await {
+                Ok(()) if !last => {}
+                // Data that the peer sent before closing is still in flight.
+                Err(e) if e.reason() == Some(Reason::WrongState) => return Ok(()),
+                sent => return sent.map_err(io::Error::other),
+            }
+        }
+    }
+
+    async fn receive_all(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+        let mut bytes = self.read().await.map_err(io::Error::other)?;
+        while let Some(chunk) = bytes.next().await.map_err(io::Error::other)? {
+            to.write_all(&chunk).await?;
+            to.flush().await?;
+        }
+        to.shutdown().await
     }
 
     /// Waits for the next connection on a listening channel.
     pub async fn accept(&self) -> Result<Self> {
         loop {
-            if let Some(next) = open(&self.client, &self.owner, json!({"accept": self.id})).await? {
+            if let Some(next) = open(&self.target, json!({"accept": self.id})).await? {
                 return Ok(next);
             }
         }
@@ -94,8 +146,16 @@ impl Channel {
 
     /// Streams the channel's incoming bytes.
     pub async fn read(&self) -> Result<ByteStream> {
-        let request = self.request(routes::ChannelRead, routes::WorkloadConsoleRead);
-        self.client.stream(request).await
+        let request = self.request(
+            [
+                routes::ChannelRead,
+                routes::WorkloadChannelRead,
+                routes::AgentChannelRead,
+                routes::TaskChannelRead,
+            ],
+            routes::WorkloadConsoleRead,
+        );
+        self.target.client.stream(request).await
     }
 
     /// Writes all of `data`, however slowly the remote end reads. `last` sends EOF.
@@ -106,11 +166,19 @@ impl Channel {
         loop {
             let chunk = data.slice(..data.len().min(BODY_MAX));
             let request = self
-                .request(routes::ChannelWrite, routes::WorkloadConsoleWrite)
+                .request(
+                    [
+                        routes::ChannelWrite,
+                        routes::WorkloadChannelWrite,
+                        routes::AgentChannelWrite,
+                        routes::TaskChannelWrite,
+                    ],
+                    routes::WorkloadConsoleWrite,
+                )
                 .flag("eof", last && chunk.len() == data.len())
                 .bytes(chunk.into())
                 .extra_timeout(CHANNEL_TIMEOUT);
-            let accepted = self.client.call(request).await?;
+            let accepted = self.target.client.call(request).await?;
             match usize::try_from(accepted.bytes) {
                 Ok(accepted) if accepted < data.len() => data = data.slice(accepted..),
                 _ => return Ok(()),
@@ -123,8 +191,17 @@ impl Channel {
     /// # Errors
     /// Returns any error from the remote end.
     pub async fn close(&self) -> Result<()> {
-        let request = self.request(routes::ChannelClose, routes::WorkloadConsoleClose);
-        self.client
+        let request = self.request(
+            [
+                routes::ChannelClose,
+                routes::WorkloadChannelClose,
+                routes::AgentChannelClose,
+                routes::TaskChannelClose,
+            ],
+            routes::WorkloadConsoleClose,
+        );
+        self.target
+            .client
             .call(request.extra_timeout(CHANNEL_TIMEOUT))
             .await
     }

@@ -9,12 +9,14 @@ mod channel;
 mod error;
 mod events;
 mod exec;
+mod file_system;
 #[doc(hidden)]
 pub mod internals;
 mod legacy;
 mod output;
 mod requests;
 mod stream;
+mod target;
 mod tls;
 mod transport;
 
@@ -22,11 +24,13 @@ pub use channel::Channel;
 pub use error::ClientError;
 pub use events::{Events, EventsQuery};
 pub use exec::{ExecOutput, ExecStream, Execs};
+pub use file_system::FileSystem;
 pub use legacy::notes::{ViewNotes, message_beam};
 pub use legacy::with_candidate_causes;
 pub use output::LogsQuery;
 pub use requests::Paged;
 pub use stream::{ByteStream, EventStream, Lines};
+pub use target::{Target, TargetName};
 pub use tls::{TlsOptions, pin};
 pub use transport::Client;
 

@@ -60,6 +60,16 @@ soon client_gets web:8000 v1"#,
 }
 
 #[test]
+fn a_session_wakes_a_workload_and_keeps_it_awake() {
+    run_as(
+        AS_ROOT,
+        r#"start_server; web v1 "$exposed, scale: {min: 0, max: 1, idle: 1s, cooldown: 1s}"
+soon has asleep true; soon has ready 0
+prismctl exec web -- sleep 10; soon has asleep true"#,
+    );
+}
+
+#[test]
 fn the_first_request_wakes_a_workload_that_scaled_to_zero() {
     run_as(
         AS_ROOT,

@@ -111,12 +111,20 @@ pub(super) fn example(op: Op) -> Value {
         Op::WorkloadRollback => json!({"revision": 1}),
         Op::SandboxUpdate => json!({"pause_retention": "24h"}),
         Op::SandboxTimeout => json!({"timeout": "30m"}),
-        Op::ExecStart | Op::WorkloadExecStart => {
+        Op::ExecStart | Op::WorkloadExecStart | Op::AgentExecStart | Op::TaskExecStart => {
             json!({"argv": ["echo", "hello"], "timeout": "30s"})
         }
-        Op::ExecSignal | Op::SandboxSignal | Op::WorkloadExecSignal => json!({"signal": "TERM"}),
-        Op::ExecResize | Op::WorkloadExecResize => json!({"rows": 24, "columns": 80}),
-        Op::ChannelOpen => json!({"pack": ["/work"]}),
+        Op::ExecSignal
+        | Op::SandboxSignal
+        | Op::WorkloadExecSignal
+        | Op::AgentExecSignal
+        | Op::TaskExecSignal => json!({"signal": "TERM"}),
+        Op::ExecResize | Op::WorkloadExecResize | Op::AgentExecResize | Op::TaskExecResize => {
+            json!({"rows": 24, "columns": 80})
+        }
+        Op::ChannelOpen | Op::WorkloadChannelOpen | Op::AgentChannelOpen | Op::TaskChannelOpen => {
+            json!({"pack": ["/work"]})
+        }
         Op::NodeDrain => json!({"deadline": "10m"}),
         Op::NodeLabel => json!({"set": {"rack": "2"}}),
         Op::TokenCreate => json!({"name": "ci", "role": "submitter", "expires_in": "90d"}),
@@ -130,6 +138,7 @@ pub(super) fn example(op: Op) -> Value {
         Op::NamespaceGrant => json!({"add_hosts": ["*.team.example.com"]}),
         Op::AllowanceSet => json!({"holder": "namespace:default", "cpu_hours": "500"}),
         Op::NamespaceRetention => json!({"keep": "90d"}),
+        Op::ImageImport => json!({"tree": "ab".repeat(32), "file": "debian.tar"}),
         Op::ImageLoad => json!({"path": "/srv/images/debian.tar"}),
         Op::ImagePull => json!({"name": "python:3.12-slim"}),
         Op::ContentMissing => json!({"sha256": ["0".repeat(64)]}),

@@ -150,13 +150,7 @@ declare_routes! {
     /// Write to an exec's standard input
     ExecInput(Untyped) = post("/api/v1/sandboxes/{id}/execs/{exec}/input", Noun::Sandboxes)
         .query(&[WITHIN, EXEC_EOF])
-        .optional()
-        .replay(Replay::Cached)
-        .no_failover()
-        .unaudited()
-        .untraced()
-        .no_retry()
-        .direct_body();
+        .stream_input();
 
     /// Send a signal to an exec
     ExecSignal(SignalBody) = post("/api/v1/sandboxes/{id}/execs/{exec}/signal", Noun::Sandboxes)
@@ -296,14 +290,8 @@ declare_routes! {
     ChannelWrite(Untyped) -> ChannelTaken =
         post("/api/v1/sandboxes/{id}/channels/{channel}", Noun::Sandboxes)
         .query(&[WITHIN, param("eof", ParamKind::Flag, "End the stream after this write")])
-        .optional()
-        .replay(Replay::Cached)
-        .no_failover()
-        .unaudited()
-        .untraced()
-        .unlogged()
-        .no_retry()
-        .direct_body();
+        .stream_input()
+        .unlogged();
 
     /// Close a channel and report any error from the sandbox side
     ChannelClose() = delete("/api/v1/sandboxes/{id}/channels/{channel}", Noun::Sandboxes)

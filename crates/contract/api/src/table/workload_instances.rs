@@ -84,13 +84,7 @@ declare_routes! {
     WorkloadExecInput(Untyped) =
         post("/api/v1/workloads/{name}/execs/{exec}/input", Noun::Workloads)
         .query(&[WITHIN, INSTANCE, EXEC_EOF])
-        .optional()
-        .replay(Replay::Cached)
-        .no_failover()
-        .unaudited()
-        .untraced()
-        .no_retry()
-        .direct_body();
+        .stream_input();
 
     /// Send a signal to an exec
     WorkloadExecSignal(SignalBody) =

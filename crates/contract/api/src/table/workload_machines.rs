@@ -23,14 +23,8 @@ declare_routes! {
     WorkloadConsoleWrite(Untyped) -> ChannelTaken =
         post("/api/v1/workloads/{name}/console/{channel}", Noun::Workloads)
         .query(&[WITHIN, INSTANCE])
-        .optional()
-        .replay(Replay::Cached)
-        .no_failover()
-        .unaudited()
-        .untraced()
-        .unlogged()
-        .no_retry()
-        .direct_body();
+        .stream_input()
+        .unlogged();
 
     /// Detach from the console
     WorkloadConsoleClose() = delete("/api/v1/workloads/{name}/console/{channel}", Noun::Workloads)

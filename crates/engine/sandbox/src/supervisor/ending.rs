@@ -146,7 +146,7 @@ impl Supervisor {
             super::output_backlog::free_scratch_space(&run);
         }
         self.report_when_flushed(observed, start_error, unsaved);
-        if run.is_instance() {
+        if !self.deferred_execs.is_empty() {
             self.start_deferred_execs(run.id);
         }
     }
@@ -154,7 +154,10 @@ impl Supervisor {
     /// Cleans up after a finished instance. Finishes the commands that were only waiting for
     /// leftover processes, and cancels its timers so that they cannot fire after a restart.
     fn clean_up_instance(&mut self, index: usize) {
-        let Some(run) = self.runs[index].as_ref().filter(|run| run.is_instance()) else {
+        let Some(run) = self.runs[index]
+            .as_ref()
+            .filter(|run| run.is_instance() || !run.execs.is_empty())
+        else {
             return;
         };
         if run.terminating || run.kind != RunKind::Sandbox {

@@ -199,6 +199,9 @@ impl Supervisor {
                 if let Some(slot) = &mut run.slot {
                     slot.net = None;
                 }
+                if let Some(sandbox) = &mut run.reusable {
+                    sandbox.was_entered = true;
+                }
                 match run.kind {
                     RunKind::Exec(parent) => {
                         let sandbox = self.runs[parent].as_ref();

@@ -37,6 +37,8 @@ pub struct ReusableSandbox {
     first_launch: Launch,
     template: u64,
     built: Instant,
+    /// Whether a command or file transfer may have joined it. Init cannot see those processes.
+    pub(super) was_entered: bool,
     /// Total CPU time and peak process size of earlier tasks. The kernel includes them in the usage
     /// reported when init exits.
     earlier_usage: (u64, u64),
@@ -163,6 +165,7 @@ impl Supervisor {
             first_launch: launch.clone(),
             template: self.template.number,
             built: Instant::now(),
+            was_entered: false,
             earlier_usage: (0, 0),
         });
         sandbox.send_task(index, launch, stdio)?;
@@ -224,8 +227,8 @@ impl Supervisor {
             return;
         };
         let pid = run.pid;
-        if run.stop_cause.is_some() {
-            // Signals for this task may be in flight and must not hit the next one.
+        if run.stop_cause.is_some() || run.reusable.as_ref().is_some_and(|it| it.was_entered) {
+            // Signals and commands for this task must not reach the next one.
             return self.kill(index);
         }
         self.by_pid.remove(&pid);

@@ -93,6 +93,13 @@ impl ServicePublisher {
 }
 
 impl Control {
+    /// Counts as one request to a workload that scales to zero, which wakes it or keeps it awake.
+    pub fn record_activity(&self, id: WorkloadId) {
+        let mut publisher = self.services();
+        publisher.load.entry(id).or_default();
+        publisher.check_load(id);
+    }
+
     /// The listeners of a workload's published ports and routes, on the connected nodes.
     pub fn listeners(&self, id: WorkloadId) -> Vec<(NodeId, ListenerStatus)> {
         let (publisher, mut found) = (self.services(), Vec::new());

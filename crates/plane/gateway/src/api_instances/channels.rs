@@ -1,4 +1,4 @@
-//! Handlers for `/sandboxes/{id}/channels`: byte streams to ports and files in a sandbox, and to
+//! Handlers for channels: byte streams to ports and files in running work, and to
 //! consoles. They use ordinary HTTP requests so that they work through any proxy.
 
 use std::sync::Arc;
@@ -8,13 +8,11 @@ use axum::http::Response;
 use bytes::Bytes;
 use prism_api::{ChannelOpen, ChannelTaken, ChannelView, ConsoleView, FileSessionKind, Op, Route};
 use prism_protocol::{NodeError, StreamRequest, invalid_response, rpc};
-use prism_state::Subject;
 use prism_types::file_session::SessionKind;
-use prism_types::{Endpoint, Noun, Reason};
+use prism_types::{Endpoint, Reason};
 
 use crate::api_instances::files::absolute;
-use crate::api_instances::sandboxes::locate;
-use crate::api_instances::workloads::locate;
+use crate::api_instances::running_work::{base_directory, keep_awake, locate};
 use crate::app::App;
 use crate::handler::accept::BYTES;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -47,10 +45,7 @@ impl Channel {
 
     async fn from_request(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
         let allow_stopped = true;
-        let instance = match request.route.resource_type {
-            Noun::Workloads => locate::for_exec(app, request, allow_stopped).await?,
-            _ => locate(app, request, allow_stopped).await?,
-        };
+        let instance = locate(app, request, allow_stopped).await?;
         let number = u64::from_str_radix(id, 16)
             .map_err(|_| ApiError::not_found("there is no such channel"))?;
         Ok(Self { instance, number })
@@ -103,11 +98,13 @@ impl Channel {
             app.stop.clone(),
             !close_at_end && request.query.flag("once"),
         );
+        let control = app.control.clone();
         let delivery = StreamDelivery::new(app, request).await;
         delivery.respond(app, BYTES, move |delivery, sink| async move {
             let mut sent = tokio::select! {
                 () = stop.cancelled() => Err("the server is shutting down".to_owned()),
                 () = sink.closed() => Err("the client disconnected".to_owned()),
+                never = keep_awake(&control, &self.instance.subject) => match never {},
                 sent = self.send(delivery, &sink, once) => sent.map_err(|e| e.message),
             };
             if close_at_end || sent.is_err() {
@@ -160,7 +157,7 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         unpack,
         files,
     } = request.json()?;
-    let endpoint = match (connect, listen, accept, pack, unpack, files) {
+    let mut endpoint = match (connect, listen, accept, pack, unpack, files) {
         (Some(port @ 1..), None, None, None, None, None) => Endpoint::Connect(port),
         (None, Some(port @ 1..), None, None, None, None) => Endpoint::Listen(port),
         (None, None, Some(id), None, None, None) => {
@@ -168,12 +165,10 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             let call = rpc::AcceptChannel(listener.instance.id, listener.number);
             return view(listener.instance.node.call(call).await?);
         }
-        (None, None, None, Some(paths), None, None) => {
-            Endpoint::Pack(paths.iter().map(|path| absolute(path)).collect())
-        }
+        (None, None, None, Some(paths), None, None) => Endpoint::Pack(paths),
         (None, None, None, None, Some(path), None) => {
             pipeline::check_disk_space(app, Route::of(Op::ArchivePut))?;
-            Endpoint::Unpack(absolute(&path))
+            Endpoint::Unpack(path)
         }
         (None, None, None, None, None, Some(kind)) => Endpoint::Files(match kind {
             FileSessionKind::Basic => SessionKind::Basic,
@@ -191,6 +186,7 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     };
     let allow_stopped = false;
     let place = locate(app, request, allow_stopped).await?;
+    resolve_paths(app, &place, &mut endpoint).await;
     // Visitors of a public port must not be able to grow the audit log.
     let is_anonymous = request.caller.as_ref().is_some_and(|it| it.is_anonymous);
     if is_anonymous && matches!(endpoint, Endpoint::Connect(_)) {
@@ -200,11 +196,30 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let channel = app
         .on_node(
             request,
-            Subject::Sandbox(place.id),
+            place.subject.clone(),
             Channel::open(&place, endpoint),
         )
         .await?;
-    view(Some(channel.number))
+    let mut response = view(Some(channel.number))?;
+    if matches!(
+        request.route.op,
+        Op::WorkloadChannelOpen | Op::AgentChannelOpen
+    ) {
+        response::set_instance(&mut response, place.id);
+    }
+    Ok(response)
+}
+
+async fn resolve_paths(app: &App, instance: &LocatedInstance, endpoint: &mut Endpoint) {
+    let paths = match endpoint {
+        Endpoint::Pack(paths) => paths.as_mut_slice(),
+        Endpoint::Unpack(path) => std::slice::from_mut(path),
+        _ => return,
+    };
+    let base = app.control.read(|s| base_directory(s, instance.id)).await;
+    for path in paths {
+        *path = absolute(&base, path);
+    }
 }
 
 pub(crate) async fn open_console(
@@ -214,7 +229,7 @@ pub(crate) async fn open_console(
     let allow_stopped = false;
     let LocatedInstance {
         id, node, subject, ..
-    } = locate::for_exec(app, request, allow_stopped).await?;
+    } = locate(app, request, allow_stopped).await?;
     let call = node.call(rpc::OpenConsole(id));
     let number = app.on_node(request, subject, call).await?;
     response::json(&ConsoleView {

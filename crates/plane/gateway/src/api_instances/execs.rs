@@ -13,6 +13,7 @@ use prism_types::{InstanceId, InstanceState, Noun, Outcome, Reason, RunReport, S
 
 use self::streaming::streamed;
 use self::validate::id_of_key;
+use crate::api_instances::running_work::locate as locate_instance;
 use crate::api_instances::{sandboxes, workloads};
 use crate::api_jobs::output;
 use crate::app::App;
@@ -28,18 +29,6 @@ pub(crate) mod streaming;
 mod validate;
 
 pub(crate) use self::control::{input, resize, signal, signal_all};
-
-/// The request's instance and its node.
-async fn locate_instance(
-    app: &Arc<App>,
-    request: &ApiRequest,
-    may_have_stopped: bool,
-) -> ApiResult<LocatedInstance> {
-    match request.route.resource_type {
-        Noun::Workloads => workloads::locate::for_exec(app, request, may_have_stopped).await,
-        _ => sandboxes::locate(app, request, may_have_stopped).await,
-    }
-}
 
 /// Returns the instance if it ran this same command before it stopped.
 async fn locate_previous_run(
@@ -123,16 +112,22 @@ async fn start_once(
 
 /// Looks up the exec recorded for an idempotency key, even if another sandbox now has the name.
 async fn recorded_exec(
-    app: &App,
-    noun: Noun,
+    app: &Arc<App>,
+    request: &ApiRequest,
     recorded: &[u8],
 ) -> ApiResult<(LocatedInstance, prism_protocol::ExecInfo)> {
     let (instance, exec) = serde_json::from_slice(recorded)
         .map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
-    let located = match noun {
+    let located = match request.route.resource_type {
+        Noun::Agents | Noun::Jobs => locate_instance(app, request, true).await?,
         Noun::Workloads => workloads::locate::by_id(app, instance).await?,
         _ => sandboxes::locate_by_id(app, instance, true).await?,
     };
+    if located.id != instance {
+        return Err(ApiError::not_found(
+            "the command ran in an earlier run or attempt",
+        ));
+    }
     let info = located
         .node
         .call(rpc::ExecInfo {
@@ -159,7 +154,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     let first = app.replays.once(api_request.key.as_ref(), first).await?;
     let (located, mut info) = match started {
         Some(started) => started,
-        None => recorded_exec(app, noun, &first)
+        None => recorded_exec(app, &api_request, &first)
             .await
             .map_err(|mut error| {
                 error.rejection.outcome = if error.rejection.retryable {
@@ -183,7 +178,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         }
         response::json(&output::exec(info))?
     };
-    if noun == Noun::Workloads {
+    if matches!(noun, Noun::Workloads | Noun::Agents) {
         response::set_instance(&mut response, instance);
     }
     Ok(response)
@@ -222,7 +217,9 @@ async fn add_stop_reason(app: &App, instance: InstanceId, report: &mut RunReport
             .instance(instance)
             .is_none_or(|record| record.is_sandbox())
     };
-    let noun = if app.control.read(is_sandbox).await {
+    let noun = if instance.is_task_alias() {
+        "task"
+    } else if app.control.read(is_sandbox).await {
         "sandbox"
     } else {
         "instance"

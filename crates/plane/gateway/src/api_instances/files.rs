@@ -45,15 +45,15 @@ pub(crate) fn path_of(request: &ApiRequest) -> ApiResult<String> {
     if path.split('/').any(|part| part.len() > 255) {
         return Err(bad("has a component longer than 255 bytes"));
     }
-    Ok(absolute(path))
+    Ok(absolute(TASK_DIR, path))
 }
 
-/// Makes a sandbox path absolute. Relative paths start at the working directory, and `~` is root's home.
-pub(crate) fn absolute(path: &str) -> String {
+/// Makes a sandbox path absolute. Relative paths start at `base`, and `~` is root's home.
+pub(crate) fn absolute(base: &str, path: &str) -> String {
     match path.strip_prefix('~') {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
         _ if path.starts_with('/') => path.to_owned(),
-        _ => format!("{TASK_DIR}/{path}"),
+        _ => format!("{}/{path}", base.trim_end_matches('/')),
     }
 }
 

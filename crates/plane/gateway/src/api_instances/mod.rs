@@ -10,6 +10,7 @@ pub(crate) mod log_events;
 pub(crate) mod log_lines;
 pub(crate) mod log_source;
 pub(crate) mod logs;
+pub(crate) mod running_work;
 pub(crate) mod sandbox_start;
 pub(crate) mod sandboxes;
 pub(crate) mod snapshot_settings;
@@ -46,19 +47,29 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     SharedKeyGet => agents::keys::get(app, &request),
     SharedKeyPut => agents::keys::put(app, &request),
     SharedKeyDelete => agents::keys::delete(app, &request),
-    ChannelOpen => channels::open(app, &request),
-    ChannelRead | WorkloadConsoleRead => channels::read(app, &request),
-    ChannelWrite | WorkloadConsoleWrite => channels::write(app, &request),
-    ChannelClose | WorkloadConsoleClose => channels::close(app, &request),
+    ChannelOpen | WorkloadChannelOpen | AgentChannelOpen | TaskChannelOpen =>
+        channels::open(app, &request),
+    ChannelRead | WorkloadConsoleRead | WorkloadChannelRead | AgentChannelRead
+    | TaskChannelRead => channels::read(app, &request),
+    ChannelWrite | WorkloadConsoleWrite | WorkloadChannelWrite | AgentChannelWrite
+    | TaskChannelWrite => channels::write(app, &request),
+    ChannelClose | WorkloadConsoleClose | WorkloadChannelClose | AgentChannelClose
+    | TaskChannelClose => channels::close(app, &request),
     WorkloadConsoleOpen => channels::open_console(app, &request),
-    ExecStart | WorkloadExecStart => execs::start(app, request),
+    ExecStart | WorkloadExecStart | AgentExecStart | TaskExecStart =>
+        execs::start(app, request),
     ExecList => execs::list(app, &request),
-    ExecGet | WorkloadExecGet => execs::get(app, &request),
-    ExecInput | WorkloadExecInput => execs::input(app, request),
-    ExecSignal | WorkloadExecSignal => execs::signal(app, &request),
-    ExecResize | WorkloadExecResize => execs::resize(app, &request),
+    ExecGet | WorkloadExecGet | AgentExecGet | TaskExecGet =>
+        execs::get(app, &request),
+    ExecInput | WorkloadExecInput | AgentExecInput | TaskExecInput =>
+        execs::input(app, request),
+    ExecSignal | WorkloadExecSignal | AgentExecSignal | TaskExecSignal =>
+        execs::signal(app, &request),
+    ExecResize | WorkloadExecResize | AgentExecResize | TaskExecResize =>
+        execs::resize(app, &request),
     SandboxSignal => execs::signal_all(app, &request),
-    ExecEvents | WorkloadExecEvents => execs::events(app, request),
+    ExecEvents | WorkloadExecEvents | AgentExecEvents | TaskExecEvents =>
+        execs::events(app, request),
     FileGet | FileEntries => files::get(app, &request),
     FilePut => files::put(app, request),
     FileDelete => files::delete(app, &request),
@@ -99,6 +110,7 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     WorkloadSnapshotList => workloads::snapshots::list(app, &request),
     WorkloadSnapshotCreate | WorkloadSnapshotRestore | WorkloadSnapshotDelete =>
         run_to_completion(workloads::snapshots::change(app.clone(), request)),
+    WorkloadWake => running_work::wake(app, &request),
     WorkloadList => workloads::list(app, &request),
     WorkloadApply => workloads::apply(app, &request),
     WorkloadGet => workloads::get(app, &request),

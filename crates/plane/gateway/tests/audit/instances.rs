@@ -10,6 +10,7 @@ use crate::harness::Request;
 use crate::workloads::stacks::commit;
 
 const EXEC: &str = r#"{"id": "e", "argv": ["cat", "hunter2"], "env": {"PASSWORD": "hunter2"}}"#;
+const CONNECT: &str = r#"{"connect": 80}"#;
 const SIGNAL: &str = r#"{"signal": "TERM"}"#;
 const SIZE: &str = r#"{"rows": 24, "columns": 80}"#;
 
@@ -47,7 +48,7 @@ pub async fn sandbox_io() -> Vec<Op> {
     a.check(Op::FileDelete, "b?path=/work/f", "").await;
     let empty_tar = "\0".repeat(1024);
     a.check(Op::ArchivePut, "b?path=/work", &empty_tar).await;
-    a.check(Op::ChannelOpen, "b", r#"{"connect": 80}"#).await;
+    a.check(Op::ChannelOpen, "b", CONNECT).await;
     a.check(Op::ChannelWrite, "b 1", SECRET).await;
     a.check(Op::ChannelClose, "b 1", "").await;
     a.finish().await
@@ -64,6 +65,10 @@ pub async fn workloads() -> Vec<Op> {
     a.check(Op::WorkloadExecInput, "w e", SECRET).await;
     a.check(Op::WorkloadExecResize, "w e", SIZE).await;
     a.check(Op::WorkloadExecSignal, "w e", SIGNAL).await;
+    a.check(Op::WorkloadWake, "w", "").await;
+    a.check(Op::WorkloadChannelOpen, "w", CONNECT).await;
+    a.check(Op::WorkloadChannelWrite, "w 1", SECRET).await;
+    a.check(Op::WorkloadChannelClose, "w 1", "").await;
     a.check(Op::WorkloadConsoleOpen, "w", "").await;
     a.check(Op::WorkloadConsoleWrite, "w 1", SECRET).await;
     a.check(Op::WorkloadConsoleClose, "w 1", "").await;
@@ -77,6 +82,51 @@ pub async fn workloads() -> Vec<Op> {
     a.check(Op::WorkloadRollback, "w", r#"{"revision": 1}"#)
         .await;
     a.check(Op::WorkloadDelete, "w", "").await;
+    a.finish().await
+}
+
+pub async fn task_io() -> Vec<Op> {
+    let a = &Auditor::start().await;
+    a.check(Op::JobSubmit, "", r#"{"job": "held", "command": ["x"]}"#)
+        .await;
+    a.server
+        .wait_until(
+            |_| async move { a.get("jobs/held/tasks").await["items"][0]["status"] == "RUNNING" },
+        )
+        .await;
+    a.check(Op::TaskExecStart, "held", EXEC).await;
+    a.check(Op::TaskExecInput, "held e", SECRET).await;
+    a.check(Op::TaskExecResize, "held e", SIZE).await;
+    a.check(Op::TaskExecSignal, "held e", SIGNAL).await;
+    a.check(Op::TaskChannelOpen, "held", CONNECT).await;
+    a.check(Op::TaskChannelWrite, "held 1", SECRET).await;
+    a.check(Op::TaskChannelClose, "held 1", "").await;
+    a.finish().await
+}
+
+pub async fn agent_io() -> Vec<Op> {
+    let a = &Auditor::start().await;
+    a.check(Op::AgentPut, "a", r#"{"agent": "a", "command": ["x"]}"#)
+        .await;
+    let is_running = |s: &prism_state::State| {
+        s.agents()
+            .agents()
+            .filter_map(|it| s.agent_instance(it))
+            .any(|it| it.state == prism_types::InstanceState::Running)
+    };
+    a.server
+        .wait_until(|control| async move { control.read(is_running).await })
+        .await;
+    a.check(Op::AgentExecStart, "a", EXEC).await;
+    a.check(Op::AgentExecInput, "a e", SECRET).await;
+    a.check(Op::AgentExecResize, "a e", SIZE).await;
+    a.check(Op::AgentExecSignal, "a e", SIGNAL).await;
+    a.check(Op::AgentChannelOpen, "a", CONNECT).await;
+    a.check(Op::AgentChannelWrite, "a 1", SECRET).await;
+    a.check(Op::AgentChannelClose, "a 1", "").await;
+    let other = a.server.token(prism_api::Role::Submitter).await;
+    let by_stranger = Request::post("/api/v1/agents/a/exec", EXEC).token(&other);
+    a.server.send(by_stranger).await.error(403);
     a.finish().await
 }
 

@@ -96,6 +96,8 @@ pub(super) async fn run_session_as(hello: Hello, end: WorkerEnd, stop: Cancellat
     };
     let _ = to_control.send(ToControl::Hello(Box::new(hello))).await;
     let _ = to_control.send(heartbeat()).await;
+    // The tasks of a job with the name `held` keep running.
+    let mut held = None;
     let mut ticks = tokio::time::interval(Duration::from_millis(200));
     loop {
         let message = tokio::select! {
@@ -105,6 +107,10 @@ pub(super) async fn run_session_as(hello: Hello, end: WorkerEnd, stop: Cancellat
         };
         let reply = match message {
             None => return,
+            Some(ToWorker::Job(bundle)) if bundle.spec.name.as_str() == "held" => {
+                held = Some(bundle.job);
+                continue;
+            }
             Some(ToWorker::Assign { job, tasks, .. }) => {
                 let refs: Vec<TaskRef> = tasks
                     .iter()
@@ -119,6 +125,9 @@ pub(super) async fn run_session_as(hello: Hello, end: WorkerEnd, stop: Cancellat
                     .map(|t| (*t, TimeMs(1_700_000_000_000)))
                     .collect();
                 let _ = to_control.send(ToControl::Started(started)).await;
+                if held == Some(job) {
+                    continue;
+                }
                 ToControl::Finished(refs.into_iter().map(outcome).collect())
             }
             Some(ToWorker::Apply(orders)) => {
@@ -301,6 +310,7 @@ impl NodeRpc for FakeNode {
             Execs { sandbox } => self.execs(sandbox),
             ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
             ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
+            EnterTask { .. } => ready_future(Ok(())),
             ExecResize { .. } => ready_future(Ok(())),
             Output { of, stream, offset, max, wait } => self.output(of, stream, offset, max, wait),
             FileRead { sandbox, path, offset, max } => self.file_read(sandbox, path, offset, max),
@@ -312,6 +322,7 @@ impl NodeRpc for FakeNode {
             Snapshot { sandbox } => self.snapshot(sandbox),
             Snapshots { .. } => ready_future(Ok(self.snapshots.lock().unwrap().clone())),
             ImageLoad { path, name } => ready_future(Ok(name.unwrap_or(path))),
+            ImportImage { path, name, .. } => ready_future(Ok(name.unwrap_or(path))),
             Images {} => ready_future(Ok(vec!["host".to_owned()])),
             Channel { call, .. } => ready_future(self.serve_channel(call)),
             SnapshotCall { call } => self.serve_snapshot(call),

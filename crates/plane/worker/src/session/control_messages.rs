@@ -174,6 +174,7 @@ impl Worker {
             self.shared.membership.announce(&spec.namespace);
         }
         let single = spec.single_instance;
+        self.shared.entered_tasks.add_job(job, &spec);
         self.jobs.insert(job, spec);
         self.stop_unlinked_tasks();
         if single {

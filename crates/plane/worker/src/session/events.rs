@@ -36,6 +36,7 @@ impl Worker {
                 },
                 RunEvent::Exited { id, report } => match id.as_task() {
                     Some(task) => {
+                        crate::entered_tasks::on_exit(&self.shared, task);
                         self.queue.record_duration(task.job, report.wall);
                         if self.queue.finish(task) {
                             let wall = Duration::from_millis(report.wall.0);

@@ -1,62 +1,56 @@
-//! Runs commands in a sandbox or in an instance of a workload.
+//! Runs commands in running work.
 
 mod stream;
 
 use std::time::Duration;
 
-use prism_api::{ApiRequest, ExecBody, ExecView, SignalBody, TtySize, routes};
+use prism_api::{ExecBody, ExecView, SignalBody, TtySize, routes};
 use prism_types::InstanceId;
 
 use crate::transport::fresh_key;
-use crate::{Client, Result};
+use crate::{Client, Result, Target};
 
 pub use stream::{ExecOutput, ExecStream};
 
-/// API calls for the execs of one sandbox or instance. Each fails if the server refuses the request
+/// API calls for the execs of one [`Target`]. Each fails if the server refuses the request
 /// or is unreachable.
 #[derive(Clone, Debug)]
 pub struct Execs {
     client: Client,
-    /// The sandbox or workload.
-    owner: String,
-    instance: Option<InstanceId>,
+    target: Target,
 }
 
 impl Client {
     /// Returns the execs of a sandbox.
     pub fn execs(&self, sandbox: &str) -> Execs {
-        Execs {
-            client: self.clone(),
-            owner: sandbox.to_owned(),
-            instance: None,
-        }
+        self.sandbox(sandbox).execs()
     }
 
     /// Returns the execs of a workload's instance.
     pub fn instance_execs(&self, workload: &str, instance: InstanceId) -> Execs {
+        self.instance(workload, instance).execs()
+    }
+}
+
+impl Target {
+    /// Returns the calls that run and control commands.
+    pub fn execs(&self) -> Execs {
         Execs {
-            instance: Some(instance),
-            ..self.execs(workload)
+            client: self.client.clone(),
+            target: self.clone(),
         }
     }
 }
 
 impl Execs {
-    /// Addresses the owner with the route for its kind.
-    fn request<B, R>(
-        &self,
-        sandbox: ApiRequest<B, R>,
-        workload: ApiRequest<B, R>,
-    ) -> ApiRequest<B, R> {
-        let route = self
-            .instance
-            .map_or(sandbox, |id| workload.query("instance", id));
-        route.at(&self.owner)
-    }
-
     /// Starts a program without waiting for it.
     pub async fn start(&self, body: &ExecBody) -> Result<ExecView> {
-        let request = self.request(routes::ExecStart, routes::WorkloadExecStart);
+        let request = self.target.request([
+            routes::ExecStart,
+            routes::WorkloadExecStart,
+            routes::AgentExecStart,
+            routes::TaskExecStart,
+        ]);
         self.client
             .call(request.exact_json(&with_id(body.clone())))
             .await
@@ -79,7 +73,13 @@ impl Execs {
     /// Returns an exec, after waiting up to `wait` for it to finish.
     pub async fn get(&self, exec: &str, wait: Option<Duration>) -> Result<ExecView> {
         let request = self
-            .request(routes::ExecGet, routes::WorkloadExecGet)
+            .target
+            .request([
+                routes::ExecGet,
+                routes::WorkloadExecGet,
+                routes::AgentExecGet,
+                routes::TaskExecGet,
+            ])
             .at(exec)
             .maybe("wait", wait.map(|w| w.as_secs()))
             .extra_timeout(wait.unwrap_or_default());
@@ -90,7 +90,13 @@ impl Execs {
     /// program may have received the bytes.
     pub async fn input(&self, exec: &str, data: impl Into<Vec<u8>>, eof: bool) -> Result<()> {
         let request = self
-            .request(routes::ExecInput, routes::WorkloadExecInput)
+            .target
+            .request([
+                routes::ExecInput,
+                routes::WorkloadExecInput,
+                routes::AgentExecInput,
+                routes::TaskExecInput,
+            ])
             .at(exec)
             .flag("eof", eof);
         self.client.call(request.bytes(data.into())).await
@@ -99,7 +105,12 @@ impl Execs {
     /// Sends a signal, such as `TERM`, `SIGTERM` or `15`.
     pub async fn signal(&self, exec: &str, signal: &str) -> Result<()> {
         let signal = signal.to_owned();
-        let request = self.request(routes::ExecSignal, routes::WorkloadExecSignal);
+        let request = self.target.request([
+            routes::ExecSignal,
+            routes::WorkloadExecSignal,
+            routes::AgentExecSignal,
+            routes::TaskExecSignal,
+        ]);
         self.client
             .call(request.at(exec).json(&SignalBody { signal }))
             .await
@@ -107,7 +118,12 @@ impl Execs {
 
     /// Resizes the terminal.
     pub async fn resize(&self, exec: &str, size: TtySize) -> Result<()> {
-        let request = self.request(routes::ExecResize, routes::WorkloadExecResize);
+        let request = self.target.request([
+            routes::ExecResize,
+            routes::WorkloadExecResize,
+            routes::AgentExecResize,
+            routes::TaskExecResize,
+        ]);
         self.client.call(request.at(exec).json(&size)).await
     }
 }

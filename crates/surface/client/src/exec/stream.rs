@@ -177,11 +177,23 @@ impl ExecStream {
 async fn open(execs: &Execs, body: &ExecBody, attached: bool) -> Result<Lines<ExecEvent>> {
     let request = match body.id.as_ref().filter(|_| attached) {
         Some(exec) => execs
-            .request(routes::ExecEvents, routes::WorkloadExecEvents)
+            .target
+            .request([
+                routes::ExecEvents,
+                routes::WorkloadExecEvents,
+                routes::AgentExecEvents,
+                routes::TaskExecEvents,
+            ])
             .at(exec)
             .untyped(),
         None => execs
-            .request(routes::ExecStart, routes::WorkloadExecStart)
+            .target
+            .request([
+                routes::ExecStart,
+                routes::WorkloadExecStart,
+                routes::AgentExecStart,
+                routes::TaskExecStart,
+            ])
             .query("stream", true)
             .exact_json(body)
             .untyped(),

@@ -3,4 +3,5 @@
 mod call;
 mod legacy;
 mod legacy_notes;
+mod target;
 mod tls;

@@ -4,6 +4,8 @@
 mod contents;
 mod entries;
 mod frames;
+mod posix;
+mod posix_attributes;
 mod rename;
 mod staging;
 #[cfg(test)]
@@ -100,6 +102,9 @@ impl FileSession<'_> {
             (FileAction::Move { to }, SessionKind::Write) => {
                 let to = user.resolve(&to);
                 self.rename(user, path, &to).and_then(|()| entry(&to))
+            }
+            (FileAction::Posix { inherit_owner }, SessionKind::Write) => {
+                posix::serve(self, user, inherit_owner).map(done)
             }
             (FileAction::Watch(options), SessionKind::Watch) => {
                 watch::serve(&mut self.frames, &names, path, options).map(done)

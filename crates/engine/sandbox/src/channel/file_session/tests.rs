@@ -2,6 +2,9 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use prism_types::file_session::{FileChange, WatchOptions};
+use prism_types::posix_files::{
+    AttributeChange, FileRef, OpenFlags, PosixCall, PosixError, PosixResult,
+};
 
 use super::*;
 
@@ -171,4 +174,82 @@ fn a_recursive_watch_follows_a_renamed_directory() {
     File::create_new(dir.path().join("new/sub/f")).unwrap();
     assert_eq!(poll(), [("new/sub/f".to_owned(), FileChange::Create)]);
     assert!(poll().is_empty());
+}
+
+/// Creates the file `f` as handle 1, and returns the replies to `calls` with their data.
+fn posix_calls(space: u64, calls: Vec<(PosixCall, &str)>) -> Vec<(PosixResult, Vec<u8>)> {
+    let dir = tempfile::tempdir().unwrap();
+    let (socket, server) = UnixStream::pair().unwrap();
+    let mut client = FrameStream::new(&socket);
+    let options = OpenFlags {
+        read: true,
+        write: true,
+        create: Some(0o644),
+        ..OpenFlags::default()
+    };
+    let path = "f".to_owned();
+    for (call, data) in [(PosixCall::Open { path, options }, "")]
+        .into_iter()
+        .chain(calls)
+    {
+        client.send(&serde_json::to_vec(&call).unwrap()).unwrap();
+        client.send(data.as_bytes()).unwrap();
+    }
+    client.flush().unwrap();
+    socket.shutdown(std::net::Shutdown::Write).unwrap();
+    posix::serve(&mut session(&server, space), &user(dir.path()), true).unwrap();
+    drop(server);
+    let frames = Vec::from_iter(std::iter::from_fn(|| client.receive().unwrap()));
+    frames[3..]
+        .chunks(2)
+        .map(|pair| (serde_json::from_slice(&pair[0]).unwrap(), pair[1].clone()))
+        .collect()
+}
+
+fn write_at(offset: u64) -> PosixCall {
+    PosixCall::Write { handle: 1, offset }
+}
+
+#[test]
+fn posix_writes_can_arrive_in_any_order() {
+    let read = PosixCall::Read {
+        handle: 1,
+        offset: 1,
+        length: 100,
+    };
+    let replies = posix_calls(
+        u64::MAX,
+        vec![(write_at(2), "cd"), (write_at(0), "ab"), (read, "")],
+    );
+    assert_eq!(replies[2].1, b"bcd");
+}
+
+#[test]
+fn a_failed_posix_call_keeps_the_session_open() {
+    let stat = PosixCall::Stat(FileRef::Path("missing".to_owned()));
+    let replies = posix_calls(u64::MAX, vec![(stat, ""), (write_at(0), "a")]);
+    assert!(matches!(replies[0].0, Err(PosixError::NotFound(_))));
+    assert!(replies[1].0.is_ok());
+}
+
+#[test]
+fn posix_writes_respect_the_disk_limit() {
+    let replies = posix_calls(
+        contents::INODE_BYTES + 2,
+        vec![(write_at(0), "abc"), (write_at(0), "ab")],
+    );
+    assert!(replies[0].0.is_err() && replies[1].0.is_ok());
+}
+
+#[test]
+fn posix_calls_cannot_set_the_setuid_bit() {
+    let chmod = |mode| {
+        let change = AttributeChange {
+            mode: Some(mode),
+            ..AttributeChange::default()
+        };
+        (PosixCall::SetAttributes(FileRef::Handle(1), change), "")
+    };
+    let replies = posix_calls(u64::MAX, vec![chmod(0o4755), chmod(0o755)]);
+    assert!(replies[0].0.is_err() && replies[1].0.is_ok());
 }

@@ -83,7 +83,7 @@ async fn resolve(app: &App, request: &ApiRequest, text: &str) -> ApiResult<Arc<A
 
 /// Requires the owner's token. With `allow_takeover`, an operator also passes, and so does any
 /// token once the owner's is no longer valid.
-async fn check_owner(
+pub(super) async fn check_owner(
     app: &App,
     request: &ApiRequest,
     agent: &AgentRecord,

@@ -11,6 +11,7 @@ use prism_protocol::{ExecInfo, LogOf, NodeError, StreamRequest, rpc};
 
 use super::add_stop_reason;
 use crate::api_instances::log_source::LogSource;
+use crate::api_instances::running_work::keep_awake;
 use crate::api_jobs::output;
 use crate::app::App;
 use crate::handler::api_request::ApiRequest;
@@ -58,6 +59,7 @@ pub(super) async fn streamed(
                     return sink.abort("the server is shutting down").await;
                 }
                 () = sink.closed() => return,
+                never = keep_awake(&exec.app.control, &exec.instance.subject) => match never {},
                 result = run => result,
             };
             let last = result.unwrap_or_else(|error| ExecEvent {

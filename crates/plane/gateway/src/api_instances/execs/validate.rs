@@ -69,7 +69,7 @@ pub(super) fn request(api_request: &ApiRequest, body: ExecBody) -> ApiResult<Exe
         return Err(field("tag", format!("tag exceeds {TAG_BYTES_MAX} bytes")));
     }
     let login = body.login.unwrap_or(false);
-    if login && api_request.route.resource_type == Noun::Workloads {
+    if login && api_request.route.resource_type != Noun::Sandboxes {
         return Err(field("login", "login needs a sandbox".to_owned()));
     }
     Ok(ExecRequest {

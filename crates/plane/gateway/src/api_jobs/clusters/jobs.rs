@@ -110,7 +110,8 @@ pub(crate) async fn dispatch(app: &Arc<App>, mut request: ApiRequest) -> ApiResu
     request.check_namespace(&id.to_string(), namespace.as_str())?;
     if !matches!(route.op, Op::JobRemove | Op::SweepRemove) {
         // The name may refer to a newer job by the time a handler looks it up.
-        request.params = vec![("id".to_owned(), id.to_string())];
+        request.params.retain(|(name, _)| name != "id");
+        request.params.insert(0, ("id".to_owned(), id.to_string()));
     }
     Box::pin(serve(app, request, id, sent)).await
 }

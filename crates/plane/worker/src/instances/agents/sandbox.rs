@@ -91,6 +91,12 @@ impl RunSandbox for AgentSandbox {
         })
     }
 
+    fn has_session(&self) -> bool {
+        self.worker().is_ok_and(|shared| {
+            shared.channels.has_any(self.id) || shared.table.has_running_exec(self.id)
+        })
+    }
+
     fn has_background_process(&self) -> bool {
         self.worker()
             .is_ok_and(|shared| commands::has_background_process(&shared, self.id))

@@ -14,6 +14,7 @@ pub(super) struct ActiveIndex {
     /// Each active instance, with the keys of its writable managed volumes.
     instances: BTreeMap<InstanceId, Vec<String>>,
     sandboxes: BTreeSet<InstanceId>,
+    pub(super) task_aliases: BTreeSet<InstanceId>,
     /// Includes finished runs, whose output may not be redacted yet.
     agents: BTreeMap<InstanceId, AgentId>,
     writers: BTreeMap<String, BTreeSet<InstanceId>>,
@@ -42,6 +43,7 @@ impl ActiveIndex {
     pub(super) fn remove(&mut self, id: InstanceId) {
         self.changed.send_replace(());
         self.sandboxes.remove(&id);
+        self.task_aliases.remove(&id);
         self.agents.remove(&id);
         for key in self.instances.remove(&id).unwrap_or_default() {
             if let Some(writers) = self.writers.get_mut(&key) {
@@ -66,6 +68,10 @@ impl InstanceTable {
 
     pub(crate) fn is_active(&self, id: InstanceId) -> bool {
         self.index().instances.contains_key(&id)
+    }
+
+    pub(crate) fn task_aliases(&self) -> BTreeSet<InstanceId> {
+        self.index().task_aliases.clone()
     }
 
     pub(crate) fn has_agents(&self) -> bool {

@@ -56,6 +56,9 @@ impl TableState {
         if let Some(report) = exec.report.as_mut().filter(|r| r.notes.is_empty()) {
             report.infer_legacy_notes();
         }
+        if id.is_task_alias() {
+            self.instances.entry(id).or_default();
+        }
         if let Some(entry) = self.instances.get_mut(&id) {
             entry.output.add(&exec);
             entry
@@ -81,6 +84,23 @@ impl TableState {
 }
 
 impl InstanceTable {
+    /// Allows execs under a task's alias.
+    pub(crate) fn add_task_alias(&self, id: InstanceId) {
+        self.lock().instances.entry(id).or_default();
+        self.index().task_aliases.insert(id);
+    }
+
+    pub(crate) fn has_running_exec(&self, id: InstanceId) -> bool {
+        let is_running = |exec: &watch::Sender<ExecRecord>| {
+            let exec = exec.borrow();
+            exec.started.is_some() && exec.report.is_none()
+        };
+        self.lock()
+            .instances
+            .get(&id)
+            .is_some_and(|entry| entry.execs.values().any(is_running))
+    }
+
     /// Adds an exec, or finds the existing one with the same ID. The flag is true if it is new. Blocking.
     pub(crate) fn add_exec(
         &self,

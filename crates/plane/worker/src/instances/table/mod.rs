@@ -35,9 +35,10 @@ enum JournalRecord {
     Exec(InstanceId, Box<ExecRecord>),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct TableEntry {
-    record: SavedInstance,
+    /// `None` for a task's alias, which has only execs.
+    record: Option<SavedInstance>,
     output: old_output::RetainedOutput,
     execs: BTreeMap<String, watch::Sender<ExecRecord>>,
 }
@@ -66,16 +67,15 @@ pub struct TableState {
 impl TableState {
     /// Returns the previous record.
     fn insert(&mut self, record: SavedInstance) -> Option<SavedInstance> {
-        if let Some(entry) = self.instances.get_mut(&record.id) {
-            return Some(std::mem::replace(&mut entry.record, record));
-        }
-        let entry = TableEntry {
-            record,
-            output: old_output::RetainedOutput::default(),
-            execs: BTreeMap::new(),
-        };
-        self.instances.insert(entry.record.id, entry);
-        None
+        self.instances
+            .entry(record.id)
+            .or_default()
+            .record
+            .replace(record)
+    }
+
+    fn record(&self, id: InstanceId) -> Option<&SavedInstance> {
+        self.instances.get(&id)?.record.as_ref()
     }
 
     fn append(&mut self, record: &JournalRecord) -> io::Result<()> {
@@ -89,8 +89,14 @@ impl TableState {
     pub fn compact(&mut self) -> io::Result<()> {
         let mut all = Vec::new();
         for (id, entry) in &self.instances {
-            if entry.record.needs_write(None) {
-                all.push(JournalRecord::Instance(Box::new(entry.record.clone())));
+            if entry.record.as_ref().is_none_or(|it| it.needs_write(None)) {
+                all.extend(
+                    entry
+                        .record
+                        .clone()
+                        .map(Box::new)
+                        .map(JournalRecord::Instance),
+                );
                 let execs = entry.execs.values();
                 all.extend(execs.map(|e| JournalRecord::Exec(*id, Box::new(e.borrow().clone()))));
             }
@@ -100,8 +106,8 @@ impl TableState {
 
     /// Writes the instance's record or its removal. Returns whether that succeeded.
     fn write(&mut self, id: InstanceId) -> bool {
-        let record = match self.instances.get(&id) {
-            Some(entry) => JournalRecord::Instance(Box::new(entry.record.clone())),
+        let record = match self.record(id) {
+            Some(record) => JournalRecord::Instance(Box::new(record.clone())),
             None => JournalRecord::Gone(id),
         };
         if let Err(e) = self.append(&record) {
@@ -162,8 +168,11 @@ impl InstanceTable {
             state.compact()?;
         }
         let mut index = active::ActiveIndex::default();
-        for entry in state.instances.values() {
-            index.update(&entry.record);
+        for (id, entry) in &state.instances {
+            match &entry.record {
+                Some(record) => index.update(record),
+                None => _ = index.task_aliases.insert(*id),
+            }
         }
         Ok(Self {
             state: Mutex::new(state),
@@ -181,7 +190,7 @@ impl InstanceTable {
     pub(super) fn save(&self, record: SavedInstance) -> Option<SavedInstance> {
         self.index().update(&record);
         let (mut state, id) = (self.lock(), record.id);
-        let needs_write = record.needs_write(state.instances.get(&id).map(|entry| &entry.record));
+        let needs_write = record.needs_write(state.record(id));
         let before = state.insert(record);
         if needs_write {
             state.write(id);
@@ -201,7 +210,7 @@ impl InstanceTable {
     }
 
     /// Removes an instance. Blocking.
-    pub(super) fn forget(&self, id: InstanceId) {
+    pub(crate) fn forget(&self, id: InstanceId) {
         self.index().remove(id);
         let mut state = self.lock();
         if let Some(entry) = state
@@ -237,7 +246,7 @@ impl InstanceTable {
 
     #[doc(hidden)]
     pub fn get(&self, id: InstanceId) -> Option<SavedInstance> {
-        Some(self.lock().instances.get(&id)?.record.clone())
+        self.lock().record(id).cloned()
     }
 
     /// Filters and maps all records, with the table locked.
@@ -245,7 +254,7 @@ impl InstanceTable {
         self.lock()
             .instances
             .values()
-            .filter_map(|entry| pick(&entry.record))
+            .filter_map(|entry| pick(entry.record.as_ref()?))
             .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! `sandbox cp`: stream files and directories into or out of a sandbox.
+//! Streams files and directories into or out of running work.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, Bytes};
 use clap::Args;
 use prism_api::routes;
-use prism_client::{Channel, ClientError};
+use prism_client::{Channel, ClientError, TargetName};
 use prism_transfer::{self as transfer, CopySummary, Target};
 use prism_types::{Endpoint, Fault, Reason};
 use tokio::sync::mpsc;
 
+use super::exec_target::ExecTarget;
+use super::reach::{resolve, vm_advice};
 use crate::exit::{Exit, Failure};
 use crate::output::{CliOutput, human, text};
 use crate::server::Server;
@@ -27,6 +29,13 @@ Examples:
 Write sandbox paths as NAME:PATH. A source copied into an existing directory
 keeps its name. Links, modes, timestamps and empty directories are preserved.")]
 pub struct CpArgs {
+    #[command(flatten)]
+    paths: CopyPaths,
+}
+
+/// The sources and destination of a copy.
+#[derive(Args, Debug)]
+pub struct CopyPaths {
     /// Source files or directories
     #[arg(required = true)]
     from: Vec<PathBuf>,
@@ -39,8 +48,10 @@ pub struct CpArgs {
 
 /// Number of chunks buffered between the disk and the connection.
 const BUFFERED_CHUNKS: usize = 4;
+/// The kinds of work that have files.
+const KINDS: [&str; 6] = ["sandbox", "workload", "stack", "agent", "job", "sweep"];
 
-/// Splits `box:path` into sandbox and path. Returns `None` for local paths such as `./box:path` and `/x:y`.
+/// Splits `[KIND/]NAME:PATH` at the colon. Returns `None` for local paths such as `./box:path` and `/x:y`.
 fn parse_remote(text: &Path) -> Option<(&str, String)> {
     let (sandbox, path) = text.to_str()?.split_once(':')?;
     let path = match path.strip_prefix('~') {
@@ -48,81 +59,145 @@ fn parse_remote(text: &Path) -> Option<(&str, String)> {
         _ if path.is_empty() => ".".to_owned(),
         _ => path.to_owned(),
     };
-    (!sandbox.is_empty() && !sandbox.contains(['/', '.'])).then_some((sandbox, path))
+    let is_name = match sandbox.split_once('/') {
+        // `logs/10:30.txt` is local, and so is any path that exists.
+        Some((kind, _)) => KINDS.contains(&kind) && !text.exists(),
+        None => !sandbox.is_empty() && !sandbox.contains('.'),
+    };
+    is_name.then_some((sandbox, path))
 }
 
-/// Copies files into or out of a sandbox.
+/// The remote paths of a copy.
+enum RemotePaths {
+    Destination(String),
+    Sources(Vec<String>),
+}
+
+impl CopyPaths {
+    /// Returns the `[KIND/]NAME` of the remote side, or fails unless there is exactly one.
+    pub fn remote_name(&self) -> Result<&str, Failure> {
+        self.remote().map(|(name, _)| name)
+    }
+
+    fn remote(&self) -> Result<(&str, RemotePaths), Failure> {
+        let to = parse_remote(&self.to);
+        // A local file name can contain a colon, as in `run-10:30.log`.
+        let candidates = self
+            .from
+            .iter()
+            .filter(|from| to.is_none() || !from.exists());
+        let (names, paths): (Vec<&str>, Vec<String>) =
+            candidates.filter_map(|from| parse_remote(from)).unzip();
+        let has_one_source =
+            names.len() == self.from.len() && names.iter().all(|it| *it == names[0]);
+        match (to, names.first().copied()) {
+            (Some((name, path)), None) => Ok((name, RemotePaths::Destination(path))),
+            (None, Some(name)) if has_one_source => Ok((name, RemotePaths::Sources(paths))),
+            _ => {
+                let why =
+                    "exactly one of the two sides must be remote, as NAME:PATH; nothing was copied";
+                Err(Failure::usage(why).next("prismctl cp ./file box:file"))
+            }
+        }
+    }
+}
+
+/// Runs `sandbox cp`.
+pub async fn run(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let name = args.paths.remote_name()?.trim_start_matches("sandbox/");
+    copy(
+        &TargetName::Sandbox(name.to_owned()),
+        &args.paths,
+        server,
+        out,
+    )
+    .await
+}
+
+/// Copies files into or out of `name`, which is the work that [`CopyPaths::remote_name`] refers to.
 ///
 /// # Errors
 /// Fails if a path is invalid or inaccessible, or a request fails. Files already copied are kept.
-pub async fn run(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let failure = match copy(args, server, out).await {
-        Err(failure) if failure.reason() == Some(Reason::NotFound) => failure,
-        done => return done,
+pub async fn copy(
+    name: &TargetName,
+    args: &CopyPaths,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let (_, remote) = args.remote()?;
+    let target = match name {
+        TargetName::Sandbox(name) => server.client().sandbox(name),
+        _ => resolve(name, server).await?,
     };
-    // A missing sandbox and a missing path have the same code, so ask whether the sandbox exists.
-    let remote = parse_remote(&args.to).or_else(|| parse_remote(args.from.first()?));
-    let Some((sandbox, path)) = remote else {
-        return Err(failure);
+    let Err(failure) = copy_paths(&target, args, &remote, server, out).await else {
+        return Ok(());
     };
-    let exists = server
-        .client()
-        .call(routes::SandboxGet.at(sandbox))
-        .await
-        .is_ok();
-    Err(failure.or_next(exists.then(|| missing_path_advice(sandbox, &path))))
+    let label = ExecTarget::new(name, None);
+    let advice = match (failure.reason(), name) {
+        // Missing work and a missing path have the same code, so ask whether the work exists.
+        (Some(Reason::NotFound), _) if server.client().running_target(name).await.is_ok() => {
+            match &remote {
+                RemotePaths::Destination(path) => Some(missing_path_advice(label, path)),
+                RemotePaths::Sources(paths) => {
+                    paths.first().map(|path| missing_path_advice(label, path))
+                }
+            }
+        }
+        (Some(Reason::Unsupported), _) if target.is_vm() => Some(vm_advice(name)),
+        (Some(Reason::Unsupported), TargetName::Workload { .. }) => Some(match remote {
+            RemotePaths::Destination(_) => {
+                format!("tar c PATH | {} -i -- tar x", label.command("exec"))
+            }
+            RemotePaths::Sources(_) => format!("{} -- tar c PATH | tar x", label.command("exec")),
+        }),
+        _ => None,
+    };
+    Err(failure.or_next(advice))
 }
 
 /// Suggests listing the closest parent of `path` that has no wildcard.
-fn missing_path_advice(sandbox: &str, path: &str) -> String {
+fn missing_path_advice(target: ExecTarget<'_>, path: &str) -> String {
     let mut parents = Path::new(path).ancestors().skip(1).filter_map(Path::to_str);
     let parent = parents.find(|dir| !dir.is_empty() && !dir.contains(['*', '?', '[', '{']));
     let parent = text::quoted(parent.unwrap_or("."));
-    format!("check the path: prismctl sandbox exec {sandbox} -- ls -la {parent}")
+    format!(
+        "check the path: {} -- ls -la {parent}",
+        target.command("exec")
+    )
 }
 
-async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let client = server.client();
-    // A local file name can contain a colon, as in `run-10:30.log`.
-    let is_local = |from: &Path| parse_remote(&args.to).is_some() && from.exists();
-    let candidates = args.from.iter().filter(|from| !is_local(from));
-    let remote: Vec<(&str, String)> = candidates.filter_map(|from| parse_remote(from)).collect();
-    let same_sandbox = remote.len() == args.from.len()
-        && remote.iter().all(|(sandbox, _)| *sandbox == remote[0].0);
-    let copied = match (parse_remote(&args.to), &remote[..]) {
-        (Some((sandbox, to)), []) => {
-            let to = destination(&args.from, &to).to_owned();
+async fn copy_paths(
+    target: &prism_client::Target,
+    args: &CopyPaths,
+    remote: &RemotePaths,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let copied = match remote {
+        RemotePaths::Destination(to) => {
+            let to = destination(&args.from, to).to_owned();
             let any_exists = args.from.iter().any(|from| from.exists());
-            let sources = args
-                .from
-                .iter()
-                // If other sources exist, a missing one is reported during packing.
-                .map(
-                    |from| match any_exists && !from.exists() && !is_stream(from) {
-                        true => Ok(from.clone()),
-                        false => source(from),
-                    },
-                )
-                .collect::<Result<_, _>>()?;
-            upload(
-                sources,
-                &client.channel(sandbox, Endpoint::Unpack(to)).await?,
-            )
-            .await?
+            // If other sources exist, a missing one is reported during packing.
+            let check = |from: &PathBuf| match any_exists && !from.exists() && !is_stream(from) {
+                true => Ok(from.clone()),
+                false => source(from),
+            };
+            let sources = args.from.iter().map(check).collect::<Result<_, _>>()?;
+            upload(sources, &target.channel(Endpoint::Unpack(to)).await?).await?
         }
-        (None, [(sandbox, path)]) if same_sandbox && is_stream(&args.to) => {
-            return print(server, (sandbox, path), &args.to).await;
+        RemotePaths::Sources(paths) if paths.len() == 1 && is_stream(&args.to) => {
+            let TargetName::Sandbox(sandbox) = target.name() else {
+                let exec = ExecTarget::new(target.name(), None).command("exec");
+                return Err(
+                    Failure::usage("only a sandbox's file can be copied to a stream")
+                        .next(format!("{exec} -- cat {}", text::quoted(&paths[0]))),
+                );
+            };
+            return print(server, (sandbox.as_str(), paths[0].as_str()), &args.to).await;
         }
-        (None, [(sandbox, _), ..]) if same_sandbox => {
-            let paths = remote.iter().map(|(_, path)| path.clone()).collect();
-            download(
-                &client.channel(sandbox, Endpoint::Pack(paths)).await?,
-                args.to.clone(),
-            )
-            .await?
-        }
-        _ => {
-            return Err(Failure::usage("exactly one of the two sides must be in a sandbox, as NAME:PATH; nothing was copied").next("prismctl sandbox cp ./file box:file"));
+        RemotePaths::Sources(paths) => {
+            let channel = target.channel(Endpoint::Pack(paths.clone())).await?;
+            download(&channel, args.to.clone()).await?
         }
     };
     print_summary(&copied, out)
@@ -219,7 +294,7 @@ fn source(from: &Path) -> Result<PathBuf, Failure> {
             "{} is not a regular file or directory; nothing was copied",
             from.display()
         ))
-        .next("pipe it in instead: prismctl sandbox exec -i NAME -- sh -c 'cat > FILE'"));
+        .next("pipe it in instead: prismctl exec -i NAME -- sh -c 'cat > FILE'"));
     }
     let canonical = from.canonicalize().map_err(read_error)?;
     let is_named =
@@ -343,13 +418,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_slash_before_the_colon_needs_a_kind() {
+        let name = |text: &'static str| parse_remote(Path::new(text)).map(|(name, _)| name);
+        assert_eq!(name("job/train:out"), Some("job/train"));
+        assert_eq!(name("agent/chat/a.b:out"), Some("agent/chat/a.b"));
+        assert_eq!(name("./job/train:out"), None);
+        assert_eq!(name("logs/10:30.txt"), None);
+    }
+
+    #[test]
     fn a_missing_path_suggests_listing_its_directory() {
         for (path, directory) in [
             ("a.txt", "."),
             ("/my data/a.txt", "'/my data'"),
             ("out/*/a.png", "out"),
         ] {
-            let advice = missing_path_advice("box", path);
+            let advice = missing_path_advice(ExecTarget::Sandbox("box"), path);
             let command = format!("sandbox exec box -- ls -la {directory}");
             assert!(advice.ends_with(&command), "{advice}");
         }

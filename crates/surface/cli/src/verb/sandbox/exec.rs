@@ -1,5 +1,5 @@
-//! `sandbox exec`: run a command, stream its output and exit with its status. `workload exec`
-//! shares the options and the streaming.
+//! `sandbox exec`: run a command, stream its output and exit with its status. Other kinds of
+//! work share the options and the streaming.
 
 use std::cell::Cell;
 use std::io::{IsTerminal, Write};
@@ -48,13 +48,13 @@ pub struct ExecOptions {
     stdin: bool,
     /// Allocate a pseudo-terminal
     #[arg(short = 't', long)]
-    tty: bool,
-    /// Run as this user [default: root in a sandbox, the program's user in a workload]
+    pub(super) tty: bool,
+    /// Run as this user [default: root in a sandbox, the program's user elsewhere]
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     #[command(flatten)]
     env: super::env::EnvArgs,
-    /// Working directory [default: /work in a sandbox, the program's directory in a workload]
+    /// Working directory [default: /work in a sandbox, the program's directory elsewhere]
     #[arg(short = 'w', long, value_name = "DIR")]
     cwd: Option<String>,
     /// Kill the command after this time, such as 5m

@@ -1,17 +1,17 @@
-//! `sandbox forward`: forward TCP ports between this machine and a sandbox's loopback, in either direction.
+//! Forwards TCP ports between this machine and running work, in either direction.
 
+use std::cell::RefCell;
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
 use clap::Args;
 use futures::stream::{FuturesUnordered, StreamExt};
-use prism_api::routes;
-use prism_client::{Channel, ClientError};
-use prism_types::{Endpoint, Fault, InstanceState, Reason};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use prism_client::{Channel, ClientError, Target, TargetName};
+use prism_types::{Endpoint, Fault};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::exec_target::ExecTarget;
+use super::reach::{lookup_failure, resolve};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::server::Server;
@@ -28,10 +28,17 @@ Forwarding continues until you press Ctrl-C or the sandbox stops.")]
 pub struct ForwardArgs {
     /// Sandbox ID or name
     pub(super) sandbox: String,
-    /// Forward a local port to this sandbox port
+    #[command(flatten)]
+    options: ForwardOptions,
+}
+
+/// The ports to forward.
+#[derive(Args, Debug)]
+pub struct ForwardOptions {
+    /// Forward a local port to this port inside
     #[arg(value_name = "[HERE:]INSIDE", value_parser = ports, required_unless_present = "reverse")]
     ports: Vec<(u16, u16)>,
-    /// Forward a sandbox port to this port on localhost; may be repeated
+    /// Forward a port inside to this port on localhost; may be repeated
     #[arg(short = 'R', long, value_name = "[INSIDE:]HERE", value_parser = reverse_ports)]
     reverse: Vec<(u16, u16)>,
     /// Local address to listen on
@@ -39,10 +46,10 @@ pub struct ForwardArgs {
     address: IpAddr,
 }
 
-/// Interval between sandbox status checks, and the delay before retrying after a failure.
+/// Interval between status checks, and the delay before retrying after a failure.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without outgoing data after which a keepalive is sent to the node.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
+/// How long a new connection waits for a replacement instance.
+const REPLACEMENT_WAIT: Duration = Duration::from_secs(30);
 
 /// Parses `[FROM:]TO` into the listening port and the destination port.
 fn ports(text: &str) -> Result<(u16, u16), String> {
@@ -58,9 +65,9 @@ fn ports(text: &str) -> Result<(u16, u16), String> {
 
 fn reverse_ports(text: &str) -> Result<(u16, u16), String> {
     match ports(text)? {
-        (0, _) => Err(
-            "specify the sandbox port; only a local port can be chosen automatically".to_owned(),
-        ),
+        (0, _) => {
+            Err("specify the port inside; only a local port can be chosen automatically".to_owned())
+        }
         both => Ok(both),
     }
 }
@@ -68,26 +75,39 @@ fn reverse_ports(text: &str) -> Result<(u16, u16), String> {
 struct PortForwarder<'a> {
     server: &'a Server,
     out: &'a CliOutput,
-    sandbox: String,
+    name: &'a TargetName,
+    /// Receives new connections. Open ones stay with their instance.
+    current: RefCell<Target>,
 }
 
-/// Forwards ports until interrupted.
+/// Runs `sandbox forward`.
+pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    forward(
+        &TargetName::Sandbox(args.sandbox.clone()),
+        &args.options,
+        server,
+        out,
+    )
+    .await
+}
+
+/// Forwards ports until interrupted, following rollouts, restarts and retries.
 ///
 /// # Errors
-/// Fails if a port cannot be bound or the sandbox stops.
-pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let sandbox = server
-        .client()
-        .call(routes::SandboxGet.at(&args.sandbox))
-        .await?
-        .id
-        .to_string();
+/// Fails if a port cannot be bound, or the work stops or is removed.
+pub async fn forward(
+    name: &TargetName,
+    args: &ForwardOptions,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let current = RefCell::new(resolve(name, server).await?);
     let forward = PortForwarder {
         server,
         out,
-        sandbox,
+        name,
+        current,
     };
-    forward.check_running().await?;
     let mut remote_listeners = Vec::new();
     let result = tokio::select! {
         result = forward.forward_all(args, &mut remote_listeners) => result,
@@ -101,36 +121,52 @@ pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result
 }
 
 impl PortForwarder<'_> {
-    async fn open(&self, to: Endpoint) -> Result<Channel, ClientError> {
-        self.server.client().channel(&self.sandbox, to).await
+    fn target(&self) -> Target {
+        self.current.borrow().clone()
     }
 
-    /// Fails if the sandbox has stopped. Tolerates a temporarily unreachable server.
-    async fn check_running(&self) -> Result<(), Failure> {
-        match self
-            .server
-            .client()
-            .call(routes::SandboxGet.at(&self.sandbox))
-            .await
-        {
-            Ok(view) if view.status.is_final() || view.status == InstanceState::Stopping => {
-                let why = format!(
-                    "sandbox {} is not running: {}",
-                    view.id,
-                    view.message.unwrap_or_default()
-                );
-                Err(Failure::internal(why)
-                    .with_reason(Reason::WrongState, "")
-                    .next("prismctl sandbox ls"))
+    async fn open(&self, to: Endpoint) -> Result<Channel, ClientError> {
+        self.target().channel(to).await
+    }
+
+    /// Connects to the current instance, or waits for its replacement. No data has been sent yet,
+    /// so trying again repeats nothing.
+    async fn connect(&self, port: u16) -> Result<Channel, ClientError> {
+        let (first, started) = (self.target(), Instant::now());
+        let mut result = first.connect(port).await;
+        let mut is_restarting = false;
+        while result.is_err() && started.elapsed() < REPLACEMENT_WAIT {
+            match self.server.client().target(first.name()).await {
+                Ok(found) if is_restarting || !found.is_same_run(&first) => {
+                    self.current.replace(found.clone());
+                    result = found.connect(port).await;
+                }
+                Err(error) if error.is_retryable() => is_restarting = true,
+                _ => break,
             }
-            Err(e @ ClientError::Api { .. }) if !e.is_retryable() => Err(e.into()),
-            _ => Ok(()),
+            if result.is_err() {
+                tokio::time::sleep(POLL_INTERVAL / 4).await;
+            }
         }
+        result
+    }
+
+    /// Fails if the work has stopped. Tolerates a restart and a temporarily unreachable server.
+    async fn check_running(&self) -> Result<(), Failure> {
+        let target = self.target();
+        match self.server.client().running_target(target.name()).await {
+            Ok(found) => drop(self.current.replace(found)),
+            Err(e @ ClientError::Api { .. }) if !e.is_retryable() => {
+                return Err(lookup_failure(self.name, e));
+            }
+            Err(_) => {}
+        }
+        Ok(())
     }
 
     async fn forward_all(
         &self,
-        args: &ForwardArgs,
+        args: &ForwardOptions,
         remote_listeners: &mut Vec<Channel>,
     ) -> Result<(), Failure> {
         let (mut inbound, mut lines) = (FuturesUnordered::new(), Vec::new());
@@ -141,8 +177,8 @@ impl PortForwarder<'_> {
                     format!("cannot listen on local port {local_port}: {e}"),
                 )
                 .next(format!(
-                    "pick a free port: prismctl sandbox forward {} 0:{port}",
-                    args.sandbox
+                    "pick a free port: {} 0:{port}",
+                    ExecTarget::new(self.name, None).command("forward")
                 ))
             };
             let listener = TcpListener::bind((args.address, *local_port))
@@ -151,7 +187,7 @@ impl PortForwarder<'_> {
             lines.push(format!(
                 "{} -> {}:{port}\n",
                 listener.local_addr().map_err(bind_error)?,
-                args.sandbox
+                self.name.name()
             ));
             inbound.push(self.forward_inbound(listener, *port));
         }
@@ -159,7 +195,7 @@ impl PortForwarder<'_> {
             remote_listeners.push(self.open(Endpoint::Listen(*port)).await?);
             lines.push(format!(
                 "{}:{port} -> localhost:{local_port}\n",
-                args.sandbox
+                self.name.name()
             ));
         }
         self.out.print(&lines.concat())?;
@@ -188,7 +224,7 @@ impl PortForwarder<'_> {
                 let Ok((socket, _)) = accepted else {
                     return tokio::time::sleep(POLL_INTERVAL).await;
                 };
-                match self.open(Endpoint::Connect(port)).await {
+                match self.connect(port).await {
                     Ok(channel) => relay(socket, channel).await,
                     Err(e) => self.out.note(Failure::from(e).message()),
                 }
@@ -199,7 +235,7 @@ impl PortForwarder<'_> {
     async fn forward_outbound(&self, listener: &mut Channel, (port, local_port): (u16, u16)) {
         loop {
             let Ok(channel) = listener.accept().await else {
-                // The sandbox's node restarted, or this machine was suspended.
+                // The instance was replaced, its node restarted, or this machine was suspended.
                 tokio::time::sleep(POLL_INTERVAL).await;
                 if let Ok(new) = self.open(Endpoint::Listen(port)).await {
                     *listener = new;
@@ -224,28 +260,7 @@ impl PortForwarder<'_> {
 async fn relay(mut socket: TcpStream, channel: Channel) {
     // A failure only adds latency.
     let _ = socket.set_nodelay(true);
-    let (mut from, mut to) = socket.split();
-    let up = async {
-        loop {
-            let mut chunk = BytesMut::with_capacity(256 << 10);
-            let read = tokio::time::timeout(KEEPALIVE_INTERVAL, from.read_buf(&mut chunk)).await;
-            let last = read.ok().transpose().map_err(drop)? == Some(0);
-            match channel.write(Bytes::from(chunk), last).await {
-                Ok(()) if !last => {}
-                // Data that the peer sent before closing is still in flight.
-                Err(e) if e.reason() == Some(Reason::WrongState) => return Ok(()),
-                sent => return sent.map_err(drop),
-            }
-        }
-    };
-    let down = async {
-        let mut bytes = channel.read().await.map_err(drop)?;
-        while let Some(chunk) = bytes.next().await.map_err(drop)? {
-            to.write_all(&chunk).await.map_err(drop)?;
-        }
-        to.shutdown().await.map_err(drop)
-    };
-    if tokio::try_join!(up, down).is_err() {
+    if channel.relay(&mut socket).await.is_err() {
         // The socket may already be reset.
         let _ = rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO));
     }

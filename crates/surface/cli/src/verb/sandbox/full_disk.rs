@@ -49,7 +49,7 @@ pub(super) async fn full_node(server: &Server, target: ExecTarget<'_>) -> Option
                 .ok()?
                 .node?
         }
-        ExecTarget::Workload { node, .. } => node?.to_owned(),
+        ExecTarget::Other { node, .. } => node?.to_owned(),
     };
     let readings = client
         .call(routes::NodeGet.at(&node))

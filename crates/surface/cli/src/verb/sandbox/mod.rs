@@ -12,6 +12,7 @@ mod forward;
 mod full_disk;
 pub mod node_storage;
 mod pause;
+pub mod reach;
 mod screen;
 mod sdk_env;
 mod snapshot;
@@ -23,7 +24,6 @@ pub use create::pair;
 pub use env::variable;
 pub use exec::ExecOptions;
 pub(super) use exec_input::read_ahead;
-pub use exec_target::ExecTarget;
 pub(super) use terminal::RawMode;
 
 use clap::Subcommand;

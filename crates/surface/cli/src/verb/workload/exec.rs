@@ -1,14 +1,12 @@
 //! `workload exec`: run a command in one instance.
 
 use clap::Args;
-use prism_api::{InstanceView, ReplicaState};
-use prism_types::{InstanceRole, Reason};
 
 use super::select::InstanceArgs;
-use crate::exit::{CliResult, Failure};
+use crate::exit::CliResult;
 use crate::output::CliOutput;
 use crate::server::Server;
-use crate::verb::sandbox::{ExecOptions, ExecTarget};
+use crate::verb::sandbox::{ExecOptions, reach};
 
 /// Run a command in an instance and exit with its status.
 #[derive(Args, Debug)]
@@ -29,52 +27,6 @@ pub struct WorkloadExecArgs {
 }
 
 pub(super) async fn run(args: WorkloadExecArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let (view, mut instances) = args.select.find(server).await?;
-    instances.retain(|i| args.select.is_by_id() || i.role == InstanceRole::Replica);
-    let name = view.name.as_str();
-    let Some(instance) = choose(&instances, view.revision) else {
-        let state = match instances.first() {
-            Some(i) => format!("the one in slot {} is {}", i.slot, i.status),
-            None => format!("the workload is {}", view.status),
-        };
-        let message = format!("exec needs a running instance of workload {name}, but {state}");
-        return Err(Failure::internal(message)
-            .with_reason(Reason::WrongState, "")
-            .next(format!("prismctl workload get {name}")));
-    };
-    out.detail(&format!(
-        "using instance {} in slot {}",
-        instance.id, instance.slot
-    ));
-    let execs = server
-        .client()
-        .instance_execs(&view.id.to_string(), instance.id);
-    let node = instance.node.as_deref();
-    let target = ExecTarget::Workload { name, node };
-    args.options.run(execs, target, server, out).await
-}
-
-fn choose(instances: &[InstanceView], revision: u64) -> Option<&InstanceView> {
-    instances
-        .iter()
-        .filter(|i| i.status == ReplicaState::Running)
-        .min_by_key(|i| (!i.ready, i.revision != revision, i.slot))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::fixtures::replica;
-    use super::*;
-
-    #[test]
-    fn exec_prefers_a_running_replica_of_the_current_revision() {
-        let all = [
-            replica(0, 2, ReplicaState::Restarting),
-            replica(1, 1, ReplicaState::Running),
-            replica(2, 2, ReplicaState::Running),
-        ];
-        assert_eq!(choose(&all, 2), Some(&all[2]));
-        assert_eq!(choose(&all[..2], 2), Some(&all[1]));
-        assert_eq!(choose(&all[..1], 2), None);
-    }
+    let name = args.select.target_name(server).await?;
+    reach::exec(&name, args.options, server, out).await
 }

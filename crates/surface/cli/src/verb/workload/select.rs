@@ -2,6 +2,7 @@
 
 use clap::Args;
 use prism_api::{InstanceView, WorkloadView, routes};
+use prism_client::TargetName;
 use prism_types::{InstanceId, InstanceRole};
 
 use crate::exit::Failure;
@@ -55,6 +56,18 @@ impl InstanceArgs {
             )));
         }
         Ok(self.parameter())
+    }
+
+    /// The selection as a target. Refuses an unknown slot or instance.
+    pub(super) async fn target_name(&self, server: &Server) -> Result<TargetName, Failure> {
+        if !self.is_all() {
+            self.find(server).await?;
+        }
+        Ok(TargetName::Workload {
+            name: self.workload.clone(),
+            slot: self.slot,
+            instance: self.instance,
+        })
     }
 
     pub(super) fn parameter(&self) -> Option<String> {

@@ -196,6 +196,36 @@ wire! {
         pub name: String,
         /// Nodes that have the image.
         pub nodes: Vec<String>,
+        /// Set if the cluster built the image.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub built: Option<BuiltImageView>,
+    }
+
+    /// An image that the cluster built.
+    pub struct BuiltImageView {
+        /// Owning namespace.
+        pub namespace: Name,
+        /// The value for a spec's `image` that selects exactly this version.
+        pub reference: String,
+        /// Stored size in bytes.
+        pub bytes: u64,
+        /// Whether it was built on `host`, and so needs a node's `/usr`.
+        pub host_base: bool,
+        /// When it was first built.
+        pub created: TimeMs,
+    }
+
+    /// Request to load an image from uploaded files.
+    #[request]
+    pub struct ImageImport {
+        /// SHA-256 of the uploaded tree's manifest.
+        pub tree: String,
+        /// Name of the archive in the tree. Default: the tree is an OCI layout.
+        pub file: Option<String>,
+        /// Image name. Default: the name in the archive.
+        pub name: Option<String>,
+        /// Node name or ID. Default: all connected nodes.
+        pub node: Option<String>,
     }
 
     /// Liveness and readiness of a server.

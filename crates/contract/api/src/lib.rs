@@ -57,9 +57,9 @@ mod workload;
 mod workload_metrics;
 
 pub use access::{
-    AuditCheck, AuditView, CandidateView, EventPage, EventView, ExplainView, HealthView, ImageLoad,
-    ImageView, RECENT_TROUBLE, RemovedEvents, Role, TokenCreate, TokenCreated, TokenView,
-    without_secret,
+    AuditCheck, AuditView, BuiltImageView, CandidateView, EventPage, EventView, ExplainView,
+    HealthView, ImageImport, ImageLoad, ImageView, RECENT_TROUBLE, RemovedEvents, Role,
+    TokenCreate, TokenCreated, TokenView, without_secret,
 };
 pub use build::{BuildBody, BuildEvent, BuildEventKind, BuildLog, BuildView};
 pub use changes::{ChangeNotice, ChangeTopic};

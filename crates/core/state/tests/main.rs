@@ -9,6 +9,7 @@ mod attempts;
 mod audit;
 mod backups;
 mod builds;
+mod built_images;
 mod conditions;
 mod data_format;
 mod drain;

@@ -5,8 +5,9 @@ use prism_types::Noun;
 use crate::route::{Param, ParamKind};
 use crate::row::{CURSOR, LIMIT, NAMESPACE, WITHIN, delete, get, param, post, put};
 use crate::{
-    ContentsOffer, ImageLoad, ImagePull, ImageView, MissingContent, Page, PullView, Replay, Role,
-    SecretView, TaskFiles, Untyped, VaultSecretBody, VolumeCreate, VolumeView,
+    BuiltImageView, ContentsOffer, ImageImport, ImageLoad, ImagePull, ImageView, MissingContent,
+    Page, PullView, Replay, Role, SecretView, TaskFiles, Untyped, VaultSecretBody, VolumeCreate,
+    VolumeView,
 };
 
 const TASK: Param = param("task", ParamKind::Integer(u32::MAX as u64), "Task index");
@@ -29,7 +30,25 @@ declare_routes! {
         .created()
         .needs_disk();
 
-    /// List the images on connected nodes
+    /// Load an image from uploaded files
+    ImageImport(ImageImport) -> ImageView = post("/api/v1/image-imports", Noun::Images)
+        .role(Role::Operator)
+        .query(&[WITHIN])
+        .created()
+        .needs_disk();
+
+    /// Get a built image by name or pinned reference
+    BuiltImageGet() -> BuiltImageView = get("/api/v1/built-images/{name}", Noun::Sandboxes);
+
+    /// Download a built image as an OCI archive. A failure aborts the response
+    BuiltImageExport() -> Untyped = get("/api/v1/built-images/{name}/archive", Noun::Sandboxes)
+        .role(Role::Submitter)
+        .long_poll();
+
+    /// Remove a built image's name, and its data once nothing needs it
+    BuiltImageRemove() = delete("/api/v1/built-images/{name}", Noun::Sandboxes);
+
+    /// List built images and the images on connected nodes
     ImageList() -> Page<ImageView> = get("/api/v1/images", Noun::Images)
         .query(&[LIMIT, CURSOR]);
 

@@ -17,6 +17,7 @@ use crate::{ServiceChange, StackRecord, State};
 
 pub use entry::{DataEffect, DataImpact, DataKind};
 pub(crate) use kept_mount::KeptMount;
+pub(crate) use node::last_image_copies;
 
 /// A sandbox snapshot. Nodes keep these, so the caller supplies them.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -107,7 +107,7 @@ pub(super) fn remove(
 }
 
 /// A copy on an offline node does not count, because that node may never return.
-fn last_image_copies(state: &State, ids: &BTreeSet<NodeId>) -> Vec<DataImpact> {
+pub(crate) fn last_image_copies(state: &State, ids: &BTreeSet<NodeId>) -> Vec<DataImpact> {
     let remains = |id: &NodeId| {
         !ids.contains(id)
             && state

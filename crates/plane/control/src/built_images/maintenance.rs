@@ -109,11 +109,10 @@ impl ImageMaintenance {
         let mut result = self.release(&inventories).await;
         for record in records {
             if let Err(error) = repair(&self.control, &record, &inventories).await {
+                // Every namespace can read the condition, so it omits the name.
                 let message = format!(
-                    "image {} in namespace {}: {}",
-                    record.shown_name(),
-                    record.namespace,
-                    error.message
+                    "image sha256:{:.12}: {}",
+                    record.image.digest, error.message
                 );
                 result = Err(Rejection { message, ..error });
             }

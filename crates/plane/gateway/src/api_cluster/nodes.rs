@@ -372,7 +372,7 @@ pub(super) async fn save_logs(
     Ok(())
 }
 
-/// Refuses to remove a node that holds backups, unless the caller accepts their loss.
+/// Refuses to remove a node with backups or the last copy of an image, unless the caller accepts the loss.
 pub(super) async fn check_repositories(
     app: &App,
     request: &ApiRequest,
@@ -382,7 +382,12 @@ pub(super) async fn check_repositories(
     let read = |s: &State| {
         let mut entries =
             prism_state::data_impact(s, &prism_state::DataAction::RemoveNode(id, &[]));
-        entries.retain(|it| it.kind == prism_state::DataKind::Repository);
+        entries.retain(|it| {
+            matches!(
+                it.kind,
+                prism_state::DataKind::Repository | prism_state::DataKind::Image
+            )
+        });
         impact::views(s, entries)
     };
     let entries = app.control.read(read).await;

@@ -100,24 +100,7 @@ impl AdmissionRequest<'_> {
                 .read(|s| secrets::versions(s, self.namespace, self.attached))
                 .await?;
         }
-        if let ImageRef::Named(name) = &*self.image
-            && !app
-                .control
-                .read(|s| {
-                    s.nodes()
-                        .any(|node| prism_state::has_image(&node.record().facts.images, name))
-                })
-                .await
-        {
-            match pulls::resolve(app, name, false).await {
-                Ok(pinned) => *self.image = ImageRef::Named(pinned),
-                Err(e) if fit == Some(true) || self.image.digest().is_some() => {
-                    return Err(field_error("image", e));
-                }
-                // The image may be loaded later.
-                Err(_) => {}
-            }
-        }
+        self.pin_image(app, fit).await?;
         let fit = fit.unwrap_or(
             !self.resources.gpu.is_none()
                 || self.isolation.is_guest()
@@ -140,6 +123,33 @@ impl AdmissionRequest<'_> {
             app.control.read(|s| self.check_fit(s)).await?;
         }
         Ok(changes)
+    }
+
+    /// A built image overrides a loaded one, which overrides a registry's.
+    async fn pin_image(&mut self, app: &App, fit: Option<bool>) -> ApiResult<()> {
+        let (namespace, ImageRef::Named(name)) = (self.namespace, self.image.clone()) else {
+            return Ok(());
+        };
+        let find = |s: &State| {
+            let is_loaded = s
+                .nodes()
+                .any(|node| prism_state::has_image(&node.record().facts.images, &name));
+            (s.resolve_built_image(namespace, &name), is_loaded)
+        };
+        let (built, is_loaded) = app.control.read(find).await;
+        if let Some(built) = built.map_err(|e| field_error("image", e))? {
+            *self.image = ImageRef::Named(built.reference);
+        } else if !is_loaded {
+            match pulls::resolve(app, &name, false).await {
+                Ok(pinned) => *self.image = ImageRef::Named(pinned),
+                Err(e) if fit == Some(true) || self.image.digest().is_some() => {
+                    return Err(field_error("image", e));
+                }
+                // The image may be loaded later.
+                Err(_) => {}
+            }
+        }
+        Ok(())
     }
 
     /// Rejects work that no node could run. A job with `verify: 2` needs two such nodes.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{ImageLoad, ImageView};
-use prism_protocol::{NodeRpc, rpc};
+use prism_api::{ImageImport, ImageLoad, ImageView};
+use prism_protocol::{NodeCall, NodeRpc, rpc};
 use prism_state::{NodeRecord, Subject};
 use prism_types::{FailureCause, Outcome, Reason};
 
@@ -78,13 +78,47 @@ pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         )
         .detail("field", "path"));
     }
-    let mut image: Option<String> = body.name.clone();
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
-    for node in nodes(app, body.node.as_deref()).await? {
-        let work = node.service.call(rpc::ImageLoad {
-            path: body.path.clone(),
-            name: body.name.clone(),
-        });
+    let call = rpc::ImageLoad {
+        path: body.path,
+        name: body.name,
+    };
+    load_on_nodes(app, request, body.node.as_deref(), call).await
+}
+
+pub(crate) async fn import(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let body: ImageImport = request.json()?;
+    if !prism_spec::is_digest(&body.tree) {
+        return Err(
+            ApiError::invalid("tree must be a SHA-256 digest in hexadecimal")
+                .detail("field", "tree"),
+        );
+    }
+    let path = body.file.unwrap_or_default();
+    if path.len() > 255 || path.contains(['/', '\0']) || path == ".." {
+        return Err(
+            ApiError::invalid("file must be a file name, without a directory")
+                .detail("field", "file"),
+        );
+    }
+    let namespace = app.namespace(request).await?;
+    let call = rpc::ImportImage {
+        namespace,
+        tree: body.tree,
+        path,
+        name: body.name,
+    };
+    load_on_nodes(app, request, body.node.as_deref(), call).await
+}
+
+async fn load_on_nodes(
+    app: &App,
+    request: &ApiRequest,
+    wanted: Option<&str>,
+    call: impl NodeCall<Response = String> + Clone + Sync,
+) -> ApiResult<Response<Body>> {
+    let (mut image, mut done, mut failed) = (None, Vec::new(), Vec::new());
+    for node in nodes(app, wanted).await? {
+        let work = node.service.call(call.clone());
         match app.on_node(request, Subject::Cluster, work).await {
             Ok(loaded) => {
                 image = Some(loaded);
@@ -99,6 +133,7 @@ pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     response::json(&ImageView {
         name: image.unwrap_or_default(),
         nodes: done,
+        built: None,
     })
 }
 
@@ -157,9 +192,23 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             images.entry(image).or_default().push(name.clone());
         }
     }
-    let views: Vec<ImageView> = images
+    let mut views: Vec<ImageView> = images
         .into_iter()
-        .map(|(name, nodes)| ImageView { name, nodes })
+        .map(|(name, nodes)| ImageView {
+            name,
+            nodes,
+            built: None,
+        })
         .collect();
-    response::json(&list::paginate(request, views, "i", |i| i.name.clone())?)
+    let built = app
+        .control
+        .read(|s| super::built_images::views(s, request))
+        .await;
+    views.extend(built);
+    let key = |image: &ImageView| match &image.built {
+        Some(built) => format!("{}:{}", image.name, built.namespace),
+        None => image.name.clone(),
+    };
+    views.sort_by_cached_key(key);
+    response::json(&list::paginate(request, views, "i", key)?)
 }

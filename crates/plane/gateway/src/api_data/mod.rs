@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod builds;
+pub(crate) mod built_images;
 pub(crate) mod contents;
 pub(crate) mod events;
 pub(crate) mod images;
@@ -24,6 +25,10 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     EventList => events::list(app, &request),
     EventVerify => events::verify(app),
     ImageLoad => images::load(app, &request),
+    ImageImport => images::import(app, &request),
+    BuiltImageGet => built_images::get(app, &request),
+    BuiltImageExport => built_images::export(app, &request),
+    BuiltImageRemove => built_images::remove(app, &request),
     ImageList => images::list(app, &request),
     ImagePull => pulls::pull(app, &request),
     PullList => pulls::list(app, &request),

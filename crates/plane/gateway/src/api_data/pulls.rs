@@ -68,7 +68,11 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         })?,
         None => requested.to_owned(),
     };
-    response::json(&ImageView { name, nodes })
+    response::json(&ImageView {
+        name,
+        nodes,
+        built: None,
+    })
 }
 
 pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -116,6 +120,7 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
     response::json(&ImageView {
         name,
         nodes: nodes.into_iter().map(|node| node.name).collect(),
+        built: None,
     })
 }
 

@@ -130,7 +130,7 @@ fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
 }
 
 /// Builds the manifest of these files, following symlinks.
-pub(super) fn files(root: &Path, paths: &[String]) -> io::Result<Manifest> {
+pub(crate) fn files(root: &Path, paths: &[String]) -> io::Result<Manifest> {
     manifest(
         root,
         paths

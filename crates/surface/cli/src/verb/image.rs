@@ -1,10 +1,12 @@
 //! `image`: manage container images on the nodes.
 
-use std::path::{Path, PathBuf};
+mod archive;
+
+use std::path::PathBuf;
 
 use clap::Subcommand;
-use prism_api::{ImageLoad, ImageView, routes};
-use prism_types::Backoff;
+use prism_api::{BuiltImageView, ImageView, routes};
+use prism_types::{Backoff, Reason};
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
@@ -14,28 +16,27 @@ use crate::server::Server;
 /// Large images take long to download and unpack.
 const IMAGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(6 * 3_600);
 
-/// Pull, load, list and remove container images.
+/// Pull, load, export, list and remove container images.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl image load ./alpine.tar --name alpine
   prismctl image load /srv/images/python-layout --node n1
   prismctl image pull python:3.12-slim
+  prismctl image export web web.tar
   prismctl image ls
 
 The built-in image `host` is always available. It is the node's own /usr,
 mounted read-only.")]
 pub enum ImageCommand {
-    /// Load an OCI archive or layout directory from the nodes' own disks
-    Load {
-        /// Archive or directory; relative paths are resolved from the current directory
-        path: PathBuf,
-        /// Image name [default: from the archive]
-        #[arg(long)]
-        name: Option<String>,
-        /// Load only on this node, by name or ID [default: all connected nodes]
-        #[arg(long)]
-        node: Option<String>,
+    /// Load an OCI archive or layout directory from this machine or the nodes' disks
+    Load(archive::LoadArgs),
+    /// Save a built image as an OCI archive, which `docker load` also reads
+    Export {
+        /// Image name or pinned reference
+        name: String,
+        /// Tar file to create or replace, or - for standard output
+        file: PathBuf,
     },
     /// Pull the current version of an image; jobs and sandboxes pull missing images automatically
     Pull {
@@ -57,17 +58,11 @@ pub enum ImageCommand {
 /// Runs an `image` subcommand.
 pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
-        ImageCommand::Load { path, name, node } => {
-            let body = ImageLoad {
-                path: absolute(&path)?,
-                name,
-                node,
-            };
-            let (image, response) = server
-                .fetch(routes::ImageLoad.json(&body).extra_timeout(IMAGE_TIMEOUT))
-                .await?;
-            out.doc(&response, || table(std::slice::from_ref(&image)))?;
+        ImageCommand::Load(args) => {
+            let (image, response) = archive::load(args, server).await?;
+            out.doc(&response, || table(&[image]))?;
         }
+        ImageCommand::Export { name, file } => archive::export(&name, &file, server, out).await?,
         ImageCommand::Pull { name, node } => {
             let request = routes::ImagePull
                 .json(&prism_api::ImagePull {
@@ -80,13 +75,14 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
             out.doc(&response, || table(&[image]))?;
         }
         ImageCommand::Rm { name } => {
-            server
-                .request(
-                    routes::ImageRemove
-                        .at(&name)
-                        .extra_timeout(crate::project::upload::VERIFY_TIMEOUT),
-                )
-                .await?;
+            let request = match find_built(server, "default", &name).await? {
+                Some(_) => routes::BuiltImageRemove.at(&name).untyped(),
+                None => routes::ImageRemove
+                    .at(&name)
+                    .extra_timeout(crate::project::upload::VERIFY_TIMEOUT)
+                    .untyped(),
+            };
+            server.request(request).await?;
             out.note(&format!("removed image {name}"));
         }
         ImageCommand::Ls(watch) => {
@@ -139,30 +135,47 @@ pub async fn with_progress<T>(
     }
 }
 
-fn absolute(path: &Path) -> Result<String, Failure> {
-    if path == Path::new("-") {
-        return Err(Failure::usage(
-            "nodes read an image from their own disks, not from standard input: save it to a file there",
-        ));
+/// Looks up a built image, given the namespace as a spec states it.
+///
+/// # Errors
+/// Fails if the request does, except for an older server or a token without access to builds.
+pub async fn find_built(
+    server: &Server,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<BuiltImageView>, Failure> {
+    let request = routes::BuiltImageGet
+        .at(name)
+        .maybe("namespace", crate::spec_file::namespace_param(namespace));
+    match server.call(request).await {
+        Err(why)
+            if matches!(
+                why.reason(),
+                Some(Reason::NotFound | Reason::Unsupported | Reason::Forbidden)
+            ) =>
+        {
+            Ok(None)
+        }
+        other => other.map(Some),
     }
-    let resolved = match path.iter().any(|part| part == "..") && path.exists() {
-        true => path.canonicalize(),
-        false => std::path::absolute(path),
-    };
-    let resolved =
-        resolved.map_err(|e| Failure::file(format!("{} is not a path: {e}", path.display())))?;
-    resolved.into_os_string().into_string().map_err(|p| {
-        Failure::usage(format!(
-            "the path {} is not UTF-8, so it cannot be sent",
-            p.display()
-        ))
-    })
 }
 
 fn table(images: &[ImageView]) -> Table {
-    let mut t = Table::new([("name", Column::Cut), ("nodes", Column::Cut)]);
+    let mut t = Table::new([
+        ("name", Column::Cut),
+        ("nodes", Column::Cut),
+        ("namespace", Column::IfUsed),
+        ("size", Column::IfUsed),
+    ]);
     for image in images {
-        t.row([image.name.clone(), image.nodes.join(", ")]);
+        let built = image.built.as_ref().map(|it| {
+            (
+                it.namespace.to_string(),
+                crate::output::human::size(it.bytes),
+            )
+        });
+        let (namespace, size) = built.unwrap_or_default();
+        t.row([image.name.clone(), image.nodes.join(", "), namespace, size]);
     }
     t
 }

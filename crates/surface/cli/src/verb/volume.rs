@@ -1,6 +1,6 @@
 //! `volume`: manage named directories that outlive tasks.
 
-mod archive;
+pub(crate) mod archive;
 mod confirm;
 mod lists;
 mod operations;

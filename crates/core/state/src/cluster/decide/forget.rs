@@ -36,6 +36,7 @@ impl State {
 
     fn has_workload_data(&self, id: NodeId) -> bool {
         self.workloads_with_data_on(id).next().is_some()
+            || !crate::impact::last_image_copies(self, &[id].into()).is_empty()
             || self
                 .volumes_on(id)
                 .any(|it| it.is_available() && it.owner().is_none())

@@ -76,6 +76,10 @@ impl ImageResolver<'_> {
             &self.task.app.control,
             spec.instance.kind.has_own_image_store(),
         );
+        let built = |s: &State| crate::api_data::built_images::resolve(s, &spec.instance, name);
+        if let Some(image) = control.read(built).await? {
+            return Ok(image);
+        }
         if policy == PullPolicy::Never && has_own_store {
             let name = format!("{}{name}", Reference::NO_PULL_PREFIX);
             return self.pull(spec, &name).await;

@@ -48,6 +48,10 @@ pub(crate) async fn resolve(
     spec: &WorkloadSpec,
     name: &str,
 ) -> ApiResult<ResolvedImage> {
+    let built = |s: &State| crate::api_data::built_images::resolve(s, &spec.instance, name);
+    if let Some(image) = app.control.read(built).await? {
+        return Ok(image);
+    }
     let kind = spec.instance.kind.name();
     let key = format!("{} {} {kind} {name}", spec.instance.namespace, spec.name);
     let mut failures = app.image_lookups.resume(&key).await;

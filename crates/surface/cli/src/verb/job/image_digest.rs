@@ -12,6 +12,8 @@ pub(super) async fn record(server: &Server, spec: &mut JobSpec) {
     if let ImageRef::Named(name) = &spec.image
         && spec.image.digest().is_none()
         && spec.labels.len() < limits::LABELS_MAX
+        && let Ok(None) =
+            crate::verb::image::find_built(server, spec.namespace.as_str(), name).await
         && let Ok(found) = server.call(routes::ImageGet.at(name)).await
         && !found.nodes.is_empty()
         && let Some((_, digest)) = found.name.split_once("@sha256:")

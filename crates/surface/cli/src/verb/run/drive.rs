@@ -133,9 +133,26 @@ impl RunDriver<'_> {
 
     /// Resolves the image name to a digest. Ignores errors, because the submission reports them.
     async fn resolve_image(&self) {
-        if let prism_spec::ImageRef::Named(name) = &self.submission.spec.image
-            && let Ok(found) = self.server.call(routes::ImageGet.at(name)).await
-            && let Some((_, digest)) = found.name.split_once("@sha256:")
+        let spec = &self.submission.spec;
+        let prism_spec::ImageRef::Named(name) = &spec.image else {
+            return;
+        };
+        let pinned = match crate::verb::image::find_built(
+            self.server,
+            spec.namespace.as_str(),
+            name,
+        )
+        .await
+        {
+            Ok(Some(built)) => Ok(built.reference),
+            _ => self
+                .server
+                .call(routes::ImageGet.at(name))
+                .await
+                .map(|it| it.name),
+        };
+        if let Ok(pinned) = pinned
+            && let Some((_, digest)) = pinned.split_once("@sha256:")
         {
             self.image.get_or_init(|| digest.to_owned());
         }

@@ -55,7 +55,7 @@ pub struct ImportArgs {
 /// A file, or `None` for the standard stream.
 type LocalFile = Option<Arc<File>>;
 
-fn unwritable(path: &Path, why: &io::Error) -> Failure {
+pub(crate) fn unwritable(path: &Path, why: &io::Error) -> Failure {
     Failure::failed(
         Fault::Output,
         format!("cannot write {}: {why}", path.display()),
@@ -82,28 +82,43 @@ fn create(path: &Path) -> io::Result<(LocalFile, Option<PendingFile>)> {
     Ok((Some(Arc::new(pending.file().try_clone()?)), Some(pending)))
 }
 
-pub(super) async fn export(args: ExportArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let path = args.file.as_path();
+/// Opens the destination of an archive, which must not be a terminal.
+pub(crate) fn open_output(
+    path: &Path,
+    out: &CliOutput,
+) -> Result<(LocalFile, Option<PendingFile>), Failure> {
     let (file, pending) = create(path).map_err(|why| unwritable(path, &why))?;
     if file.is_none() && out.terminal {
         return Err(Failure::usage("cannot write an archive to a terminal")
             .next("name a file, or redirect the output"));
     }
+    Ok((file, pending))
+}
+
+/// Streams a response into the destination.
+pub(crate) async fn download(
+    server: &Server,
+    request: prism_api::ApiRequest<(), prism_api::Untyped>,
+    file: LocalFile,
+    path: &Path,
+) -> Result<(), Failure> {
+    let mut stream = server.client().stream(request).await?;
+    while let Some(bytes) = stream.next().await? {
+        let file = file.clone();
+        let written = prism_spawn::blocking(move || write_chunk(file.as_deref(), &bytes)).await;
+        written
+            .unwrap_or_else(|why| Err(io::Error::other(why)))
+            .map_err(|why| unwritable(path, &why))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn export(args: ExportArgs, server: &Server, out: &CliOutput) -> CliResult {
+    let path = args.file.as_path();
+    let (file, pending) = open_output(path, out)?;
     let id = server.call(routes::VolumeExport.at(args.name)).await?.id;
-    let download = async {
-        let mut stream = server
-            .client()
-            .stream(routes::VolumeArchiveRead.at(id.to_string()))
-            .await?;
-        while let Some(bytes) = stream.next().await? {
-            let file = file.clone();
-            let written = prism_spawn::blocking(move || write_chunk(file.as_deref(), &bytes)).await;
-            written
-                .unwrap_or_else(|why| Err(io::Error::other(why)))
-                .map_err(|why| unwritable(path, &why))?;
-        }
-        Ok::<(), Failure>(())
-    };
+    let request = routes::VolumeArchiveRead.at(id.to_string());
+    let download = download(server, request, file, path);
     let response = supervise(id, download, server, out).await?;
     let Some(pending) = pending else {
         // The archive may be on standard output, so nothing else is printed there.

@@ -292,10 +292,7 @@ impl Worker {
             task_ended: tokio::sync::Notify::new(),
             live: parking_lot::Mutex::default(),
         });
-        crate::offers::refresh(&shared);
-        crate::log_history::start(&shared);
-        Self::remove_leftovers(&shared, &observed)
-            .map_err(|e| directory_error(&shared.config.data_dir, e))?;
+        Self::prepare_node(&shared, &observed)?;
         Ok(Self {
             instances: ExecutorHandle::start(shared.clone()).map_err(WorkerError::Runtime)?,
             reports: Reports::new(shared.clone()).map_err(WorkerError::Runtime)?,
@@ -322,6 +319,16 @@ impl Worker {
             meter,
             pressure: false,
         })
+    }
+
+    fn prepare_node(
+        shared: &Arc<WorkerShared>,
+        observed: &[prism_runtime::RunObservation],
+    ) -> Result<(), WorkerError> {
+        crate::offers::refresh(shared);
+        crate::log_history::start(shared);
+        Self::remove_leftovers(shared, observed)
+            .map_err(|e| directory_error(&shared.config.data_dir, e))
     }
 
     /// Removes the secrets of a stopped node that has no runs left.

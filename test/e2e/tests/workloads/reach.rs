@@ -41,7 +41,7 @@ prismctl job cancel train; ends 1 wait $!; fails 'no running task' prismctl exec
 #[test]
 fn a_command_ends_with_its_task_and_does_not_fail_it() {
     run(
-        r#"prismctl job submit --name many --count 4 --parallel 2 --cpu 100m --memory 32Mi -- 'until [ -e stop ]; do sleep 0.1; done'
+        r#"prismctl job submit --name many --array 4 --concurrency 2 --cpu 100m --memory 32Mi -- 'until [ -e stop ]; do sleep 0.1; done'
 soon fails 'tasks 0, 1' prismctl exec many -- true
 for task in 0 1 2 3; do
     soon says "^$task$" prismctl exec many --task $task -- printenv PRISM_TASK_INDEX
@@ -53,10 +53,8 @@ prismctl job wait many"#,
 
 #[test]
 fn an_unsandboxed_task_cannot_be_entered() {
-    run(
-        r#"echo "--- {job: plain, isolation: none, command: '$nap'}" | prismctl job submit -
-soon fails 'runs unsandboxed' prismctl exec plain -- true"#,
-    );
+    run(r#"prismctl job submit --name plain --isolation none -- $nap
+soon fails 'runs unsandboxed' prismctl exec plain -- true"#);
 }
 
 #[test]

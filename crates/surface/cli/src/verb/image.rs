@@ -174,7 +174,7 @@ fn table(images: &[ImageView]) -> Table {
                 crate::output::human::size(it.bytes),
             )
         });
-        let (namespace, size) = built.unwrap_or_default();
+        let (namespace, size) = built.unwrap_or_else(|| ("-".to_owned(), "-".to_owned()));
         t.row([image.name.clone(), image.nodes.join(", "), namespace, size]);
     }
     t

@@ -21,6 +21,7 @@ const RINGS: &[&str] = &[
 const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-agents", &["prism-types"]),
     ("prism-diagnostics", &["prism-types"]),
+    ("prism-detect", &["prism-dockerfile"]),
     ("prism-dockerfile", &["prism-compose"]),
     ("prism-spec", &["prism-types", "prism-dockerfile"]),
     (

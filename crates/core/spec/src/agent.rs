@@ -90,6 +90,7 @@ impl AgentSpec {
     pub const PROCESS_FIELDS: &[&str] = &[
         "kind",
         "image",
+        "build",
         "entrypoint",
         "command",
         "args",

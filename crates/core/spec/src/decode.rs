@@ -2,6 +2,7 @@
 
 mod agent;
 mod attachments;
+mod build;
 mod common;
 mod exposure;
 mod files;
@@ -45,7 +46,7 @@ pub(crate) use workload::workload;
 pub(crate) enum DecodedSpec {
     Job(UnresolvedJob),
     Sweep(UnresolvedJob),
-    Sandbox(SandboxSpec),
+    Sandbox(SandboxSpec, Option<Box<crate::BuildSpec>>),
 }
 
 const SPEC_KINDS: [&str; 3] = ["job", "sweep", "sandbox"];
@@ -66,7 +67,10 @@ pub(crate) fn document(root: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
     match SPEC_KINDS.map(has) {
         [true, false, false] => job::job(root).map(DecodedSpec::Job),
         [false, true, false] => sweep::sweep(root).map(DecodedSpec::Sweep),
-        [false, false, true] => sandbox::sandbox(root, None).map(DecodedSpec::Sandbox),
+        [false, false, true] => Ok(DecodedSpec::Sandbox(
+            sandbox::sandbox(root, None)?,
+            build::build(root)?,
+        )),
         [false, false, false] => {
             let suggestion = entries
                 .iter()
@@ -95,5 +99,7 @@ pub(crate) fn sweep(root: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
 
 /// Decodes a sandbox from an API request.
 pub(crate) fn sandbox(root: &Cursor<'_>) -> Result<SandboxSpec, SpecError> {
+    // Refuses `build`, which only files can have.
+    build::build(root)?;
     sandbox::sandbox(root, sandbox::DEFAULT_API_LIFETIME)
 }

@@ -17,8 +17,8 @@ pub enum Document {
     Job(UnresolvedJob),
     /// `sweep:`
     Sweep(UnresolvedJob),
-    /// `sandbox:`
-    Sandbox(SandboxSpec),
+    /// `sandbox:`, with the build of its image
+    Sandbox(SandboxSpec, Option<Box<crate::BuildSpec>>),
 }
 
 /// Parses a spec file. `name` prefixes every error, and its extension selects the format (`.yaml`,
@@ -30,7 +30,7 @@ pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Document, SpecError> {
     Ok(match with_file(name, bytes, decode::document)? {
         DecodedSpec::Job(draft) => Document::Job(draft),
         DecodedSpec::Sweep(draft) => Document::Sweep(draft),
-        DecodedSpec::Sandbox(spec) => Document::Sandbox(spec),
+        DecodedSpec::Sandbox(spec, build) => Document::Sandbox(spec, build),
     })
 }
 
@@ -99,7 +99,7 @@ impl Document {
         match self {
             Self::Job(_) => "job",
             Self::Sweep(_) => "sweep",
-            Self::Sandbox(_) => "sandbox",
+            Self::Sandbox(..) => "sandbox",
         }
     }
 
@@ -107,7 +107,7 @@ impl Document {
     pub fn draft(&self) -> Option<&UnresolvedJob> {
         match self {
             Self::Job(draft) | Self::Sweep(draft) => Some(draft),
-            Self::Sandbox(_) => None,
+            Self::Sandbox(..) => None,
         }
     }
 
@@ -122,7 +122,7 @@ impl Document {
     pub fn expand_dir(&mut self, dir: &str, files: &[String]) {
         match self {
             Self::Job(draft) | Self::Sweep(draft) => draft.expand_dir(dir, files),
-            Self::Sandbox(_) => {}
+            Self::Sandbox(..) => {}
         }
     }
 
@@ -136,7 +136,7 @@ impl Document {
     ) -> Result<Submission, SpecError> {
         match self {
             Self::Job(draft) | Self::Sweep(draft) => draft.resolve(contents),
-            Self::Sandbox(_) => Err(SpecError::new(
+            Self::Sandbox(..) => Err(SpecError::new(
                 "spec",
                 TextPosition::default(),
                 "sandbox".to_owned(),

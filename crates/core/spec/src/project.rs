@@ -57,6 +57,8 @@ pub struct Outputs {
 /// Paths on the submitting machine that a spec file refers to. The client converts them to trees or volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalInputs {
+    /// The spec's `build` field.
+    pub build: Option<Box<crate::BuildSpec>>,
     /// The directory from the spec's `project` field.
     pub project: Option<String>,
     /// The directory from the spec's `python` field.

@@ -4,6 +4,7 @@
 
 mod agents;
 mod build_steps;
+mod builds;
 mod hostile_files;
 mod inputs;
 mod instances;

@@ -33,7 +33,7 @@ fn exercise(name: &str, bytes: &[u8]) {
     let Ok(document) = parse_file(name, bytes) else {
         return;
     };
-    if let Document::Sandbox(_) = document {
+    if let Document::Sandbox(..) = document {
         return;
     }
     let contents: BTreeMap<_, _> = document

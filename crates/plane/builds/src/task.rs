@@ -122,7 +122,7 @@ impl BuildTask {
 
     fn timed_out(&self) -> Rejection {
         let message = format!(
-            "the build exceeded its time limit of {}; raise it with `prismctl build --timeout`",
+            "the build exceeded its time limit of {}; raise it with `prismctl build --time-limit`",
             self.request.timeout
         );
         Rejection::new(Reason::Timeout, message)

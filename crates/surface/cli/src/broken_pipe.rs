@@ -66,6 +66,8 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Agent(_)
         | Command::Node(_)
         | Command::Workload(_)
+        | Command::Build(_)
+        | Command::Deploy(_)
         | Command::Stack(_) => command.about().mutates,
         _ => false,
     }

@@ -77,6 +77,10 @@ pub struct Cli {
 pub enum Command {
     /// Run a job, sweep, script or command and print its result; needs no server
     Run(Box<verb::run::RunArgs>),
+    /// Build and run a directory, and print its URL
+    Deploy(Box<verb::deploy::DeployArgs>),
+    /// Build an image from a Dockerfile on the cluster
+    Build(Box<verb::build::BuildArgs>),
     /// Create an example project, or list the examples
     Example(verb::example::ExampleArgs),
     /// Submit and manage jobs, and read their results
@@ -191,6 +195,8 @@ impl Command {
             Self::Sweep(c) => ("sweep", true, c.about()),
             Self::Sandbox(c) => ("sandbox", true, c.about()),
             Self::Workload(c) => ("workload", true, c.about()),
+            Self::Deploy(_) => ("workload", true, (None, true)),
+            Self::Build(args) => ("build", true, (None, args.changes())),
             Self::Stack(args) => ("stack", true, (None, args.changes())),
             Self::Agent(c) => ("agent", true, (None, c.changes())),
             Self::Key(c) => ("key", true, (None, c.changes())),
@@ -355,6 +361,9 @@ mod tests {
     const DOCUMENTED: &[&str] = &[
         "run examples/digits/sweep.yaml -o json",
         "run f.yaml --new",
+        "build api -f x -t a --target b --build-arg K=V --secret c",
+        "build ls --watch",
+        "deploy shop --name a --image host",
         "example",
         "example digits",
         "job submit job.yaml --wait --name x",

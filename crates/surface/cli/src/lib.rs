@@ -13,6 +13,7 @@ mod environment;
 mod error_pages;
 mod examples;
 mod exit;
+mod image_build;
 mod impact;
 mod input;
 mod json_arg;
@@ -142,6 +143,9 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
         Command::Backup(args) if args.check => verb::backup::check(&args, out),
         Command::Server(verb::server::ServerCommand::Recover(args)) => {
             run_to_completion(runtime()?, verb::recover::run(&args, out))
+        }
+        Command::Deploy(args) if args.print_dockerfile => {
+            verb::deploy::print_dockerfile(&args, out)
         }
         Command::Stack(args) if args.is_local() => {
             run_to_completion(runtime()?, verb::stack::run(*args, None, out))
@@ -306,6 +310,8 @@ fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
         (Some(limit), Command::Workload(command)) => command.limit(limit, out),
         (Some(limit), Command::Agent(command)) => command.limit(limit),
+        (Some(limit), Command::Build(args)) => args.limit(limit),
+        (Some(limit), Command::Deploy(args)) => args.time_limit = args.time_limit.or(Some(limit)),
         (Some(limit), Command::Stack(args)) => args.limit(limit),
         _ => {}
     }
@@ -401,6 +407,7 @@ async fn execute(command: Command, server: &Server, out: &CliOutput) -> CliResul
     tokio::select! {
         biased;
         result = Box::pin(run_subcommand(command, server, out)) => result,
+        () = image_build::termination_after_build() => Ok(Exit::Interrupted),
         gone = broken_pipe::reader_gone(), if follows => Err(gone),
     }
 }
@@ -411,6 +418,8 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
         Command::Workload(command) => verb::workload::run(command, server, out).await,
+        Command::Build(args) => Box::pin(verb::build::run(*args, server, out)).await,
+        Command::Deploy(args) => Box::pin(verb::deploy::run(&args, server, out)).await,
         Command::Stack(args) => verb::stack::run(*args, Some(server), out).await,
         Command::Agent(command) => Box::pin(verb::agent::run(command, server, out)).await,
         Command::Key(command) => verb::key::run(command, server, out).await,

@@ -33,22 +33,32 @@ pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliRe
 /// Gives an embedded node the secrets that a job names.
 pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure> {
     for name in spec.attached.secrets.iter().map(|secret| &secret.name) {
-        let value = Secrets::for_current_user()
-            .ok()
-            .and_then(|all| all.get(name));
-        let value = value.ok_or_else(|| {
-            Failure::invalid(format!("secrets: {name} is not set for local runs"))
-                .next(format!("prismctl secret set {name} --local"))
-        })?;
-        server
-            .request(
-                routes::SecretSet
-                    .at(name)
-                    .query("namespace", &spec.namespace)
-                    .bytes(value),
-            )
-            .await?;
+        send_secret(server, name, &spec.namespace).await?;
     }
+    Ok(())
+}
+
+/// Gives an embedded node one local secret.
+pub async fn send_secret(
+    server: &Server,
+    name: &str,
+    namespace: &prism_types::Name,
+) -> Result<(), Failure> {
+    let value = Secrets::for_current_user()
+        .ok()
+        .and_then(|all| all.get(name));
+    let value = value.ok_or_else(|| {
+        Failure::invalid(format!("secrets: {name} is not set for local runs"))
+            .next(format!("prismctl secret set {name} --local"))
+    })?;
+    server
+        .request(
+            routes::SecretSet
+                .at(name)
+                .query("namespace", namespace)
+                .bytes(value),
+        )
+        .await?;
     Ok(())
 }
 

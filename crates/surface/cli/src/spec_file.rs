@@ -114,10 +114,18 @@ fn resolve_file(
     path: &Path,
     transfer: FileTransfer,
 ) -> Result<Submission, Failure> {
-    resolve(document, (directory, directory), Some(path), transfer).map_err(|e| match e {
-        ResolveError::Spec(e) => Failure::from(e),
-        ResolveError::File(why) => Failure::file(format!("{}: {why}", path.display())),
-    })
+    let mut submission =
+        resolve(document, (directory, directory), Some(path), transfer).map_err(|e| match e {
+            ResolveError::Spec(e) => Failure::from(e),
+            ResolveError::File(why) => Failure::file(format!("{}: {why}", path.display())),
+        })?;
+    if let Some(build) = &mut submission.local.build {
+        crate::image_build::spec::locate(build, directory);
+        if transfer == FileTransfer::InlineIfSmall {
+            crate::image_build::spec::record_source(build, &mut submission.spec)?;
+        }
+    }
+    Ok(submission)
 }
 
 /// Resolves a job given on the command line as if it were a JSON spec file in `directory`.
@@ -178,7 +186,7 @@ fn file_argument(name: &str) -> String {
 pub fn command_for(name: &str, bytes: &[u8]) -> Option<String> {
     let file = file_argument(name);
     let command = match parse_file(name, bytes) {
-        Ok(Document::Sandbox(_)) => "sandbox create",
+        Ok(Document::Sandbox(..)) => "sandbox create",
         Ok(_) => return Some(format!("prismctl run {file}")),
         Err(_) if prism_spec::parse_workload_file(name, bytes).is_ok() => "workload apply",
         Err(_) if prism_spec::parse_agent_draft(name, bytes).is_ok() => "agent run",
@@ -222,7 +230,7 @@ fn resolve(
     transfer: FileTransfer,
 ) -> Result<Submission, ResolveError> {
     let follow_links = spec_path.is_none();
-    if let Document::Sandbox(_) = document {
+    if let Document::Sandbox(..) = document {
         let text = "the file defines a sandbox; create it with `prismctl sandbox create FILE`";
         return Err(ResolveError::File(text.to_owned()));
     }

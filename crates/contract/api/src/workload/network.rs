@@ -32,6 +32,8 @@ wire! {
         pub certificate: Option<CertificateView>,
         /// Number of HTTP and HTTPS listeners that the nodes have reported as open.
         pub listening: u32,
+        /// The ports of those listeners.
+        pub node_ports: Option<Vec<u16>>,
         /// Up to 100 HTTP and HTTPS listeners that could not be opened.
         pub errors: Vec<ListenerError>,
     }
@@ -78,6 +80,7 @@ impl From<&RouteSpec> for RouteView {
             port: route.port,
             tls: tls.to_owned(),
             certificate: None,
+            node_ports: None,
             listening: 0,
             errors: Vec::new(),
         }

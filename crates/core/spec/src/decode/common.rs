@@ -141,7 +141,7 @@ pub(crate) fn is_identifier(text: &str, limit: usize) -> bool {
 
 pub(super) fn image(top: &Cursor<'_>) -> Result<ImageRef, SpecError> {
     let Some(c) = top.get("image") else {
-        return Ok(ImageRef::Host);
+        return super::build::default_image(top);
     };
     let text = c.text("host or the name of an image", 256)?;
     let ok = text.starts_with(|c: char| c.is_ascii_alphanumeric())

@@ -21,6 +21,7 @@ const FIELDS: &[&str] = &[
     "env",
     "files",
     "image",
+    "build",
     "image_settings",
     "entrypoint",
     "user",

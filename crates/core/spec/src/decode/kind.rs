@@ -21,6 +21,7 @@ const BUILT_IN: &[&str] = &[
 
 const BUILT_IN_FIELDS: &[&str] = &[
     "image",
+    "build",
     "command",
     "args",
     "user",
@@ -117,7 +118,8 @@ pub(super) fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec,
             "{name} needs an `image`; use kind: process to run on the host's /usr"
         ))),
         (Some(ProcessSpec::KIND), _) => Err(top
-            .require("image")?
+            .require("image")
+            .or_else(|_| top.require("build"))?
             .error("a process runs on the host's /usr; use kind: container to run an image")),
         (Some(DockerSpec::KIND), ImageRef::Named(image)) => docker(top, image, pids),
         (_, image) => Ok(KindSpec::Container(ContainerSpec {

@@ -128,6 +128,7 @@ pub(super) fn local(top: &Cursor<'_>) -> Result<LocalInputs, SpecError> {
     }
     };
     Ok(LocalInputs {
+        build: super::build::build(top)?,
         project: top.get("project").map(|c| dir(&c)).transpose()?,
         python: top.get("python").map(|c| dir(&c)).transpose()?,
         environments: one_or_many(top, "environments", dir)?,

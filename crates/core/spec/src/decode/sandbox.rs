@@ -13,6 +13,7 @@ const FIELDS: &[&str] = &[
     "name",
     "namespace",
     "image",
+    "build",
     "image_settings",
     "entrypoint",
     "user",

@@ -30,6 +30,7 @@ const FIELDS: &[&str] = &[
     "env",
     "files",
     "image",
+    "build",
     "image_settings",
     "entrypoint",
     "user",

@@ -7,7 +7,7 @@ use prism_types::Keyed;
 use super::WorkloadSpec;
 use crate::draft::{FileDraft, Program, UnresolvedJob, WorkDraft};
 use crate::error::{FieldLocation, quoted};
-use crate::{Backoff, ImageRef, InstanceSpec, IsolationSpec, JobSpec, LocalInputs, Work};
+use crate::{Backoff, ImageRef, InstanceSpec, IsolationSpec, JobSpec, KindSpec, LocalInputs, Work};
 
 /// A parsed workload file.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl WorkloadDraft {
 }
 
 impl WorkloadSpec {
-    /// Takes the trees, volumes and environment from the prepared [`WorkloadDraft::inputs`].
+    /// Takes the image, trees, volumes and environment from the prepared [`WorkloadDraft::inputs`].
     ///
     /// # Errors
     /// Fails if the job still has `files`, because instances receive only trees.
@@ -62,6 +62,12 @@ impl InstanceSpec {
     pub(crate) fn set_inputs(&mut self, inputs: &JobSpec) -> Result<(), String> {
         if let Some(file) = inputs.files.first() {
             return Err(format!("the file {} was not uploaded", quoted(&file.path)));
+        }
+        match (&mut self.kind, &inputs.image) {
+            (KindSpec::Container(container), image) => container.image.clone_from(image),
+            (KindSpec::MicroVm(microvm), image) => microvm.container.image.clone_from(image),
+            (KindSpec::Docker(docker), ImageRef::Named(name)) => docker.image.clone_from(name),
+            _ => {}
         }
         self.env.clone_from(&inputs.env);
         self.project.trees.clone_from(&inputs.project.trees);

@@ -96,6 +96,15 @@ impl CliOutput {
         )
     }
 
+    /// Returns a copy that drops documents, for the steps of a command that prints its own.
+    pub fn without_documents(&self) -> Self {
+        let dropped = (self.format != Format::Table).then(Vec::new);
+        Self {
+            buffered: Arc::new(Mutex::new(dropped)),
+            ..self.clone()
+        }
+    }
+
     /// Columns of the terminal, when standard output is one.
     pub const fn width(&self) -> Option<usize> {
         self.width

@@ -66,7 +66,7 @@ fn walk_reporting(
     Ok(found)
 }
 
-fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
+pub(crate) fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
     let (mut done, total) = (0, found.values().map(Metadata::len).sum());
     let name = sha256_of(root.canonicalize()?.as_os_str().as_encoded_bytes())?.0;
     let cache_file = prism_local::cache::cache_dir()
@@ -253,7 +253,7 @@ pub(super) fn project(
     Ok(manifest)
 }
 
-fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<ScannedFiles> {
+pub(crate) fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<ScannedFiles> {
     // Skip files that this command writes, which would make every invocation look like a new run.
     skipped.extend(
         [

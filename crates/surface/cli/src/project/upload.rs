@@ -51,7 +51,10 @@ pub async fn can_mount_local_dirs(server: &Server) -> Option<bool> {
 /// # Errors
 /// Fails if a request fails, or if a file cannot be read or changes during the upload.
 pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Failure> {
-    if submission.local.environments.is_empty() && submission.local.uploads.is_empty() {
+    if submission.local.environments.is_empty()
+        && submission.local.uploads.is_empty()
+        && submission.local.build.is_none()
+    {
         return Ok(submission.to_wire());
     }
     let mut submission = submission.clone();
@@ -60,11 +63,17 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
 }
 
 /// Adds the local environment directories to the spec, as read-only host mounts if possible and as
-/// uploads otherwise. Then uploads all directory trees.
+/// uploads otherwise. Also builds the image and uploads all directory trees.
 ///
 /// # Errors
 /// See [`body`].
 pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), Failure> {
+    if let Some(build) = submission.local.build.take() {
+        let image =
+            crate::image_build::spec::run(&build, submission.spec.namespace.clone(), server)
+                .await?;
+        submission.spec.image = prism_spec::ImageRef::Named(image);
+    }
     let can_mount = !submission.spec.isolation.is_isolated()
         || !submission.local.environments.is_empty()
             && !crate::offload_args::may_leave(&submission.spec)

@@ -2,10 +2,12 @@
 
 pub mod agent;
 pub mod backup;
+pub mod build;
 pub mod ca;
 pub mod cluster;
 pub mod completion;
 pub mod context;
+pub mod deploy;
 pub mod doctor;
 pub mod events;
 pub mod example;

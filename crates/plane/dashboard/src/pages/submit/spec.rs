@@ -13,6 +13,9 @@ use super::request::SpecRequest;
 use super::upload::SpecForm;
 use super::{SPEC_NAME, compose};
 
+const NEEDS_CLI: &str =
+    "the dashboard cannot read directories on your machine; submit with prismctl";
+
 pub(super) fn prepare(form: &mut SpecForm) -> Result<SpecRequest, Problem> {
     form.decode()?;
     if form.text.trim().is_empty() {
@@ -33,7 +36,8 @@ pub(super) fn prepare(form: &mut SpecForm) -> Result<SpecRequest, Problem> {
         Some("services" | "include") => compose::prepare(form),
         _ => match parse_file(SPEC_NAME, form.text.as_bytes())? {
             Document::Job(draft) | Document::Sweep(draft) => job(form, draft),
-            Document::Sandbox(spec) => {
+            Document::Sandbox(_, Some(_)) => Err(Problem::at_field(&form.text, "build", NEEDS_CLI)),
+            Document::Sandbox(spec, None) => {
                 refuse_unused(form, &BTreeSet::new())?;
                 Ok(SpecRequest::new(
                     Op::SandboxCreate,
@@ -106,6 +110,7 @@ fn resolve(form: &SpecForm, draft: UnresolvedJob) -> Result<Submission, Problem>
     let submission = draft.resolve(contents)?;
     let local = &submission.local;
     let directories = [
+        ("build", local.build.is_some()),
         ("project", local.project.is_some()),
         (
             "python",
@@ -114,8 +119,7 @@ fn resolve(form: &SpecForm, draft: UnresolvedJob) -> Result<Submission, Problem>
         ("environments", !local.environments.is_empty()),
     ];
     if let Some((field, _)) = directories.into_iter().find(|(_, is_set)| *is_set) {
-        let why = "the dashboard cannot read directories on your machine; submit with prismctl";
-        return Err(Problem::at_field(&form.text, field, why));
+        return Err(Problem::at_field(&form.text, field, NEEDS_CLI));
     }
     refuse_unused(form, &used)?;
     Ok(submission)

@@ -26,6 +26,10 @@ pub(crate) fn add_status(control: &Control, state: &State, view: &mut WorkloadVi
         };
         for route in view.routes.iter_mut().filter(|_| listener.route) {
             record(&mut route.listening, &mut route.errors);
+            let ports = route.node_ports.get_or_insert_default();
+            if listener.error.is_none() && !ports.contains(&listener.address.port()) {
+                ports.push(listener.address.port());
+            }
         }
         for port in view.published.iter_mut().filter(|_| !listener.route) {
             if port.node_port == listener.address.port()

@@ -72,7 +72,7 @@ pub async fn run(args: SubmitArgs, server: &Server, out: &CliOutput) -> CliResul
     }
     let has_key = args.key.is_some();
     // A schedule outlives the digest, and a request that is repeated with its key must not change.
-    if submission.schedule.is_none() && !has_key {
+    if submission.schedule.is_none() && !has_key && submission.local.build.is_none() {
         super::image_digest::record(server, &mut submission.spec).await;
     }
     let response = send(server, &submission, args.key, args.what.attached.queue).await?;

@@ -133,6 +133,10 @@ impl RunDriver<'_> {
 
     /// Resolves the image name to a digest. Ignores errors, because the submission reports them.
     async fn resolve_image(&self) {
+        // Until the build has run, the name refers to an older image.
+        if self.submission.local.build.is_some() {
+            return;
+        }
         let spec = &self.submission.spec;
         let prism_spec::ImageRef::Named(name) = &spec.image else {
             return;

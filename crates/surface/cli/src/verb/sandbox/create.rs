@@ -96,7 +96,9 @@ pub fn pair(s: &str) -> Result<(String, String), String> {
 pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResult {
     let wait = !args.no_wait;
     let queue = args.attached.queue;
-    let body = body(
+    let (fields, build) = read_file(&args)?;
+    let mut body = body(
+        fields,
         args,
         server.target().namespace.as_ref(),
         server.target().namespace_is_explicit,
@@ -104,6 +106,15 @@ pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResul
     server
         .check_spec_namespace(body["namespace"].as_str().unwrap_or("default"))
         .await?;
+    if let Some(build) = build {
+        let namespace = body["namespace"]
+            .as_str()
+            .unwrap_or("default")
+            .parse::<Name>()
+            .map_err(|e| Failure::invalid(e.to_string()))?;
+        let image = crate::image_build::spec::run(&build, namespace, server).await?;
+        body["image"] = json!(image);
+    }
     let request = routes::SandboxCreate
         .query("wait", wait)
         .spec(&body)
@@ -224,17 +235,20 @@ fn set_machine_fields(args: &CreateArgs, body: &mut Value) {
     }
 }
 
-/// Builds the request body from the file, with the flags overriding its fields.
-fn body(args: CreateArgs, namespace: Option<&Name>, is_explicit: bool) -> Result<Value, Failure> {
-    let mut body = match &args.file {
-        None => json!({}),
+/// Returns the file's fields and the build of its image.
+fn read_file(args: &CreateArgs) -> Result<(Value, Option<Box<prism_spec::BuildSpec>>), Failure> {
+    Ok(match &args.file {
+        None => (json!({}), None),
         Some(path) if !path.exists() && path.to_string_lossy().parse::<Name>().is_ok() => {
             let name = path.display();
             return Err(Failure::file(format!("there is no file {name}"))
                 .next(format!("prismctl sandbox create --name {name}")));
         }
         Some(path) => match spec_file::document(path)?.0 {
-            Document::Sandbox(mut spec) => {
+            Document::Sandbox(mut spec, mut build) => {
+                if let Some(build) = &mut build {
+                    crate::image_build::spec::locate(build, &path.with_file_name(""));
+                }
                 for volume in &mut spec.attached.paths {
                     volume.path =
                         crate::volumes::resolve_host_path(volume, &path.with_file_name(""))
@@ -242,7 +256,12 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_explicit: bool) -> Result
                                 Failure::file(format!("volumes: {}: {why}", volume.path))
                             })?;
                 }
-                sandbox_to_wire(&spec)
+                // The flags override the file.
+                let has_image = args.image.is_some() || args.snapshot.is_some();
+                if has_image && build.take().is_some() {
+                    spec.image = prism_spec::ImageRef::Host;
+                }
+                (sandbox_to_wire(&spec), build)
             }
             other => {
                 let text = format!(
@@ -253,7 +272,16 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_explicit: bool) -> Result
                 return Err(Failure::invalid(text).next(format!("prismctl run {}", path.display())));
             }
         },
-    };
+    })
+}
+
+/// Builds the request body from the file, with the flags overriding its fields.
+fn body(
+    mut body: Value,
+    args: CreateArgs,
+    namespace: Option<&Name>,
+    is_explicit: bool,
+) -> Result<Value, Failure> {
     set_machine_fields(&args, &mut body);
     // Only an explicit namespace overrides the file's. The context's does not.
     let from_file = body["namespace"].as_str().filter(|name| *name != "default");
@@ -297,7 +325,7 @@ fn add_volumes(flags: &[String], body: &mut Value) -> Result<(), Failure> {
     let text = json!({"sandbox": "flags", "volumes": flags}).to_string();
     let parsed = prism_spec::parse_file("flags.json", text.as_bytes())
         .map_err(|e| Failure::usage(format!("--volume: {}", e.message)))?;
-    let Document::Sandbox(mut spec) = parsed else {
+    let Document::Sandbox(mut spec, _) = parsed else {
         return Err(Failure::internal(
             "--volume was not parsed as a sandbox field",
         ));
@@ -339,7 +367,8 @@ mod tests {
             "--lifetime",
             "5m",
         ];
-        let body = body(Line::try_parse_from(line).unwrap().args, None, false).unwrap();
+        let args = Line::try_parse_from(line).unwrap().args;
+        let body = body(read_file(&args).unwrap().0, args, None, false).unwrap();
         assert_eq!(body["name"], "box");
         assert_eq!(body["resources"]["memory"], "128Mi");
         assert_eq!(body["resources"]["cpu"], "1");
@@ -347,7 +376,7 @@ mod tests {
         assert_eq!(body["timeout"], "5m");
         let sent = |line: &[&str]| {
             let args = Line::try_parse_from(line).unwrap().args;
-            super::body(args, None, false).unwrap()["timeout"].clone()
+            super::body(read_file(&args).unwrap().0, args, None, false).unwrap()["timeout"].clone()
         };
         assert_eq!(sent(&["create"]), "0", "it lives until it is removed");
         for text in ["sandbox: box\n", "sandbox: box\ntimeout: null\n"] {

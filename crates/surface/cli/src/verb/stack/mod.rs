@@ -5,6 +5,7 @@ mod args;
 mod binds;
 mod build;
 mod change;
+pub(super) mod deploy;
 mod directory;
 mod git;
 mod local_work;

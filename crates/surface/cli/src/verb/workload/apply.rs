@@ -5,7 +5,7 @@ use prism_api::{RevisionView, WorkloadView, routes};
 use prism_types::RevisionCause;
 
 use super::change::ChangeArgs;
-use super::file::FileArgs;
+use super::file::{FileArgs, WorkloadFile};
 use super::verdict::WaitGoal;
 use super::wait::TimeLimit;
 use crate::exit::Failure;
@@ -28,20 +28,30 @@ but not the rollout. A published port or route that listens on no node is a
 failure too.")]
 pub struct ApplyArgs {
     #[command(flatten)]
-    file: FileArgs,
+    pub(super) file: FileArgs,
     #[command(flatten)]
     pub(super) change: ChangeArgs,
     #[command(flatten)]
-    loss: DataLossArgs,
+    pub(super) loss: DataLossArgs,
 }
 
 pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let (file, server) = args.file.load(server).await?;
+    send(args, &file, &server, out).await
+}
+
+/// Applies a loaded file and waits for the rollout.
+pub(super) async fn send(
+    args: &ApplyArgs,
+    file: &WorkloadFile,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     let limit = TimeLimit::start(args.change.time_limit);
     let apply = args.file.request(routes::WorkloadApply, &file.spec);
-    let apply = args.loss.add_to(args.change.guard(apply), &server).await;
+    let apply = args.loss.add_to(args.change.guard(apply), server).await;
     let request = async || server.client().call(apply.clone()).await;
-    let applied = file.source.send(request, limit, &server, out).await?;
+    let applied = file.source.send(request, limit, server, out).await?;
     let mut goal = WaitGoal::of(&applied);
     goal.expects_listeners = true;
     if let Some(id) = file.spec.revision_id.as_ref().filter(|_| !applied.changed) {
@@ -58,7 +68,7 @@ pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> R
         "updated"
     };
     args.change
-        .finish(applied, verb, goal, limit, &server, out)
+        .finish(applied, verb, goal, limit, server, out)
         .await
 }
 

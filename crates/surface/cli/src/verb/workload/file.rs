@@ -19,7 +19,7 @@ use crate::verb::image::with_progress;
 use crate::{project, spec_file};
 
 /// The workload file and its overrides.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub struct FileArgs {
     /// Workload file (YAML, JSON or TOML), a directory with workload.yaml, or - for standard input
     #[arg(required_unless_present = "file_flag")]
@@ -49,6 +49,13 @@ fn revision_id(text: &str) -> Result<String, String> {
 }
 
 impl FileArgs {
+    pub(super) fn at(path: &Path) -> Self {
+        Self {
+            file: Some(path.to_owned()),
+            ..Self::default()
+        }
+    }
+
     /// Builds a request that carries the spec, with time for the server to resolve its image.
     pub(super) fn request<R>(
         &self,

@@ -3,6 +3,7 @@
 mod apply;
 pub(super) mod change;
 mod console;
+pub(super) mod deploy;
 mod exec;
 pub(super) mod failure;
 pub(super) mod file;

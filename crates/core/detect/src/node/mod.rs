@@ -1,0 +1,144 @@
+//! Generates the Dockerfile of a Node project.
+
+mod packages;
+
+use serde_json::Value;
+
+use crate::version::{LanguageRuntime, VersionRequest};
+use crate::writer::{is_plain_path, port_after, shell_word};
+use crate::{BuildRecipe, DetectError, DetectOptions, SourceFiles, first_present, site};
+
+pub(crate) const MARKERS: &[&str] = &["package.json", "server.js"];
+const PORT: u16 = 3000;
+const ENTRY_FILES: &[&str] = &[
+    "server.js",
+    "index.js",
+    "app.js",
+    "main.js",
+    "server.mjs",
+    "index.mjs",
+    "app.mjs",
+    "src/server.js",
+    "src/index.js",
+    "src/app.js",
+];
+const LTS_NAMES: &[(&str, &str)] = &[
+    ("lts/*", "24"),
+    ("lts/krypton", "24"),
+    ("lts/jod", "22"),
+    ("lts/iron", "20"),
+    ("lts/hydrogen", "18"),
+];
+/// Programs that build a static site, and their output directories.
+const SITE_BUILDERS: [(&str, &str); 5] = [
+    ("vite", "dist"),
+    ("astro", "dist"),
+    ("parcel", "dist"),
+    ("vue-cli-service", "dist"),
+    ("react-scripts", "build"),
+];
+const RUNTIME: LanguageRuntime = LanguageRuntime {
+    image: "node",
+    series: &["24", "22", "20", "18", "16"],
+    program: "node",
+    print_version: r#"-p 'process.versions.node.split(".").reduce((a, b) => a * 1000 + +b) + ""'"#,
+};
+
+pub(crate) fn write(
+    files: &dyn SourceFiles,
+    options: DetectOptions<'_>,
+    recipe: &mut BuildRecipe,
+) -> Result<(), DetectError> {
+    let package: Value = match files.text("package.json")? {
+        Some(text) => {
+            serde_json::from_str(&text).map_err(|e| DetectError(format!("package.json: {e}")))?
+        }
+        None => Value::Null,
+    };
+    RUNTIME.write_base(options.base, requested_version(files, &package)?, recipe)?;
+    recipe.line("WORKDIR /app");
+    packages::write(files, &package, options.installer, recipe)?;
+    recipe.line("ENV NODE_ENV=production HOST=0.0.0.0 PATH=/app/node_modules/.bin:$PATH");
+    if package["scripts"]["build"].is_string() {
+        recipe.line("RUN npm run build");
+    }
+    if let Some(directory) =
+        site_directory(&package).filter(|_| options.command.is_none() && !files.has("server.js"))
+    {
+        recipe.choose(format!(
+            "static site: {directory} (written by the build script)"
+        ));
+        return site::write_built(directory, options.base, recipe);
+    }
+    let command = options.command.map(str::to_owned).or_else(|| start_command(files, &package)).ok_or_else(|| {
+        DetectError("package.json has no `start` script; add one, pass --command, or serve the files with --builder static".to_owned())
+    })?;
+    let script = package["scripts"]["start"]
+        .as_str()
+        .filter(|_| command == "npm start");
+    recipe.start(
+        &command,
+        fixed_port(files, script.unwrap_or(&command)).unwrap_or(PORT),
+    );
+    Ok(())
+}
+
+/// A `start` script that runs the site's builder is a development server.
+fn site_directory(package: &Value) -> Option<&'static str> {
+    let runs = |script: &str, program: &str| {
+        package["scripts"][script]
+            .as_str()
+            .map(|text| text.split_whitespace().any(|word| word == program))
+    };
+    let builder = SITE_BUILDERS.into_iter().find(|(program, _)| {
+        runs("build", program) == Some(true) && runs("start", program) != Some(false)
+    });
+    builder.map(|(_, directory)| directory)
+}
+
+fn start_command(files: &dyn SourceFiles, package: &Value) -> Option<String> {
+    let scripts = &package["scripts"];
+    if let Some(start) = scripts["start"].as_str() {
+        // npm would delay every start and stay in memory.
+        let is_direct =
+            start.strip_prefix("node ").is_some_and(is_plain_path) && scripts["prestart"].is_null();
+        return Some(if is_direct { start } else { "npm start" }.to_owned());
+    }
+    let main = package["main"]
+        .as_str()
+        .map(|main| main.trim_start_matches("./"));
+    let entry = main
+        .filter(|main| files.has(main))
+        .or(first_present(files, ENTRY_FILES))
+        .or(main.filter(|_| scripts["build"].is_string()))?;
+    Some(format!("node {}", shell_word(entry)))
+}
+
+/// The port that a command or its script names.
+fn fixed_port(files: &dyn SourceFiles, command: &str) -> Option<u16> {
+    port_after(command, &["--port", "port=", "-p "]).or_else(|| {
+        let mut words = command
+            .split_whitespace()
+            .map(|word| word.trim_start_matches("./"));
+        let script = words.rfind(|word| files.has(word))?;
+        port_after(&files.text(script).ok()??, &["listen(", "port="])
+    })
+}
+
+fn requested_version(
+    files: &dyn SourceFiles,
+    package: &Value,
+) -> Result<Option<VersionRequest>, DetectError> {
+    for file in [".nvmrc", ".node-version"] {
+        let text = files.text(file)?.unwrap_or_default().to_ascii_lowercase();
+        let text = LTS_NAMES
+            .iter()
+            .fold(text, |text, (name, major)| text.replace(*name, major));
+        if let Some(request) = VersionRequest::in_file(file, &text) {
+            return Ok(Some(request));
+        }
+    }
+    Ok(package["engines"]["node"]
+        .as_str()
+        .and_then(|range| VersionRequest::in_file("package.json", range)))
+}

@@ -1,0 +1,152 @@
+//! Finds a Python project's web application and the command that serves it.
+
+use crate::writer::port_after;
+use crate::{SourceFiles, first_present};
+
+/// Module names in order of preference. Other modules follow them.
+const USUAL_MODULES: &[&str] = &[
+    "wsgi",
+    "asgi",
+    "main",
+    "app",
+    "server",
+    "application",
+    "api",
+    "__init__",
+];
+const SKIPPED_DIRECTORIES: &[&str] = &["tests", "test", "docs", "examples", "migrations"];
+const MODULES_READ_MAX: usize = 200;
+/// The constructor and package of each framework.
+const FRAMEWORKS: [(&str, &str); 4] = [
+    ("Flask(", "flask"),
+    ("FastAPI(", "fastapi"),
+    ("Starlette(", "starlette"),
+    ("Quart(", "quart"),
+];
+
+pub(super) struct PythonServer {
+    pub(super) command: String,
+    pub(super) framework: Option<&'static str>,
+}
+
+impl PythonServer {
+    fn new(framework: &'static str, target: &str, is_factory: bool) -> Self {
+        // With --preload, an application that cannot be imported never opens its port.
+        const GUNICORN: &str = "gunicorn --preload --threads 8 --bind 0.0.0.0:$PORT";
+        const UVICORN: &str = "uvicorn --host 0.0.0.0 --port $PORT";
+        let command = match (matches!(framework, "flask" | "django"), is_factory) {
+            (true, false) => format!("{GUNICORN} {target}"),
+            (true, true) => format!("{GUNICORN} '{target}()'"),
+            (false, false) => format!("{UVICORN} {target}"),
+            (false, true) => format!("{UVICORN} --factory {target}"),
+        };
+        Self {
+            command,
+            framework: Some(framework),
+        }
+    }
+}
+
+fn is_identifier(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || c == '_')
+}
+
+/// Returns the name and source of the likeliest modules, best first.
+fn modules(files: &dyn SourceFiles) -> Vec<(String, String)> {
+    let mut ranked = Vec::new();
+    for path in files.paths() {
+        let Some(stem) = path.trim_start_matches("src/").strip_suffix(".py") else {
+            continue;
+        };
+        let parts = Vec::from_iter(stem.split('/'));
+        if parts.iter().all(|part| {
+            is_identifier(part) && !part.starts_with("test_") && !SKIPPED_DIRECTORIES.contains(part)
+        }) {
+            let rank = USUAL_MODULES
+                .iter()
+                .position(|name| parts.last() == Some(name));
+            ranked.push(((rank.is_none(), parts.len(), rank), stem, path));
+        }
+    }
+    ranked.sort_unstable();
+    ranked
+        .into_iter()
+        .take(MODULES_READ_MAX)
+        .filter_map(|(_, stem, path)| {
+            Some((
+                stem.trim_end_matches("/__init__").replace('/', "."),
+                files.text(path).ok()??,
+            ))
+        })
+        .collect()
+}
+
+/// Finds the top-level variable that receives the result of `call`. Prefers `app`.
+fn assigned<'a>(source: &'a str, call: &str) -> Option<&'a str> {
+    let names = source.lines().filter_map(|line| {
+        let (left, right) = line.split_once('=')?;
+        let name = left.split(':').next()?.trim_end();
+        let (qualifier, _) = right.trim_start().split_once(call)?;
+        let is_call =
+            qualifier.is_empty() || qualifier.strip_suffix('.').is_some_and(is_identifier);
+        (is_identifier(name) && is_call).then_some(name)
+    });
+    names.min_by_key(|name| *name != "app")
+}
+
+pub(super) fn find(files: &dyn SourceFiles) -> Option<PythonServer> {
+    let modules = modules(files);
+    let variable = |call: &str| {
+        modules
+            .iter()
+            .enumerate()
+            .find_map(|(rank, (module, source))| {
+                Some((rank, format!("{module}:{}", assigned(source, call)?)))
+            })
+    };
+    let used = modules
+        .iter()
+        .find_map(|(_, source)| {
+            FRAMEWORKS
+                .into_iter()
+                .find(|(call, _)| source.contains(*call))
+        })
+        .map(|(_, framework)| framework);
+    let calls = FRAMEWORKS
+        .into_iter()
+        .chain([("get_wsgi_application(", "django")])
+        .chain(used.map(|framework| ("create_app(", framework)));
+    if let Some(((_, target), framework)) = calls
+        .filter_map(|(call, framework)| Some((variable(call)?, framework)))
+        .min()
+    {
+        return Some(PythonServer::new(framework, &target, false));
+    }
+    let factory = modules.iter().find(|(_, source)| {
+        source
+            .lines()
+            .any(|line| line.starts_with("def create_app("))
+    });
+    if let (Some(framework), Some((module, _))) = (used, factory) {
+        return Some(PythonServer::new(
+            framework,
+            &format!("{module}:create_app"),
+            true,
+        ));
+    }
+    let script = first_present(files, &["server.py", "app.py", "main.py"])?;
+    Some(PythonServer {
+        command: format!("python {script}"),
+        framework: used,
+    })
+}
+
+/// The port that a command or its script names.
+pub(super) fn fixed_port(files: &dyn SourceFiles, command: &str) -> Option<u16> {
+    port_after(command, &["--port", "--port=", "0.0.0.0:"]).or_else(|| {
+        let script = command
+            .split_whitespace()
+            .find(|word| word.ends_with(".py"))?;
+        port_after(&files.text(script).ok()??, &["port="])
+    })
+}

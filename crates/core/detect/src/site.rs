@@ -1,0 +1,48 @@
+//! Serves static files. The server needs only Python, so that it also runs on the host image.
+
+use crate::{BuildRecipe, DetectError, DetectOptions, SourceFiles, first_present, python};
+
+pub(crate) const INDEXES: &[&str] = &[
+    "index.html",
+    "public/index.html",
+    "dist/index.html",
+    "build/index.html",
+    "site/index.html",
+    "_site/index.html",
+];
+
+pub(crate) fn write(
+    files: &dyn SourceFiles,
+    options: DetectOptions<'_>,
+    recipe: &mut BuildRecipe,
+) -> Result<(), DetectError> {
+    let directory = first_present(files, INDEXES)
+        .and_then(|index| index.split_once('/'))
+        .map_or(".", |(directory, _)| directory);
+    write_server(options.base, recipe)?;
+    recipe.line(&format!("COPY {directory} ."));
+    recipe.start(options.command.unwrap_or("python3 /serve.py"), python::PORT);
+    Ok(())
+}
+
+/// Adds a stage that serves a directory of the first stage as a single-page application.
+pub(crate) fn write_built(
+    directory: &str,
+    base: Option<&str>,
+    recipe: &mut BuildRecipe,
+) -> Result<(), DetectError> {
+    write_server(base, recipe)?;
+    recipe.line(&format!("COPY --from=0 /app/{directory} ."));
+    recipe.start("python3 /serve.py --single-page", python::PORT);
+    Ok(())
+}
+
+fn write_server(base: Option<&str>, recipe: &mut BuildRecipe) -> Result<(), DetectError> {
+    python::RUNTIME.write_base(base, None, recipe)?;
+    recipe.line(concat!(
+        "COPY <<'EOF' /serve.py\n",
+        include_str!("serve.py"),
+        "EOF\nWORKDIR /site"
+    ));
+    Ok(())
+}

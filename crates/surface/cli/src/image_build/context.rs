@@ -29,7 +29,7 @@ pub enum ContextFilter {
 
 /// The files of a build, before they are hashed.
 #[derive(Debug)]
-pub struct BuildContext {
+pub struct ContextFiles {
     pub(super) root: PathBuf,
     files: BTreeMap<String, Metadata>,
     /// Paths that are left out although the ignore file does not say so.
@@ -74,7 +74,7 @@ fn holds_credentials(path: &Path) -> bool {
     }
 }
 
-impl BuildContext {
+impl ContextFiles {
     /// Lists a directory. An ignore file named after `dockerfile` replaces `.dockerignore`.
     pub fn scan(
         directory: &Path,
@@ -220,7 +220,7 @@ impl BuildContext {
     }
 }
 
-impl SourceFiles for BuildContext {
+impl SourceFiles for ContextFiles {
     fn paths(&self) -> Vec<&str> {
         self.files
             .iter()
@@ -254,7 +254,7 @@ mod tests {
             fs::write(path, "_authToken=x").unwrap();
         }
         fs::write(root.path().join(extra.0), extra.1).unwrap();
-        let context = BuildContext::scan(root.path(), None, filter).unwrap();
+        let context = ContextFiles::scan(root.path(), None, filter).unwrap();
         Vec::from_iter(context.files.into_keys().filter(|path| path != extra.0)).join(" ")
     }
 
@@ -296,7 +296,7 @@ mod tests {
         fs::create_dir(root.path().join("a")).unwrap();
         fs::set_permissions(root.path().join("a"), fs::Permissions::from_mode(0o1777)).unwrap();
         std::os::unix::fs::symlink("missing", root.path().join("b")).unwrap();
-        let context = BuildContext::scan(root.path(), None, ContextFilter::Docker).unwrap();
+        let context = ContextFiles::scan(root.path(), None, ContextFilter::Docker).unwrap();
         let manifest = context.into_manifest().unwrap();
         assert_eq!(manifest.attributes["a"].mode, 0o1777);
         assert_eq!(manifest.entries[1].link.as_deref(), Some("missing"));

@@ -14,7 +14,7 @@ use prism_types::Reason;
 use crate::exit::Failure;
 use crate::project::upload;
 use crate::server::Server;
-pub use context::{BuildContext, ContextFilter, read_text};
+pub use context::{ContextFiles, ContextFilter, read_text};
 pub use progress::{outcome, read_log, resume_signals, termination_after_build};
 
 /// The location of a Dockerfile.
@@ -98,8 +98,8 @@ impl ImageBuild {
     }
 
     /// Lists the context's files.
-    pub fn scan(&self, filter: ContextFilter) -> Result<BuildContext, Failure> {
-        BuildContext::scan(&self.context, self.dockerfile_path().as_deref(), filter)
+    pub fn scan(&self, filter: ContextFilter) -> Result<ContextFiles, Failure> {
+        ContextFiles::scan(&self.context, self.dockerfile_path().as_deref(), filter)
     }
 
     fn dockerfile_path(&self) -> Option<PathBuf> {
@@ -181,7 +181,7 @@ fn secret_mount(text: &str) -> Result<(String, String), Failure> {
 /// The second half of [`ImageBuild::run`], for a caller that has already scanned the context.
 pub async fn send(
     mut body: BuildBody,
-    context: BuildContext,
+    context: ContextFiles,
     server: &Server,
 ) -> Result<BuildView, Failure> {
     context.print_notes();

@@ -29,7 +29,7 @@ Ctrl-C cancels the build."
 )]
 pub struct BuildArgs {
     #[command(subcommand)]
-    command: Option<BuildCommand>,
+    command: Option<BuildSubcommand>,
     /// Directory with the files that the build can copy
     #[arg(default_value = ".")]
     dir: PathBuf,
@@ -94,7 +94,7 @@ impl BuildStepArgs {
 }
 
 #[derive(Subcommand, Debug)]
-enum BuildCommand {
+enum BuildSubcommand {
     /// List builds, newest first
     Ls {
         /// Show only the builds of this image
@@ -128,7 +128,7 @@ struct BuildSelector {
 impl BuildArgs {
     /// Whether the command starts or cancels a build.
     pub fn changes(&self) -> bool {
-        matches!(self.command, None | Some(BuildCommand::Cancel(_)))
+        matches!(self.command, None | Some(BuildSubcommand::Cancel(_)))
     }
 
     /// Applies an explicit `--timeout` to the build as well, unless `--time-limit` is set.
@@ -145,7 +145,7 @@ impl BuildArgs {
 pub async fn run(mut args: BuildArgs, server: &Server, out: &CliOutput) -> CliResult {
     match args.command.take() {
         None => start(args, server, out).await?,
-        Some(BuildCommand::Ls { name, limit, watch }) => {
+        Some(BuildSubcommand::Ls { name, limit, watch }) => {
             listing::show(
                 server,
                 out,
@@ -156,15 +156,15 @@ pub async fn run(mut args: BuildArgs, server: &Server, out: &CliOutput) -> CliRe
             )
             .await?;
         }
-        Some(BuildCommand::Get(select)) => {
+        Some(BuildSubcommand::Get(select)) => {
             let (build, response) = server.fetch(routes::BuildGet.at(select.build)).await?;
             out.doc(&response, || details(build))?;
         }
-        Some(BuildCommand::Cancel(select)) => {
+        Some(BuildSubcommand::Cancel(select)) => {
             let (build, response) = server.fetch(routes::BuildCancel.at(select.build)).await?;
             out.doc(&response, || details(build))?;
         }
-        Some(BuildCommand::Logs { select, follow }) => {
+        Some(BuildSubcommand::Logs { select, follow }) => {
             let print = |event: &BuildEvent| match out.format {
                 Format::Json | Format::Ndjson => out.print(&format!("{}\n", json!(event))),
                 _ => out.print_remote(format!("{event}\n").as_bytes()),

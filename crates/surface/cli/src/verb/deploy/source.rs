@@ -12,7 +12,7 @@ use super::DeployArgs;
 use super::settings::{DeploySettings, ORIGIN_LABEL};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::image_build::{
-    self, BuildContext, ContextFilter, DockerfileSource, ImageBuild, find_dockerfile,
+    self, ContextFiles, ContextFilter, DockerfileSource, ImageBuild, find_dockerfile,
 };
 use crate::output::CliOutput;
 use crate::output::text::quoted;
@@ -125,7 +125,7 @@ pub(super) async fn has_chosen_builder(
 /// A build that is ready to be sent.
 struct SourceBuild {
     build: ImageBuild,
-    context: BuildContext,
+    context: ContextFiles,
     release: Option<String>,
 }
 
@@ -167,7 +167,7 @@ fn prepare(
             release: None,
         });
     }
-    let context = BuildContext::scan(&args.dir, None, ContextFilter::Generated)?;
+    let context = ContextFiles::scan(&args.dir, None, ContextFilter::Generated)?;
     let options = DetectOptions {
         project: builder.map(|builder| match builder {
             "python" | "pip" | "uv" => ProjectType::Python,

@@ -63,6 +63,7 @@ mod single_instance;
 mod slow_clients;
 mod slow_members;
 mod stack_binds;
+mod stack_builds;
 mod stacks;
 mod stores;
 mod surface;

@@ -55,6 +55,8 @@ wire! {
         pub timeout: Option<String>,
         /// Name or ID of the node to build on.
         pub node: Option<String>,
+        /// Architecture of the image and its node: `amd64` or `arm64`. Default: any.
+        pub architecture: Option<String>,
         /// Run every step, even if its result is cached.
         pub no_cache: Option<bool>,
         /// Ask registries for the current version of each base image.

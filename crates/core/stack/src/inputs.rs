@@ -54,6 +54,10 @@ pub struct BuildInput {
     pub no_cache: bool,
     /// Pulls base images even if they are present.
     pub pull: bool,
+    /// Whether `x-prism.builder` selects Docker.
+    pub wants_docker: bool,
+    /// Whether the section has a key that the translation refuses for a built service.
+    pub has_unsupported_key: bool,
     /// The position of the section.
     pub location: SourceLocation,
 }
@@ -68,6 +72,16 @@ pub(crate) const BUILD_KEYS: &[&str] = &[
     "target",
     "no_cache",
     "pull",
+];
+
+/// The keys of `build` that matter only for an image in a registry.
+pub(crate) const IGNORED_BUILD_KEYS: &[&str] = &[
+    "cache_from",
+    "cache_to",
+    "tags",
+    "platforms",
+    "provenance",
+    "sbom",
 ];
 
 /// Lists the inputs of a project.
@@ -160,6 +174,9 @@ fn build_input((name, service): (&str, &ComposeNode)) -> Option<BuildInput> {
             .filter_map(|(name, value)| Some((name.to_owned(), value.to_text()?)))
             .collect()
     };
+    let is_known = |key: &str| {
+        BUILD_KEYS.contains(&key) || IGNORED_BUILD_KEYS.contains(&key) || key.starts_with("x-")
+    };
     Some(BuildInput {
         service: name.to_owned(),
         image: text(service, "image"),
@@ -172,6 +189,10 @@ fn build_input((name, service): (&str, &ComposeNode)) -> Option<BuildInput> {
         platform: text(service, "platform"),
         no_cache: build.bool_of("no_cache") == Some(true),
         pull: build.bool_of("pull") == Some(true),
+        wants_docker: build.get("x-prism").and_then(|it| it.str_of("builder")) == Some("docker"),
+        has_unsupported_key: service
+            .entries_of("build")
+            .any(|(key, value)| !value.is_null() && !is_known(key)),
         location: build.location.clone(),
     })
 }

@@ -4,6 +4,7 @@
 //! [`translate`] takes the results. Every key is honoured, refused, or named in a warning.
 
 mod binds;
+mod builds;
 mod definitions;
 mod field;
 mod host_binds;
@@ -21,6 +22,7 @@ mod translate;
 mod tuning;
 
 pub use binds::{docker_import_warning, source_label};
+pub use builds::{build_network, is_builder_limitation};
 pub use host_binds::{HostBinds, redirected_source, retained_sources, sources_overlap};
 pub use inputs::{BindInput, BuildInput, StackInputs, config_files, inputs, relative_binds};
 pub use names::{bind_volume_name, stack_name};

@@ -23,6 +23,7 @@ use crate::translate::StackContext;
 use crate::{StackPermission, tuning};
 use draft::ServiceDraft;
 pub(crate) use finish::finish;
+pub(crate) use network::default_egress;
 
 struct ServiceReader<'a> {
     stack: &'a StackContext<'a>,

@@ -15,7 +15,7 @@ crate::named_enum! {
         HostPaths = "host-paths",
         /// Processes without a sandbox.
         Unsandboxed = "unsandboxed",
-        /// Docker containers, and builds on a server.
+        /// Docker containers, and Docker builds on a server.
         Docker = "docker",
         /// Docker settings that give root on the host.
         Privileged = "privileged",

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use prism_stack::BuildInput;
 
+use crate::build_source::{is_remote, locate};
 use crate::error::{FailureKind, Result};
 use crate::program::ProgramRunner;
 use crate::{DiskFiles, RunLimits, directory};
@@ -52,6 +53,19 @@ impl ImageBuilder {
         version.map(drop).map_err(|error| {
             FailureKind::MissingProgram.error(format!("Docker is not available: {error}"))
         })
+    }
+
+    /// Whether the engine has an image of this name that came from no registry. A registry's image
+    /// of the same name would be a different one.
+    pub fn has_unpublished(&self, image: &str) -> bool {
+        let digests = self.query(&[
+            "image",
+            "inspect",
+            "--format={{len .RepoDigests}}",
+            "--",
+            image,
+        ]);
+        digests.is_ok_and(|count| count == "0")
     }
 
     /// Builds a service's image in `repository`. `files` must start at the project's directory.
@@ -175,10 +189,7 @@ fn add_sources(
     scratch: &Path,
 ) -> Result<()> {
     let context = input.context.as_str();
-    let (context, dockerfile) = if context.contains("://")
-        || context.starts_with("git@")
-        || context.starts_with("github.com/")
-    {
+    let (context, dockerfile) = if is_remote(context) {
         // Docker would fetch the URL with the account's credentials and without a size limit.
         if files.is_confined() {
             return Err(FailureKind::Forbidden.error(
@@ -190,14 +201,7 @@ fn add_sources(
             input.dockerfile.as_ref().map(PathBuf::from),
         )
     } else {
-        let directory = files.resolve(context)?.filter(|path| path.is_dir());
-        let directory = directory.ok_or_else(|| {
-            FailureKind::Invalid.error(format!("the build context {context:?} is not a directory"))
-        })?;
-        (
-            directory,
-            find_dockerfile(input, &files.in_directory(context))?,
-        )
+        locate(input, files)?
     };
     if let Some(text) = &input.dockerfile_inline {
         let path = scratch.join("Dockerfile");
@@ -208,23 +212,4 @@ fn add_sources(
     }
     command.arg("--").arg(context);
     Ok(())
-}
-
-fn find_dockerfile(input: &BuildInput, context: &DiskFiles) -> Result<Option<PathBuf>> {
-    // The Docker CLI follows this file if it is a link.
-    context.resolve(".dockerignore")?;
-    if input.dockerfile_inline.is_some() {
-        return Ok(None);
-    }
-    let name = input.dockerfile.as_deref().unwrap_or("Dockerfile");
-    let found = match context.resolve(name)? {
-        None if name == "Dockerfile" => context.resolve("dockerfile")?,
-        found => found,
-    };
-    found.map(Some).ok_or_else(|| {
-        FailureKind::Invalid.error(format!(
-            "the build context {:?} has no {name:?}",
-            input.context
-        ))
-    })
 }

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod build_source;
 mod directory;
 mod error;
 mod files;
@@ -12,6 +13,7 @@ mod program;
 #[cfg(test)]
 mod tests;
 
+pub use build_source::BuildSource;
 pub use error::{CheckoutError, FailureKind};
 pub use files::DiskFiles;
 pub use git::{GitCheckout, GitRequest, GitUrl, fetch, split_reference};

@@ -58,7 +58,10 @@ impl BuildRequest {
                 .iter()
                 .flat_map(|all| all.keys().cloned())
                 .collect(),
-            architecture: architecture.to_owned(),
+            architecture: match architecture {
+                "" => self.body.architecture.clone().unwrap_or_default(),
+                known => known.to_owned(),
+            },
         };
         BuildPlan::new(&self.body.dockerfile, &options).map_err(|error| self.refusal(error))
     }
@@ -139,6 +142,18 @@ mod tests {
             .iter()
             .map(ToString::to_string)
             .collect()
+    }
+
+    #[test]
+    fn a_requested_architecture_limits_the_nodes() {
+        let body = BuildBody {
+            name: "web".to_owned(),
+            dockerfile: "FROM scratch".to_owned(),
+            architecture: Some("aarch64".to_owned()),
+            ..BuildBody::default()
+        };
+        let request = BuildRequest::new(&"team".parse().unwrap(), body).unwrap();
+        assert_eq!(request.plan("").unwrap().architecture(), Some("arm64"));
     }
 
     #[test]

@@ -143,7 +143,16 @@ impl StageBuilder<'_> {
             }
         }
         let message = format!("cannot use image {name}: {}", error.message);
-        Err(Rejection { message, ..error })
+        // Stacks rely on this reason to try Docker, which may have the image or a login for it.
+        let reason = match error.reason {
+            Reason::Lost => Reason::Lost,
+            _ => Reason::NotFound,
+        };
+        Err(Rejection {
+            reason,
+            message,
+            ..error
+        })
     }
 
     async fn open(&self, image: Option<String>) -> Result<StageImage, Rejection> {

@@ -4,7 +4,7 @@ use super::ServiceReader;
 use super::draft::equals;
 use crate::PullPolicy;
 use crate::field::{KeyField, KeyResult};
-use crate::inputs::BUILD_KEYS;
+use crate::inputs::{BUILD_KEYS, IGNORED_BUILD_KEYS};
 
 impl ServiceReader<'_> {
     pub(super) fn image(&mut self) -> KeyResult {
@@ -22,7 +22,7 @@ impl ServiceReader<'_> {
             }
             if built.is_none() && must_build {
                 let context = build.node.str_of("context").unwrap_or(".");
-                return Err(build.note(format!("building needs Docker; build {context} elsewhere, load the result with `prismctl image load`, and name it in `image`")));
+                return Err(build.note(format!("was not built; deploy with `prismctl stack up` or from Git, or run `prismctl build {context} -t NAME` and set `image`")));
             }
         }
         let image = match built {
@@ -54,9 +54,17 @@ impl ServiceReader<'_> {
         for field in build.settings() {
             match field.key {
                 key if BUILD_KEYS.contains(&key) => {}
-                "cache_from" | "cache_to" | "tags" | "platforms" | "provenance" | "sbom" => self.report.no_effect(&field, "the image is built locally, for this stack only"),
-                _ => self.report.refuse(&field, "Prism does not pass this option to `docker build`; build the image yourself and name it in `image`"),
+                key if IGNORED_BUILD_KEYS.contains(&key) => self.report.no_effect(&field, "the image is built for this stack only"),
+                "x-prism" => self.check_builder(&field),
+                _ => self.report.refuse(&field, "a stack's build does not support this option; build the image yourself and name it in `image`"),
             }
+        }
+    }
+
+    fn check_builder(&mut self, settings: &KeyField<'_>) {
+        self.report.only(settings, &["builder"]);
+        if settings.node.str_of("builder") != Some("docker") {
+            self.report.refuse(settings, "expected `builder: docker`");
         }
     }
 

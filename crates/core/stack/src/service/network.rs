@@ -13,6 +13,15 @@ use crate::{StackPermission, tuning};
 /// The ranges of RFC 1918. Other private ranges contain cloud metadata services.
 const PRIVATE_RANGES: &[&str] = &["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"];
 
+pub(crate) fn default_egress(may_reach_private: bool) -> impl Iterator<Item = &'static str> {
+    let private = if may_reach_private {
+        PRIVATE_RANGES
+    } else {
+        &[]
+    };
+    core::iter::once("internet").chain(private.iter().copied())
+}
+
 impl ServiceReader<'_> {
     pub(super) fn network(&mut self, field: &KeyField<'_>) -> KeyResult {
         let definition = self.stack.definition("networks", field.key, field)?;
@@ -73,14 +82,7 @@ impl ServiceReader<'_> {
         if is_internal {
             return Ok(());
         }
-        let private = if self.stack.options.rights.contains(Right::PrivateNetwork) {
-            PRIVATE_RANGES
-        } else {
-            &[]
-        };
-        ["internet"]
-            .iter()
-            .chain(private)
+        default_egress(self.stack.options.rights.contains(Right::PrivateNetwork))
             .try_for_each(|rule| self.allow(field, rule))
     }
 

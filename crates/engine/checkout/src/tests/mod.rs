@@ -1,3 +1,4 @@
+mod build_source;
 mod files;
 mod git;
 mod image;

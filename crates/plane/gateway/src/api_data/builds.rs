@@ -154,6 +154,9 @@ pub(crate) async fn run(
                 // A step's reason, such as `exit_code`, is not an error of the API.
                 let reason = match reason {
                     Reason::Lost | Reason::Forbidden | Reason::Internal => reason,
+                    _ if prism_stack::is_builder_limitation(reason, |_| false) => {
+                        Reason::Unsupported
+                    }
                     _ => Reason::Invalid,
                 };
                 return Err(ApiError::new(

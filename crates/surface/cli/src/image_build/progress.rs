@@ -1,6 +1,7 @@
 //! Starts a build, prints its log and cancels it on Ctrl-C.
 
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -21,8 +22,19 @@ const CANCEL_WAIT: Duration = Duration::from_secs(5);
 static SIGNALS_ABANDONED: LazyLock<watch::Sender<bool>> =
     LazyLock::new(|| watch::Sender::new(false));
 
+/// Whether a build waits for signals.
+static IS_FOLLOWING: AtomicBool = AtomicBool::new(false);
+
+/// Gives a command that has received a signal the time to clean up. Returns whether a build
+/// received it too; the caller must then await the build, which cancels itself and fails.
+pub fn claim_signal() -> bool {
+    SIGNALS_ABANDONED.send_replace(false);
+    IS_FOLLOWING.load(Ordering::Relaxed)
+}
+
 /// Leaves further signals to [`termination_after_build`].
 pub fn resume_signals() {
+    IS_FOLLOWING.store(false, Ordering::Relaxed);
     SIGNALS_ABANDONED.send_replace(true);
 }
 
@@ -74,6 +86,7 @@ pub(super) async fn run(
         server.call(routes::BuildCancel.at(id)).await.ok()
     };
     SIGNALS_ABANDONED.send_replace(false);
+    IS_FOLLOWING.store(true, Ordering::Relaxed);
     tokio::select! {
         biased;
         () = termination() => {}

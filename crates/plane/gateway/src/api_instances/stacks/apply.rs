@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{DataImpactView, Op, ServiceAction, StackApplied, StackBody};
+use prism_spec::StackSource;
 use prism_state::{Command, Reply, StackCommand, State, WorkloadRecord};
 use prism_types::Reason;
 use tokio::sync::OwnedMutexGuard;
@@ -66,9 +67,38 @@ pub(super) async fn deploy(
             );
             return Err(ApiError::new(Reason::Conflict, message).retryable());
         }
+        app.control
+            .read(|s| check_commit_order(s, &key, version, &loaded))
+            .await?;
         respond(&commit(&app, &request, &key, &body, loaded).await?)
     })
     .await
+}
+
+/// Refuses a commit if another was deployed since `version`. That one may be newer, and a repeated
+/// request fetches again.
+fn check_commit_order(
+    state: &State,
+    key: &StackKey,
+    version: u64,
+    loaded: &LoadedStack,
+) -> ApiResult<()> {
+    let updated = key.get(state).filter(|stack| stack.version != version);
+    match (
+        updated.map(|stack| &stack.source),
+        &loaded.translation.spec.source,
+    ) {
+        (Some(StackSource::Git(deployed)), StackSource::Git(own))
+            if deployed.commit != own.commit =>
+        {
+            let message = format!(
+                "commit {:.12} was deployed to stack {} while commit {:.12} was being prepared; try again",
+                deployed.commit, key.name, own.commit
+            );
+            Err(ApiError::new(Reason::Conflict, message).retryable())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks the rights, and answers a repeated idempotency key or `revision_id`.

@@ -36,6 +36,8 @@ pub(super) struct LoadTask {
     pub body: StackBody,
     /// See [`LoadTask::rights_of`].
     pub rights: Rights,
+    /// The caller, who owns the builds.
+    pub origin: Option<prism_state::Origin>,
     /// Stops `git` and `docker`.
     pub cancel: Arc<AtomicBool>,
     progress: watch::Sender<LoadProgress>,
@@ -136,13 +138,20 @@ impl LoadTask {
         self.rights.contains(Right::HostPaths)
     }
 
-    pub(super) fn new(app: &Arc<App>, key: &StackKey, body: &StackBody, rights: Rights) -> Self {
+    pub(super) fn new(
+        app: &Arc<App>,
+        request: &ApiRequest,
+        key: &StackKey,
+        body: &StackBody,
+        rights: Rights,
+    ) -> Self {
         let step = "reading the Compose files".to_owned();
         Self {
             app: app.clone(),
             key: key.clone(),
             body: body.clone(),
             rights,
+            origin: request.origin(),
             cancel: Arc::default(),
             progress: watch::channel(LoadProgress { step, result: None }).0,
         }
@@ -206,7 +215,7 @@ pub(super) async fn load(
     let identity =
         crate::handler::response::line(&(request.route.op.name(), &key.name, version, token, body));
     let id: LoadKey = (key.namespace.clone(), Sha256::digest(identity).into());
-    let task = LoadTask::new(app, key, body, rights);
+    let task = LoadTask::new(app, request, key, body, rights);
     let mut progress = app.stack_loads.join_or_start(&id, task)?;
     let budget = if request.route.op == Op::StackPush {
         Duration::MAX

@@ -1,125 +1,173 @@
-//! Builds the images of a stack from Git on the leader's Docker engine.
+//! Builds the images of a stack from Git on the cluster, or else with the leader's Docker. Blocking.
 
-use std::time::Duration;
+mod docker;
 
-use prism_checkout::{DiskFiles, ImageBuilder};
-use prism_protocol::rpc;
+use std::sync::atomic::Ordering;
+
+use prism_api::{BuildBody, BuildEvent};
+use prism_checkout::{BuildSource, DiskFiles};
 use prism_spec::StackEngine;
-use prism_stack::BuildInput;
-use prism_state::{State, has_image};
+use prism_stack::{BuildInput, build_network, is_builder_limitation};
+use prism_state::{State, has_image, missing_right};
+use prism_types::{Reason, Right};
 use tokio::runtime::Handle;
 
 use super::background::LoadTask;
 use super::internal;
-use crate::api_data::contents;
-use crate::app::App;
+use super::trees::{self, TreeContents};
+use crate::api_data::builds;
 use crate::handler::api_error::{ApiError, ApiResult};
 
-/// How long the node may take to report a loaded image.
-const REPORT_WAIT: Duration = Duration::from_secs(10);
-
-fn builder(task: &LoadTask) -> ApiResult<ImageBuilder> {
-    let host = task.app.config.docker_host.clone();
-    let host = host.ok_or_else(|| {
-        ApiError::invalid(
-            "the server has no Docker engine; set `--docker-host`, or name an `image`",
-        )
-    })?;
-    let mut builder = ImageBuilder::new(Some(host));
-    builder.limits.cancel = task.cancel.clone();
-    builder.check()?;
-    Ok(builder)
-}
-
-/// The builds to run. If the server cannot build, a service's `image` is pulled instead.
-pub(super) fn select<'a>(
-    task: &LoadTask,
-    all: &'a [BuildInput],
-    warnings: &mut Vec<String>,
-) -> ApiResult<Vec<&'a BuildInput>> {
-    let is_built = |input: &BuildInput| {
-        task.body
+/// The builds to attempt.
+pub(super) fn select<'a>(task: &LoadTask, all: &'a [BuildInput]) -> Vec<&'a BuildInput> {
+    let is_wanted = |input: &&BuildInput| {
+        let is_built = task
+            .body
             .built_images
-            .as_ref()
-            .is_some_and(|images| images.contains_key(&input.service))
+            .iter()
+            .any(|all| all.contains_key(&input.service));
+        // Earlier releases deployed such a service, so it must not be refused.
+        let runs_image =
+            || input.has_unsupported_key && input.image.is_some() && docker::check(task).is_err();
+        task.body.git.is_some() && !is_built && !runs_image()
     };
-    let wanted: Vec<_> = all
-        .iter()
-        .filter(|input| task.body.git.is_some() && !is_built(input))
-        .collect();
-    let Some(Err(mut error)) = wanted.first().map(|_| builder(task)) else {
-        return Ok(wanted);
-    };
-    if let Some(input) = wanted.iter().find(|input| input.image.is_none()) {
-        error.rejection.message.insert_str(
-            0,
-            &format!(
-                "{}: cannot build service {}: ",
-                input.location, input.service
-            ),
+    all.iter().filter(is_wanted).collect()
+}
+
+fn report(task: &LoadTask, input: &BuildInput, line: &str) {
+    task.report(format!(
+        "building service {} ({:.200})",
+        input.service,
+        line.trim()
+    ));
+}
+
+fn limitation(message: String) -> ApiError {
+    ApiError::new(Reason::Unsupported, message)
+}
+
+/// Builds the services of one checkout.
+pub(super) struct CheckoutBuilder<'a> {
+    pub task: &'a LoadTask,
+    pub files: DiskFiles,
+    pub engine: StackEngine,
+    pub runtime: &'a Handle,
+}
+
+impl CheckoutBuilder<'_> {
+    /// Returns the built image, or `None` if the service uses its `image`.
+    pub(super) fn build(
+        &self,
+        input: &BuildInput,
+        warnings: &mut Vec<String>,
+    ) -> ApiResult<Option<String>> {
+        let (task, stack) = (self.task, self.task.key.name.as_str());
+        if task.cancel.load(Ordering::Relaxed) {
+            return Err(ApiError::new(
+                Reason::Cancelled,
+                "the deployment was cancelled",
+            ));
+        }
+        let cluster = match self.on_cluster(input) {
+            Err(ApiError { rejection, .. })
+                if is_builder_limitation(rejection.reason, |cause| {
+                    rejection.cause == Some(cause)
+                }) =>
+            {
+                rejection.message
+            }
+            result => return result.map(Some),
+        };
+        if let Err(local) = docker::check(task) {
+            let name = input.built_name(stack);
+            let is_built = |s: &State| s.built_image(&task.key.namespace, &name).is_some();
+            let was_built = self.runtime.block_on(task.app.control.read(is_built));
+            let obstacles = format!("{cluster}; {}", local.rejection.message);
+            warnings.push(
+                input
+                    .fall_back_to_image(stack, &obstacles, was_built)
+                    .map_err(ApiError::invalid)?,
+            );
+            return Ok(None);
+        }
+        if !task.rights.contains(Right::Docker) {
+            let need =
+                format!("{cluster}; the build would have to run on the server's Docker engine");
+            return Err(missing_right(Right::Docker, &need).into());
+        }
+        if !input.wants_docker {
+            warnings.push(format!(
+                "Service {} was built with Docker: {cluster}",
+                input.service
+            ));
+        }
+        docker::run(task, input, &self.files, self.engine, self.runtime).map(Some)
+    }
+
+    fn on_cluster(&self, input: &BuildInput) -> ApiResult<String> {
+        let task = self.task;
+        let source = BuildSource::read(input, &self.files).map_err(|e| limitation(e.message))?;
+        self.check_bases(&source.base_images)?;
+        let mut contents = TreeContents::default();
+        let context = contents
+            .add_context(&source.context, &source.ignore)
+            .map_err(|e| {
+                limitation(format!(
+                    "cannot read the build context: {}",
+                    e.rejection.message
+                ))
+            })?;
+        trees::store(task, &contents, self.runtime)?;
+        let body = BuildBody {
+            name: input.built_name(task.key.name.as_str()),
+            dockerfile: source.text,
+            file_name: input.dockerfile.clone(),
+            context: Some(context),
+            target: input.target.clone(),
+            args: Some(input.args.clone()),
+            labels: Some(input.labels.clone()),
+            network: Some(build_network(task.rights.contains(Right::PrivateNetwork))),
+            architecture: input.architecture(),
+            no_cache: Some(input.no_cache),
+            pull: Some(input.pull),
+            ..BuildBody::default()
+        };
+        let mut progress = |event: &BuildEvent| report(task, input, &event.to_string());
+        let build = builds::run(
+            &task.app,
+            task.origin.clone(),
+            &task.key.namespace,
+            body,
+            &mut progress,
         );
-        return Err(error);
+        // A superseded build is usable, because the stack's version orders the deployments.
+        let image = task.block_on(self.runtime, Box::pin(build))?.image;
+        image.ok_or_else(|| internal("the build has no image"))
     }
-    warnings.push(format!("No image was built: {}", error.rejection.message));
-    Ok(Vec::new())
-}
 
-pub(super) fn repository(task: &LoadTask, input: &BuildInput) -> String {
-    prism_stack::stack_name(&format!("{}-{}", task.key.name, input.service)).to_string()
-}
-
-/// Returns the image's name. Blocks.
-pub(super) fn run(
-    task: &LoadTask,
-    input: &BuildInput,
-    files: &DiskFiles,
-    engine: StackEngine,
-    runtime: &Handle,
-) -> ApiResult<String> {
-    task.report(format!("building service {}", input.service));
-    let builder = builder(task)?;
-    let mut progress = |line: &str| {
-        task.report(format!(
-            "building service {} ({:.200})",
-            input.service,
-            line.trim()
-        ))
-    };
-    let image = builder.build(input, files, &repository(task, input), &mut progress)?;
-    let (app, name) = (&*task.app, &image.reference);
-    if engine == StackEngine::Prism && !runtime.block_on(is_loaded(app, name)) {
-        task.report(format!("loading image {name}"));
-        let directory = tempfile::tempdir_in(&app.config.checkout_dir).map_err(internal)?;
-        let archive = directory.path().join("image.tar");
-        builder.save(&image, &archive)?;
-        task.block_on(
-            runtime,
-            load(app, archive.to_string_lossy().into_owned(), name),
-        )?;
+    /// Keeps the cluster from pulling a stranger's image in place of one that was made in Docker.
+    fn check_bases(&self, bases: &[String]) -> ApiResult<()> {
+        let task = self.task;
+        let Some(engine) = docker::builder(task)
+            .ok()
+            .filter(|_| task.rights.contains(Right::Docker))
+        else {
+            return Ok(());
+        };
+        for base in bases {
+            let is_stored = |s: &State| {
+                s.built_image(&task.key.namespace, base).is_some()
+                    || s.nodes()
+                        .any(|node| has_image(&node.record().facts.images, base))
+            };
+            if !self.runtime.block_on(task.app.control.read(is_stored))
+                && engine.has_unpublished(base)
+            {
+                return Err(limitation(format!(
+                    "the image {base} exists only in Docker"
+                )));
+            }
+        }
+        Ok(())
     }
-    Ok(image.reference)
-}
-
-async fn is_loaded(app: &App, name: &str) -> bool {
-    let has = |s: &State| {
-        s.nodes()
-            .any(|node| has_image(&node.record().facts.images, name))
-    };
-    app.control.read(has).await
-}
-
-async fn load(app: &App, archive: String, name: &str) -> ApiResult<()> {
-    let mut commits = app.control.changed();
-    let node = contents::own_node(app).await?;
-    node.service
-        .call(rpc::ImageLoad {
-            path: archive,
-            name: Some(name.to_owned()),
-        })
-        .await?;
-    let reported =
-        async { while !is_loaded(app, name).await && commits.changed().await.is_ok() {} };
-    tokio::time::timeout(REPORT_WAIT, reported)
-        .await
-        .map_err(|_| internal(format!("the node did not report image {name}")))
 }

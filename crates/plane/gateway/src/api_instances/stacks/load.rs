@@ -1,4 +1,4 @@
-//! Turns a request into translated workloads with pinned images. It changes no cluster state.
+//! Turns a request into translated workloads with pinned images. It changes no stack.
 
 use std::sync::Arc;
 
@@ -97,29 +97,27 @@ fn load_project(
     let context = BindContext::new(task, &project, &files, &options);
     let binds = task.block_on(runtime, context.resolve(&mut options))?;
     let mut warnings: Vec<String> = project.warnings.iter().map(ToString::to_string).collect();
-    let builds = build::select(task, &inputs.builds, &mut warnings)?;
-    if !builds.is_empty() && !task.rights.contains(Right::Docker) {
-        return Err(prism_state::missing_right(
-            Right::Docker,
-            "`build` runs on the server's Docker engine",
-        )
-        .into());
-    }
+    let builds = build::select(task, &inputs.builds);
     // Stand-in names let a refusal come before a long build.
     options.built_images.extend(
         builds
             .iter()
-            .map(|it| (it.service.clone(), build::repository(task, it))),
+            .map(|it| (it.service.clone(), it.repository(task.key.name.as_str()))),
     );
     let mut translation = translate(task, &project, &options)?;
     if let Some(checkout) = checkout.filter(|_| !builds.is_empty()) {
-        let files = checkout.files().in_directory(&project.directory);
+        let builder = build::CheckoutBuilder {
+            task,
+            files: checkout.files().in_directory(&project.directory),
+            engine: translation.spec.engine,
+            runtime,
+        };
         for input in builds {
-            let image = build::run(task, input, &files, translation.spec.engine, runtime);
-            options.built_images.insert(
-                input.service.clone(),
-                image.map_err(|e| about_service(&input.service, &["build"], e))?,
-            );
+            let built = builder.build(input, &mut warnings);
+            match built.map_err(|e| about_service(&input.service, &["build"], e))? {
+                Some(image) => options.built_images.insert(input.service.clone(), image),
+                None => options.built_images.remove(&input.service),
+            };
         }
         translation = translate(task, &project, &options)?;
     }

@@ -1,4 +1,5 @@
-//! Stores bind sources as trees. File times are fixed, so that unchanged files restart no service.
+//! Stores bind sources and build contexts as trees. File times are fixed, so that unchanged files
+//! restart no service.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -7,6 +8,7 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use prism_dockerfile::IgnoreRules;
 use prism_protocol::{DataCall, RedactedBytes, rpc};
 use prism_spec::limits::TREE_FILES_MAX;
 use prism_spec::{ContentRange, Manifest, ManifestEntry};
@@ -80,7 +82,7 @@ impl TreeContents {
             .filter(|_| root.is_file());
         let entries = match file {
             Some(name) => self.disk_entry(root, name).map(|entry| vec![entry]),
-            None => self.walk(root),
+            None => self.walk(root, None),
         };
         self.add_manifest(
             entries.map_err(|why| ApiError::invalid(why.to_string()))?,
@@ -88,22 +90,39 @@ impl TreeContents {
         )
     }
 
-    /// Lists a directory recursively, without following links.
-    pub fn walk(&mut self, root: &Path) -> io::Result<Vec<ManifestEntry>> {
+    /// Returns the digest of a build context's manifest.
+    pub(super) fn add_context(&mut self, root: &Path, ignore: &IgnoreRules) -> ApiResult<String> {
+        let entries = self
+            .walk(root, Some(ignore))
+            .map_err(|why| ApiError::invalid(why.to_string()))?;
+        Ok(self.add_manifest(entries, None)?.digest)
+    }
+
+    /// Lists a directory recursively, without following links. A build context has `ignore` rules,
+    /// and also lists directories, because the rules can leave one empty.
+    pub fn walk(
+        &mut self,
+        root: &Path,
+        ignore: Option<&IgnoreRules>,
+    ) -> io::Result<Vec<ManifestEntry>> {
         let (mut entries, mut directories) = (Vec::new(), vec![PathBuf::new()]);
         while let Some(directory) = directories.pop() {
             for child in fs::read_dir(root.join(&directory))? {
                 let child = child?;
                 let inside = directory.join(child.file_name());
-                if child.file_type()?.is_dir() {
-                    directories.push(inside);
-                } else if entries.len() < TREE_FILES_MAX {
-                    entries.push(self.disk_entry(&child.path(), utf8(&inside)?)?);
-                } else {
+                let (name, is_directory) = (inside.to_string_lossy(), child.file_type()?.is_dir());
+                if is_directory && !ignore.is_some_and(|rules| rules.skips_directory(&name)) {
+                    directories.push(inside.clone());
+                }
+                if ignore.map_or(is_directory, |rules| rules.excludes(&name)) {
+                    continue;
+                }
+                if entries.len() == TREE_FILES_MAX {
                     return Err(io::Error::other(format!(
                         "it has more than {TREE_FILES_MAX} files"
                     )));
                 }
+                entries.push(self.disk_entry(&child.path(), utf8(&inside)?)?);
             }
         }
         Ok(entries)
@@ -117,7 +136,7 @@ impl TreeContents {
         let metadata = fs::symlink_metadata(path)?;
         if metadata.is_symlink() {
             entry.link = Some(utf8(&fs::read_link(path)?)?.to_owned());
-        } else {
+        } else if !metadata.is_dir() {
             let (digest, size) = prism_objects::sha256_of(File::open(path)?)?;
             self.by_digest
                 .insert(digest.clone(), (size, ContentPlace::Disk(path.to_owned())));
@@ -188,7 +207,7 @@ pub(super) fn store(task: &LoadTask, contents: &TreeContents, runtime: &Handle) 
     let namespace = || task.key.namespace.clone();
     let digests: Vec<String> = contents.by_digest.keys().cloned().collect();
     for some in digests.chunks(DIGESTS_PER_CALL) {
-        task.report("storing the mounted files".to_owned());
+        task.report("storing the project's files".to_owned());
         let query = rpc::MissingContent(namespace(), some.to_vec());
         let query = crate::api_data::contents::call(&task.app, query);
         let missing = task.block_on(runtime, async { Ok(query.await?) })?;

@@ -38,7 +38,7 @@ pub struct StackArgs {
 pub(super) enum StackCommand {
     /// Create or update a stack and wait until its services are ready
     #[command(after_help = "\
-Mounts or copies relative binds, builds images with Docker, and updates the
+Mounts or copies relative binds, builds images on the cluster, and updates the
 services that changed. Services that left the file are removed; their volumes
 stay. If a service fails, prints the cause and its output and exits with
 status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]

@@ -1,27 +1,30 @@
-//! Builds images with the local Docker, and loads them for Prism's engine.
+//! Builds the images of a local project on the cluster, or else with Docker.
+
+mod docker;
 
 use std::collections::BTreeMap;
 
-use prism_api::{ImageLoad, routes};
-use prism_checkout::{BuiltImage, DiskFiles, ImageBuilder};
-use prism_spec::RegistryImage;
+use prism_api::routes;
+use prism_checkout::{BuildSource, DiskFiles};
 use prism_spec::StackEngine;
-use prism_stack::BuildInput;
+use prism_stack::{BuildInput, build_network, is_builder_limitation};
+use prism_types::{Name, Reason, Right};
 
-use super::local_work::{blocking, cancel_flag};
 use crate::exit::Failure;
+use crate::image_build::{self, ContextFilter, DockerfileSource, ImageBuild};
+use crate::listing;
 use crate::output::CliOutput;
-use crate::project::upload::VERIFY_TIMEOUT;
 use crate::server::Server;
-use crate::{dirs, listing};
 
-fn builder() -> ImageBuilder {
-    let mut builder = ImageBuilder::new(None);
-    builder.limits.cancel = cancel_flag();
-    builder
+struct StackBuilder<'a> {
+    name: &'a str,
+    engine: StackEngine,
+    directory: &'a DiskFiles,
+    server: &'a Server,
+    out: &'a CliOutput,
 }
 
-/// Returns the built images by service. If building is impossible, the services use their `image`.
+/// Returns the built images by service. A service that is absent uses its `image`.
 pub(super) async fn build_all(
     stack: &str,
     builds: &[BuildInput],
@@ -30,118 +33,123 @@ pub(super) async fn build_all(
     server: &Server,
     out: &CliOutput,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    let nodes = match engine {
-        StackEngine::Prism => local_nodes(server).await?,
-        StackEngine::Docker => Vec::new(),
-    };
-    let obstacle = match blocking(|| Ok(builder().check()?)).await {
-        Err(e) => Some(e.message().to_owned()),
-        Ok(()) => (engine == StackEngine::Prism && nodes.is_empty())
-            .then(|| "no node runs on this machine to load the image".to_owned()),
+    let builder = StackBuilder {
+        name: stack,
+        engine,
+        directory,
+        server,
+        out,
     };
     let mut images = BTreeMap::new();
-    for build in builds {
-        if let Some(obstacle) = &obstacle {
-            out.note(&fallback_warning(build, obstacle)?);
-            continue;
-        }
-        let image = build_one(stack, build, directory, out).await?;
-        images.insert(build.service.clone(), image.reference.clone());
-        if engine == StackEngine::Prism {
-            load(image, nodes.clone(), server, out).await?;
+    for input in builds {
+        if let Some(image) = Box::pin(builder.build(input)).await? {
+            images.insert(input.service.clone(), image);
         }
     }
     Ok(images)
 }
 
-pub(super) fn fallback_warning(build: &BuildInput, obstacle: &str) -> Result<String, Failure> {
-    let problem = format!(
-        "{}: cannot build service {}: {obstacle}",
-        build.location, build.service
-    );
-    match &build.image {
-        Some(image) => Ok(format!("warning: {problem}; using the image {image}")),
-        None => Err(Failure::invalid(problem).next(format!(
-            "build `{}` with Docker, push the image or load it with `prismctl image load`, and set the service's `image`",
-            build.context
-        ))),
+fn limitation(message: &str) -> Failure {
+    Failure::invalid(message).with_reason(Reason::Unsupported, "")
+}
+
+fn is_limitation(failure: &Failure) -> bool {
+    failure
+        .reason()
+        .is_some_and(|reason| is_builder_limitation(reason, |cause| failure.has_cause(cause)))
+}
+
+impl StackBuilder<'_> {
+    async fn build(&self, input: &BuildInput) -> Result<Option<String>, Failure> {
+        let cluster = match self.on_cluster(input).await {
+            Err(failure) if is_limitation(&failure) => failure.message().to_owned(),
+            result => return result.map(Some),
+        };
+        let Some(local) = docker::obstacle(self).await? else {
+            self.out.note(&format!(
+                "building service {} with Docker: {cluster}",
+                input.service
+            ));
+            return docker::build(self, input).await.map(Some);
+        };
+        let was_built = self.is_built(&input.built_name(self.name)).await?;
+        let warning = input
+            .fall_back_to_image(self.name, &format!("{cluster}; {local}"), was_built)
+            .map_err(Failure::invalid)?;
+        self.out.note(&format!("warning: {warning}"));
+        Ok(None)
     }
-}
 
-async fn build_one(
-    stack: &str,
-    build: &BuildInput,
-    directory: &DiskFiles,
-    out: &CliOutput,
-) -> Result<BuiltImage, Failure> {
-    out.note(&format!("building service {}", build.service));
-    let repository = prism_stack::stack_name(&format!("{stack}-{}", build.service)).to_string();
-    let (build, directory, out) = (build.clone(), directory.clone(), out.clone());
-    blocking(move || {
-        let mut progress =
-            |line: &str| out.note(&format!("[{}] {}", build.service, line.trim_end()));
-        Ok(builder().build(&build, &directory, &repository, &mut progress)?)
-    })
-    .await
-}
+    async fn on_cluster(&self, input: &BuildInput) -> Result<String, Failure> {
+        // An older server would refuse the build only after the upload.
+        if let Err(failure) = self.server.call(routes::BuildList.query("limit", 1)).await
+            && failure.reason() == Some(Reason::NotFound)
+        {
+            return Err(limitation("the server is too old to build images"));
+        }
+        let source =
+            BuildSource::read(input, self.directory).map_err(|e| limitation(&e.message))?;
+        self.check_bases(source.base_images).await?;
+        let rights = self
+            .server
+            .call(routes::CallerGet)
+            .await?
+            .allow
+            .unwrap_or_default();
+        let mut build = ImageBuild::new(&input.built_name(self.name), &source.context);
+        build.dockerfile = source
+            .dockerfile
+            .map_or(DockerfileSource::Text(source.text), DockerfileSource::File);
+        build.target.clone_from(&input.target);
+        build.args.clone_from(&input.args);
+        build.network = build_network(rights.contains(&Right::PrivateNetwork));
+        build.no_cache = input.no_cache;
+        build.request.labels = Some(input.labels.clone());
+        build.request.pull = Some(input.pull);
+        build.request.architecture = input.architecture();
+        let context = build
+            .scan(ContextFilter::Docker)
+            .map_err(|e| limitation(e.message()))?;
+        image_build::latest_reference(
+            &image_build::send(build.body()?, context, self.server).await?,
+        )
+    }
 
-/// The connected nodes on this machine. A node loads images only from its own disk.
-async fn local_nodes(server: &Server) -> Result<Vec<String>, Failure> {
-    let nodes = listing::fetch_all(server, routes::NodeList, u32::MAX).await?;
-    let system = rustix::system::uname();
-    let hostname = system.nodename().to_str().ok();
-    Ok(nodes
-        .into_iter()
-        .filter(|node| node.facts.as_ref().map(|facts| &*facts.hostname) == hostname)
-        .map(|node| node.name)
-        .collect())
-}
-
-/// Loads the image on the nodes that lack it. The reference contains the image's ID, so a node that
-/// has the name has the same image.
-async fn load(
-    image: BuiltImage,
-    mut nodes: Vec<String>,
-    server: &Server,
-    out: &CliOutput,
-) -> Result<(), Failure> {
-    let name = image.reference.clone();
-    let canonical = |name: &str| {
-        RegistryImage::parse(name).map_or_else(|_| name.to_owned(), |image| image.name())
-    };
-    for stored in listing::fetch_all(server, routes::ImageList, u32::MAX).await? {
-        if canonical(&stored.name) == canonical(&name) {
-            nodes.retain(|node| !stored.nodes.contains(node));
+    /// Keeps the cluster from pulling a stranger's image in place of one that was made in Docker.
+    async fn check_bases(&self, bases: Vec<String>) -> Result<(), Failure> {
+        let stored = match listing::fetch_all(self.server, routes::ImageList, u32::MAX).await {
+            Err(failure) if failure.reason() == Some(Reason::Forbidden) => Vec::new(),
+            result => result?,
+        };
+        let mut missing = Vec::new();
+        for base in bases {
+            let name = docker::canonical(&base);
+            let is_loaded = stored
+                .iter()
+                .any(|it| it.built.is_none() && docker::canonical(&it.name) == name);
+            if !is_loaded && !self.is_built(&base).await? {
+                missing.push(base);
+            }
+        }
+        match docker::find_unpublished(missing).await? {
+            Some(base) => Err(limitation(&format!(
+                "the image {base} exists only in Docker"
+            ))),
+            None => Ok(()),
         }
     }
-    if nodes.is_empty() {
-        return Ok(());
+
+    async fn is_built(&self, image: &str) -> Result<bool, Failure> {
+        let namespace = self
+            .server
+            .target()
+            .namespace
+            .as_ref()
+            .map_or("default", Name::as_str);
+        Ok(
+            crate::verb::image::find_built(self.server, namespace, image)
+                .await?
+                .is_some(),
+        )
     }
-    // The temporary directory is often in memory, and an image can be large.
-    let parent = dirs::state()
-        .unwrap_or_else(std::env::temp_dir)
-        .join("builds");
-    let scratch = dirs::create_private(&parent)
-        .and_then(|()| tempfile::tempdir_in(&parent))
-        .map_err(|e| {
-            Failure::file(format!(
-                "cannot save the image in {}: {e}",
-                parent.display()
-            ))
-        })?;
-    let archive = scratch.path().join("image.tar");
-    let path = archive.display().to_string();
-    blocking(move || Ok(builder().save(&image, &archive)?)).await?;
-    for node in nodes {
-        out.note(&format!("loading {name} on node {node}"));
-        let body = ImageLoad {
-            path: path.clone(),
-            name: Some(name.clone()),
-            node: Some(node),
-        };
-        server
-            .request(routes::ImageLoad.json(&body).extra_timeout(VERIFY_TIMEOUT))
-            .await?;
-    }
-    Ok(())
 }

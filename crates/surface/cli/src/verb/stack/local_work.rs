@@ -33,11 +33,16 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 pub(super) async fn interruptible(command: impl Future<Output = CliResult>) -> CliResult {
+    let mut command = Box::pin(command);
     tokio::select! {
         biased;
         () = crate::signals::termination() => {}
-        result = command => return result,
+        result = &mut command => return result,
     }
+    if crate::image_build::claim_signal() {
+        return command.await;
+    }
+    drop(command);
     CANCELLED.store(true, Ordering::Relaxed);
     drop(tokio::time::timeout(CLEANUP_WAIT, RUNNING.write()).await);
     Ok(Exit::Interrupted)

@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::Parser;
 use prism_api::{Described, ServiceView, StackApplied, StackView};
 use prism_compose::LoadOptions;
-use prism_stack::BuildInput;
 use prism_types::{RolloutPhase, WorkloadReason};
 use tempfile::TempDir;
 
@@ -192,18 +191,6 @@ fn touching_a_mounted_file_keeps_its_tree() {
         before.manifest
     );
     assert_eq!(before.file.as_deref(), Some("nginx.conf"));
-}
-
-#[test]
-fn without_docker_a_build_needs_an_image() {
-    let mut input = BuildInput::default();
-    assert!(build::fallback_warning(&input, "no docker").is_err());
-    input.image = Some("app:1".into());
-    assert!(
-        build::fallback_warning(&input, "no docker")
-            .unwrap()
-            .contains("app:1")
-    );
 }
 
 fn stack(app: RolloutPhase, db: RolloutPhase) -> StackView {

@@ -165,7 +165,7 @@ pub(crate) async fn locate_binds(
         .control
         .read(|s| LoadTask::rights_of(s, request, &key))
         .await;
-    let task = LoadTask::new(app, &key, &body, rights);
+    let task = LoadTask::new(app, request, &key, &body, rights);
     let mut options = app.control.read(|s| load::options(s, &task)).await?;
     let runtime = tokio::runtime::Handle::current();
     let found = blocking(move || {

@@ -81,6 +81,37 @@ def test_an_identical_build_is_reused_unless_the_cache_is_skipped() -> None:
     assert first == second != third
 
 
+def test_an_edited_file_repeats_only_the_later_steps(tmp_path: Path) -> None:
+    def build(text: str, skip_cache: bool = False) -> str:
+        (tmp_path / "source").write_text(text)
+        template = (
+            Template(file_context_path=tmp_path)
+            .from_base_image()
+            .set_workdir("/app")
+            .run_cmd("date +%s%N > installed")
+            .copy("source", ".")
+        )
+        Template.build(template, "edited", skip_cache=skip_cache)
+        installed, source = output("edited", "cat installed source")
+        assert source == text
+        return installed
+
+    assert build("a") == build("b") != build("c", skip_cache=True) == build("d")
+
+
+def test_a_step_that_leaves_a_process_runs_again() -> None:
+    for word in ["first", "second"]:
+        template = (
+            Template()
+            .from_base_image()
+            .run_cmd("nohup sleep 600 >/dev/null 2>&1 & echo $! > pid")
+            .run_cmd(f"kill -0 $(cat pid) && echo {word}")
+        )
+        log: list[LogEntry] = []
+        Template.build(template, "daemon", on_build_logs=log.append)
+        assert not any("CACHED" in entry.message for entry in log)
+
+
 def test_tags_can_be_assigned_and_removed() -> None:
     build = Template.build(Template().from_base_image(), "tagged:v1")
     Template.assign_tags("tagged:v1", "stable")

@@ -1,5 +1,6 @@
 //! Handlers that request, start and report on builds.
 
+mod cache;
 mod log;
 mod plan;
 mod runner;

@@ -66,7 +66,8 @@ pub(super) struct BuildPlan {
     pub(super) base: Template,
     pub(super) steps: Vec<Step>,
     pub(super) cache_key: String,
-    pub(super) skip_cache: bool,
+    /// The index of the first step that must not come from the cache.
+    pub(super) forced_from: Option<usize>,
 }
 
 impl BuildPlan {
@@ -112,6 +113,7 @@ impl BuildPlan {
                 ));
             }
         };
+        base.steps_key = None;
         base.cpu_count = size.cpu_count.or(base.cpu_count);
         base.memory_mb = size.memory_mb.or(base.memory_mb);
         if definition.start_cmd.is_some() {
@@ -120,8 +122,13 @@ impl BuildPlan {
         base.ready_command = definition.ready_cmd.or(base.ready_command);
         Ok(Self {
             cache_key: digest(&json!([base, steps]).to_string()),
-            skip_cache: definition.force == Some(true)
-                || definition.steps.iter().any(|step| step.force == Some(true)),
+            forced_from: match definition.force {
+                Some(true) => Some(0),
+                _ => definition
+                    .steps
+                    .iter()
+                    .position(|step| step.force == Some(true)),
+            },
             base,
             steps,
         })

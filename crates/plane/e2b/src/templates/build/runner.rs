@@ -1,5 +1,7 @@
 //! Runs one build in the background and records its progress.
 
+mod checkpoints;
+
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -10,11 +12,9 @@ use tokio::time::{Instant, sleep};
 use super::failure;
 use super::log::BuildLog;
 use super::plan::BuildPlan;
-use super::steps::StepRunner;
 use crate::error::{Error, Result};
 use crate::sandboxes::{await_running, native_spec, set_lifetime};
 use crate::templates::document::{Build, Document, Failure, LogLine, Status};
-use crate::templates::shell::failed;
 use crate::templates::store::{TemplateStore, now};
 use crate::templates::{Template, start};
 
@@ -73,8 +73,8 @@ impl BuildRunner {
     }
 
     /// The sandboxes that run the steps and check the result. Names allow clean-up after a cancelled create.
-    fn sandbox_names(&self) -> [String; 2] {
-        ["build", "check"].map(|role| format!("template-{role}-{}", self.id))
+    fn sandbox_names(&self) -> [String; 3] {
+        ["build", "cache", "check"].map(|role| format!("template-{role}-{}", self.id))
     }
 
     fn snapshot_name(&self) -> String {
@@ -82,7 +82,7 @@ impl BuildRunner {
     }
 
     async fn build(&self, plan: BuildPlan, twin: Option<String>) -> Result<Template, Failure> {
-        if let Some(twin) = twin.filter(|_| !plan.skip_cache)
+        if let Some(twin) = twin.filter(|_| plan.forced_from.is_none())
             && let Some(template) = self.reuse(&twin).await
         {
             self.log.note(&format!(
@@ -90,7 +90,6 @@ impl BuildRunner {
             ));
             return Ok(template);
         }
-        let [name, _] = self.sandbox_names();
         let base = plan
             .base
             .alias
@@ -98,26 +97,8 @@ impl BuildRunner {
             .or(plan.base.image.as_ref())
             .unwrap_or(&plan.base.id);
         self.log.note(&format!("FROM {base}"));
-        let sandbox = self
-            .launch(&name, &plan.base)
-            .await
-            .map_err(|error| failure("base", error))?
-            .to_string();
-        let mut runner = StepRunner {
-            store: &self.store,
-            log: &self.log,
-            sandbox: &sandbox,
-            template: plan.base,
-        };
-        for (number, step) in (1..).zip(&plan.steps) {
-            self.log
-                .note(&format!("[{number}/{}] {step}", plan.steps.len()));
-            runner
-                .apply(step)
-                .await
-                .map_err(|error| failure(&format!("{number}"), failed(&step.to_string(), error)))?;
-        }
-        self.finalize(&sandbox, runner.template)
+        let (sandbox, template) = self.run_steps(&plan).await?;
+        self.finalize(&sandbox, template)
             .await
             .map_err(|error| failure("finalize", error))
     }
@@ -166,15 +147,11 @@ impl BuildRunner {
         let account = &self.store.account;
         self.log.note("Taking the snapshot");
 
-        let snapshot = routes::SnapshotCreate
-            .at(sandbox)
-            .query("name", self.snapshot_name())
-            .call(&account.api)
-            .await?;
+        let snapshot = self.final_snapshot(sandbox).await?;
         (template.image, template.snapshot) = (None, Some(snapshot.id));
         self.store.discard(routes::SandboxDelete, sandbox).await;
         self.log.note("Starting a sandbox from the snapshot");
-        let [_, name] = self.sandbox_names();
+        let [.., name] = self.sandbox_names();
         start(
             &account.api,
             &template,

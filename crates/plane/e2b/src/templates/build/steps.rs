@@ -53,6 +53,23 @@ impl StepRunner<'_> {
         Ok(())
     }
 
+    pub(super) async fn count_processes(&self) -> Option<u32> {
+        self.helper(Some("root"), &["count_processes"])
+            .await
+            .ok()?
+            .parse()
+            .ok()
+    }
+
+    /// Whether the steps have left no process running, given the count before them. Later steps may
+    /// need such a process, and a snapshot does not hold it.
+    pub(super) async fn is_idle(&self, before: Option<u32>) -> bool {
+        self.count_processes()
+            .await
+            .zip(before)
+            .is_some_and(|(now, before)| now <= before)
+    }
+
     /// As in a Dockerfile, all values of one step see the variables from before the step.
     async fn set_env(&mut self, pairs: &[[String; 2]]) -> Result<()> {
         let (mut env, mut bytes) = (self.template.env.clone(), 0);

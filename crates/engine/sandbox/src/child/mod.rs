@@ -56,7 +56,7 @@ use crate::supervisor::FILE_SIZE_MARGIN;
 use crate::template::Template;
 
 pub use plain::exec_unsandboxed;
-pub use program::{DEFAULT_DIRECTORY, explain_exec_error, plan, search_path};
+pub use program::{explain_exec_error, plan, search_path};
 
 /// What every child needs from the supervisor.
 #[derive(Clone, Copy)]

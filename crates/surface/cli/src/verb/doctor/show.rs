@@ -144,7 +144,7 @@ mod tests {
         );
         assert!(summary_line(&all).contains("cannot run here: 1 required feature missing"));
         assert!(summary_line(&all[..1]).contains("full isolation"));
-        assert_eq!(document(&host(), &all, &[])["sandboxes"], false);
+        assert_eq!(document(&host(None), &all, &[])["sandboxes"], false);
     }
 
     #[test]

@@ -64,12 +64,7 @@ pub async fn with_latest_run(
 ) -> Option<CliResult> {
     backend::get()?;
     let Some(run_dir) = RunDir::of_job(job) else {
-        return prism_local::retention::was_removed(job).then(|| {
-            let text = format!("the run of {job} was removed to free disk space");
-            Err(Failure::failed(Fault::File, text)
-                .with_reason(Reason::NotFound, "")
-                .next("run its file again: prismctl run FILE"))
-        });
+        return prism_local::retention::was_removed(job).then(|| Err(removed_error(job)));
     };
     if let Some(why) = run_dir.dependency_error() {
         return Some(Err(why.into()));
@@ -133,6 +128,13 @@ pub async fn with_latest_run(
             Err(e) => return Some(Err(e.into())),
         }
     }
+}
+
+fn removed_error(job: &str) -> Failure {
+    let text = format!("the run of {job} was removed to free disk space");
+    Failure::failed(Fault::File, text)
+        .with_reason(Reason::NotFound, "")
+        .next("run its file again: prismctl run FILE")
 }
 
 /// Connects to the node of another process that is executing or reading this run.

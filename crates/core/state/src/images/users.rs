@@ -40,8 +40,6 @@ impl State {
             self.retained_revisions()
                 .filter_map(|(_, it)| instance_key(&it.spec)),
         );
-        let services = self.stacks.values().flat_map(|it| &it.spec.services);
-        used.extend(services.filter_map(|it| instance_key(&it.workload.instance)));
         used.extend(self.agent_specs().filter_map(instance_key));
         let instances = self
             .instances()

@@ -9,6 +9,7 @@ mod beside_parallel;
 mod beside_xargs;
 mod burst;
 mod dashboard;
+mod deploy;
 mod e2b_start;
 mod exhaustion;
 mod failover;
@@ -100,6 +101,11 @@ const BENCHES: &[Bench] = &[
         name: "dashboard",
         about: "page times and sizes with 5,000 nodes and 100,000 tasks; CPU cost of 20 change streams",
         run: dashboard::run,
+    },
+    Bench {
+        name: "deploy",
+        about: "cold, unchanged and edited deploys, compared with `docker compose up --build`; memory for two layer sizes",
+        run: deploy::run,
     },
     Bench {
         name: "e2b-start",

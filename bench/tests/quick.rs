@@ -184,6 +184,19 @@ fn streams_are_compared_with_openssh_or_report_why_not() {
 }
 
 #[test]
+fn deploys_are_compared_with_compose_or_report_why_not() {
+    let metrics = &check("deploy", &[], &[])["metrics"];
+    let is_skipped = metrics["skipped"].is_string();
+    for figure in [
+        &metrics["flask"]["cold"]["speedup"],
+        &metrics["flask"]["edited"]["speedup"],
+        &metrics["memory"]["ratio_at_ten_times_the_bytes"],
+    ] {
+        assert_ne!(figure.is_number(), is_skipped, "{metrics}");
+    }
+}
+
+#[test]
 fn volume_backups_are_compared_with_restic_and_rsync_or_report_why_not() {
     let metrics = &check("volume-backup", &[], &[])["metrics"];
     let is_skipped = metrics["skipped"].is_string();

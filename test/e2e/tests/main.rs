@@ -6,6 +6,7 @@ mod alone;
 mod array_killed;
 mod attachments;
 mod borrowed;
+mod builds;
 mod built_images;
 mod capture;
 mod client_limits;

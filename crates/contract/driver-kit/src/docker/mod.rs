@@ -30,7 +30,14 @@ pub struct DockerEngine {
     registry: Option<BackgroundProcess>,
     _namespaces: BackgroundProcess,
     dir: tempfile::TempDir,
-    has_containerd_store: bool,
+    variant: EngineVariant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum EngineVariant {
+    Installed,
+    Docker26,
+    Docker26WithContainerdStore,
 }
 
 impl DockerEngine {
@@ -47,17 +54,26 @@ impl DockerEngine {
 
     /// Starts an engine without images.
     pub fn start() -> Self {
-        Self::launch(false)
+        Self::launch(EngineVariant::Installed)
     }
 
     /// Starts Docker 26 with the containerd image store and Buildx. Reports a skip if it is missing.
     pub fn with_containerd_store() -> Option<Self> {
+        Self::launch_docker_26(EngineVariant::Docker26WithContainerdStore)
+    }
+
+    /// Starts Docker 26 with its default image store and Buildx. Reports a skip if it is missing.
+    pub fn with_buildx() -> Option<Self> {
+        Self::launch_docker_26(EngineVariant::Docker26)
+    }
+
+    fn launch_docker_26(variant: EngineVariant) -> Option<Self> {
         if !Path::new(DOCKER_26).exists() {
             let reason = "Docker 26 is missing; run `scripts/setup-test-host --long`";
             prism_test_kit::report_skip(prism_test_kit::Requirement::Required, reason);
             return None;
         }
-        let engine = Self::launch(true);
+        let engine = Self::launch(variant);
         let client = engine.directory().join("client");
         fs::create_dir_all(&client).expect("create a directory");
         std::os::unix::fs::symlink(
@@ -69,13 +85,13 @@ impl DockerEngine {
     }
 
     fn search_path(&self) -> String {
-        match self.has_containerd_store {
-            true => format!("{DOCKER_26}/bin:{}", process::search_path()),
-            false => process::search_path(),
+        match self.variant {
+            EngineVariant::Installed => process::search_path(),
+            _ => format!("{DOCKER_26}/bin:{}", process::search_path()),
         }
     }
 
-    fn launch(has_containerd_store: bool) -> Self {
+    fn launch(variant: EngineVariant) -> Self {
         // Socket paths are limited to 107 bytes, so TMPDIR may be too long.
         let dir = tempfile::Builder::new()
             .prefix("prism-docker-")
@@ -95,7 +111,7 @@ impl DockerEngine {
             registry: None,
             _namespaces: namespaces,
             dir,
-            has_containerd_store,
+            variant,
         };
         engine.restart();
         engine
@@ -120,7 +136,7 @@ impl DockerEngine {
             .arg(self.host())
             .arg("--data-root")
             .arg(self.directory().join("data"));
-        if self.has_containerd_store {
+        if self.variant == EngineVariant::Docker26WithContainerdStore {
             let config = self.directory().join("daemon.json");
             fs::write(&config, r#"{"features": {"containerd-snapshotter": true}}"#)
                 .expect("write the engine's settings");

@@ -1,0 +1,125 @@
+//! Tests `build` and `deploy`. Each script has its own network namespace. Needs root.
+
+use std::path::Path;
+
+use prism_driver_kit::docker::DockerEngine;
+use prism_e2e::TestEnv;
+
+use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
+use crate::services::{HELPERS, SHUTDOWN};
+use crate::workloads::script;
+
+const FIXTURES: &str = "/opt/prism-test/builds";
+const BUILDAH: &str = "/opt/prism-test/builders/bin/buildah";
+const SUBORDINATE_IDS: &str = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid\n";
+
+fn run(account: &str, name: &str) {
+    run_after("", account, name);
+}
+
+/// Runs `setup` as root first.
+fn run_after(setup: &str, account: &str, name: &str) {
+    // The ordinary account may be unable to read the checkout.
+    let directory = TestEnv::repo("test/e2e/tests/builds");
+    let prepare = format!("cp -r '{directory}'/* .\n{setup}");
+    let lines = format!("{HELPERS}. ./helpers.sh\n. ./{name}.sh{SHUTDOWN}");
+    on_machine_as(account, &prepare, &script(&lines));
+}
+
+fn deploy_apps(account: &str) {
+    if !Path::new(FIXTURES).exists() {
+        prism_test_kit::skip!("no {FIXTURES}; sudo scripts/setup-test-host --long creates it");
+    }
+    run(account, "apps");
+}
+
+fn compare_with_peers(account: &str) {
+    if !Path::new(FIXTURES).exists() || !Path::new(BUILDAH).exists() {
+        prism_test_kit::skip!("no base image or Buildah; run sudo scripts/setup-test-host --long");
+    }
+    if let Some(engine) = DockerEngine::with_buildx() {
+        let setup = format!("DOCKER_HOST='{}' bash build-with-peers.sh", engine.host());
+        run_after(&setup, account, "peers");
+    }
+}
+
+#[test]
+fn only_steps_with_changed_inputs_run_again() {
+    run(AS_ROOT, "cache");
+}
+
+#[test]
+fn secrets_and_mounts_leave_no_trace() {
+    run(AS_ROOT, "secrets");
+}
+
+#[test]
+fn an_ordinary_account_builds_with_secrets_and_mounts() {
+    run(AS_USER, "secrets");
+}
+
+#[test]
+fn a_redeploy_keeps_its_url_and_a_failed_one_keeps_serving() {
+    run(AS_ROOT, "redeploy");
+}
+
+#[test]
+fn an_ordinary_account_reuses_cached_steps() {
+    run(AS_USER, "cache");
+}
+
+#[test]
+fn an_ordinary_account_redeploys() {
+    run(AS_USER, "redeploy");
+}
+
+#[test]
+fn bad_input_is_refused_with_its_line() {
+    run(AS_ROOT, "bad-input");
+}
+
+#[test]
+fn specs_build_their_own_images() {
+    run(AS_ROOT, "specs");
+}
+
+#[test]
+fn four_apps_answer_on_two_nodes() {
+    deploy_apps(AS_ROOT);
+}
+
+#[test]
+fn an_ordinary_account_deploys_four_apps() {
+    deploy_apps(AS_USER);
+}
+
+#[test]
+fn a_service_survives_the_loss_of_the_node_that_built_it() {
+    run(AS_ROOT, "node-loss");
+}
+
+#[test]
+fn a_failover_keeps_images_and_fails_the_running_build() {
+    run(AS_ROOT, "failover");
+}
+
+#[test]
+fn runaway_builds_leave_the_service_answering() {
+    run(AS_ROOT, "runaway");
+}
+
+#[test]
+fn an_older_build_never_replaces_a_newer_one() {
+    run(AS_ROOT, "overtaken");
+}
+
+#[test]
+fn images_match_those_of_docker_and_buildah() {
+    compare_with_peers(AS_ROOT);
+}
+
+#[test]
+fn an_ordinary_accounts_images_match_those_of_docker_and_buildah() {
+    compare_with_peers(&[SUBORDINATE_IDS, AS_USER].concat());
+}
+

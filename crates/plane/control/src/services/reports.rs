@@ -94,7 +94,7 @@ impl ServicePublisher {
 
 impl Control {
     /// Counts as one request to a workload that scales to zero, which wakes it or keeps it awake.
-    pub fn record_activity(&self, id: WorkloadId) {
+    pub fn keep_awake(&self, id: WorkloadId) {
         let mut publisher = self.services();
         publisher.load.entry(id).or_default();
         publisher.check_load(id);

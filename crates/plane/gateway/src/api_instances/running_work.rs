@@ -36,7 +36,7 @@ pub(crate) async fn locate(
             if let Subject::Workload(id) = located.subject
                 && (!allow_stopped || request.route.op == Op::WorkloadChannelWrite)
             {
-                app.control.record_activity(id);
+                app.control.keep_awake(id);
             }
             Ok(located)
         }
@@ -177,12 +177,12 @@ pub(crate) async fn keep_awake(control: &Control, subject: &Subject) -> Infallib
     };
     loop {
         tokio::time::sleep(ACTIVITY_INTERVAL).await;
-        control.record_activity(*id);
+        control.keep_awake(*id);
     }
 }
 
 pub(crate) async fn wake(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = workloads::id_of(app, request).await?;
-    app.control.record_activity(id);
+    app.control.keep_awake(id);
     Ok(response::no_content())
 }

@@ -99,7 +99,7 @@ fn mismatch(
         "aarch64" => "arm64",
         other => other,
     };
-    if record.pool.is_some() || record.facts.borrowed {
+    if record.pool.is_some() {
         Some("is a temporary node of a pool".to_owned())
     } else if !node.is_schedulable() {
         Some("is unavailable, cordoned or drained".to_owned())

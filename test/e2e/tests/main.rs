@@ -65,6 +65,7 @@ mod slow_clients;
 mod slow_members;
 mod stack_binds;
 mod stack_builds;
+mod stack_services;
 mod stacks;
 mod stores;
 mod surface;

@@ -114,9 +114,10 @@ pub use sandbox::{
 pub use schedule::{ScheduleRunView, ScheduleView};
 pub use schema::{Definitions, Described, Page};
 pub use stack::{
-    BindMode, ClientBind, ClientDirectory, GitRepository, GitSourceView, ProjectOrigin,
-    PushReceipt, ServiceAction, ServicePlan, ServiceView, StackApplied, StackBinds, StackBody,
-    StackPlan, StackView, StackWebhook, UploadedTree, stack_preparing,
+    BindMode, ClientBind, ClientDirectory, GitRepository, GitSourceView, OneOffBody, ProjectOrigin,
+    PushReceipt, ServiceAction, ServiceDependency, ServicePlan, ServiceSelection, ServiceView,
+    StackApplied, StackBinds, StackBody, StackPlan, StackView, StackWebhook, UploadedTree,
+    stack_preparing,
 };
 pub use sweep::{
     AggregateView, BeamStatus, BeamView, BestBeam, ObjectiveView, PendingBeam, RunnerOutput,

@@ -34,7 +34,7 @@ pub fn load(
     }
     let name = loader.project_name(options, &documents, &env)?;
     env.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
-    let profiles = loader.list_setting(&options.profiles, &env, "COMPOSE_PROFILES", ",");
+    let mut profiles = loader.list_setting(&options.profiles, &env, "COMPOSE_PROFILES", ",");
 
     let mut root = loader.combine(
         documents,
@@ -45,6 +45,16 @@ pub fn load(
     )?;
     schema::finish(&mut root, PROJECT, "", &mut loader.state)?;
     defaults::apply(&mut root, &name, &mut loader.state)?;
+    for name in &options.services {
+        if let Some(service) = root.get_path(&["services", name.as_str()]) {
+            profiles.extend(
+                service
+                    .items_of("profiles")
+                    .iter()
+                    .map(|it| it.text().to_owned()),
+            );
+        }
+    }
     let disabled_services = take_disabled(&mut root, &profiles);
     consistency::check(&mut root, &disabled_services)?;
     for (service_name, service) in root.section("services").entries_mut() {

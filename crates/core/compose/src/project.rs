@@ -15,6 +15,8 @@ pub struct LoadOptions {
     pub default_name: String,
     /// Enabled profiles; `*` enables all. If empty: `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
+    /// Services named on the command line, whose profiles are enabled too.
+    pub services: Vec<String>,
     /// Literal variables, which override those of env files.
     pub env: BTreeMap<String, String>,
     /// Files to read instead of `.env` (`--env-file`).

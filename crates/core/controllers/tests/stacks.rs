@@ -2,6 +2,7 @@
 
 mod backups;
 mod kept_data;
+mod partial;
 mod replaced_files;
 mod stop_order;
 
@@ -70,6 +71,7 @@ impl TestCluster {
             engine: Default::default(),
             services,
             inactive: Vec::new(),
+            partial: false,
             source: Default::default(),
             revision_id: None,
             secrets: Vec::new(),

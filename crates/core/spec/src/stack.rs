@@ -22,6 +22,9 @@ pub struct StackSpec {
     /// Services of disabled profiles, which an apply leaves as they are.
     #[serde(default, skip_serializing_if = "is_default")]
     pub inactive: Vec<String>,
+    /// Whether an apply leaves every service that is not in `services` as it is.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub partial: bool,
     /// The origin of the Compose files.
     #[serde(default, skip_serializing_if = "is_default")]
     pub source: StackSource,

@@ -2,6 +2,7 @@
 
 mod host_binds;
 mod network;
+mod selection;
 mod services;
 mod storage;
 mod tuning;

@@ -130,6 +130,7 @@ pub fn translate(
                 })
                 .collect(),
             inactive: project.disabled_services.keys().cloned().collect(),
+            partial: false,
             source: StackSource::Files,
             revision_id: None,
             secrets: report.secrets.keys().cloned().collect(),

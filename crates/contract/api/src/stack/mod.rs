@@ -9,7 +9,9 @@ use prism_types::{Labels, TimeMs};
 
 pub use binds::{BindMode, ClientBind, ClientDirectory, ProjectOrigin, StackBinds};
 pub use plan::{ServiceAction, ServicePlan, StackPlan};
-pub use request::{GitRepository, StackBody, UploadedTree, stack_preparing};
+pub use request::{
+    GitRepository, OneOffBody, ServiceSelection, StackBody, UploadedTree, stack_preparing,
+};
 
 use crate::{WorkloadState, WorkloadView};
 
@@ -68,8 +70,22 @@ wire! {
         pub status: WorkloadState,
         /// Whether every replica has exited with code 0.
         pub completed: bool,
+        /// Whether this is the temporary service of a `stack run`.
+        pub one_off: Option<bool>,
+        /// The services that start before this one.
+        pub depends_on: Option<Vec<ServiceDependency>>,
         /// The workload, without its spec. In lists, it also has no instances.
         pub workload: WorkloadView,
+    }
+
+    /// One entry of a service's `depends_on`.
+    pub struct ServiceDependency {
+        /// Name of the other service's workload.
+        pub workload: String,
+        /// Whether the service cannot start without it.
+        pub required: bool,
+        /// Whether the service restarts with it.
+        pub restart: bool,
     }
 
     /// The repository that a stack is deployed from.

@@ -27,6 +27,9 @@ wire! {
         pub env: Option<BTreeMap<String, String>>,
         /// Profiles to enable.
         pub profiles: Option<Vec<String>>,
+        /// Applies only some services. The others, and the stack's Git source, stay as they are.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub select: Option<ServiceSelection>,
         /// Value of `COMPOSE_PROJECT_NAME`. Default: the stack's name.
         pub project_name: Option<String>,
         /// Default: `x-prism.engine`, or else `prism` unless a key needs Docker.
@@ -59,6 +62,30 @@ wire! {
         /// Labels to add to every service's workload.
         #[serde(default, deserialize_with = "crate::lenient::table")]
         pub labels: Option<BTreeMap<String, String>>,
+    }
+
+    /// The services that a request applies.
+    #[request]
+    pub struct ServiceSelection {
+        /// Names in the Compose file. Their profiles are enabled.
+        pub services: Vec<String>,
+        /// Leaves out the services that they depend on.
+        pub no_deps: Option<bool>,
+        /// Creates a one-off container instead of applying the only named service.
+        pub one_off: Option<OneOffBody>,
+    }
+
+    /// An idle copy of a service. Execute the `command` of its workload's spec in it, then delete the workload.
+    #[request]
+    pub struct OneOffBody {
+        /// An unused service name.
+        pub name: String,
+        /// Replaces the entrypoint, and drops the service's command.
+        pub entrypoint: Option<Vec<String>>,
+        /// Replaces the command.
+        pub command: Option<Vec<String>>,
+        /// Publishes the service's ports.
+        pub service_ports: Option<bool>,
     }
 
     /// A Git repository. Credentials are stored encrypted and never returned.

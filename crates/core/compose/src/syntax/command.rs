@@ -22,6 +22,12 @@ pub(crate) fn expand(node: &mut ComposeNode, state: &mut LoadState) -> Result<()
     Ok(())
 }
 
+/// Splits a command into arguments. `None` if it has a stray quote or a shell operator.
+pub fn split_command(text: &str) -> Option<Vec<String>> {
+    let (words, operator) = split(text)?;
+    operator.is_none().then_some(words)
+}
+
 /// Returns the words, and the shell operator that ended them early.
 fn split(text: &str) -> Option<(Vec<String>, Option<String>)> {
     let mut words = Vec::new();

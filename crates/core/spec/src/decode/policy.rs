@@ -46,6 +46,7 @@ pub(super) fn policy(top: &Cursor<'_>) -> Result<WorkloadPolicy, SpecError> {
         allow_namespaces: one_or_many(top, "allow_namespaces", |c| c.name())?,
         colocate: top.optional("colocate", |c| c.name())?,
         one_shot: false,
+        one_off: false,
     })
 }
 

@@ -42,6 +42,9 @@ pub struct WorkloadPolicy {
     /// A rollout completes only when the program exits with status 0.
     #[serde(skip_serializing_if = "is_default")]
     pub one_shot: bool,
+    /// Marks the temporary service of a `stack run`. Needs data format 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub one_off: bool,
 }
 
 impl WorkloadPolicy {

@@ -19,6 +19,10 @@ impl KeptMount {
         let next = Redeploy::of_stack(state, spec, &all);
         let is_needed = |kept: &Self| {
             let is_left_out = !next.changes.contains_key(&kept.workload);
+            // The apply that brings this service back must still check its mounts.
+            if spec.partial && is_left_out {
+                return true;
+            }
             !kept.is_managed
                 && next
                     .check(kept)
@@ -218,7 +222,8 @@ pub(super) fn apply(state: &State, spec: &StackSpec) -> Vec<DataImpact> {
     let next = Redeploy::of_stack(state, spec, &all);
     let entry = |kept: &KeptMount| {
         let finding = next.check(kept).or_else(|| next.partly_hidden(kept))?;
-        (is_down || finding.0.is_loss()).then(|| kept.entry(&spec.namespace, finding))
+        ((is_down && !spec.partial) || finding.0.is_loss())
+            .then(|| kept.entry(&spec.namespace, finding))
     };
     all.iter().copied().filter_map(entry).collect()
 }

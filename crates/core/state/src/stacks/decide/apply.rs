@@ -28,7 +28,9 @@ pub(crate) fn apply(d: &mut ChangeBuilder<'_>, request: &StackRequest) -> Result
     let workloads_changed = !d.changes.is_empty();
     let mut secrets: BTreeSet<String> = spec.secrets.iter().cloned().collect();
     for name in old.iter().flat_map(|old| &old.secrets) {
-        if !secrets.contains(name) && !super::release_secret(d, &spec.namespace, name) {
+        if !secrets.contains(name)
+            && (spec.partial || !super::release_secret(d, &spec.namespace, name))
+        {
             secrets.insert(name.clone());
         }
     }
@@ -101,10 +103,15 @@ fn apply_services(
         if services.values().any(|kept| kept == id) {
             continue;
         }
-        if spec.inactive.contains(name) && !services.contains_key(name) {
+        let one_off = state.workload(*id).filter(|it| it.policy.one_off);
+        let stays = match one_off {
+            Some(workload) => !workload.stopped,
+            None => spec.partial || spec.inactive.contains(name),
+        };
+        if stays && !services.contains_key(name) {
             services.insert(name.clone(), *id);
         } else {
-            crate::workloads::decide::begin_delete(d, *id, false)?;
+            crate::workloads::decide::begin_delete(d, *id, one_off.is_some())?;
         }
     }
     let affected = with_dependents(spec, &request.emptied);
@@ -113,7 +120,9 @@ fn apply_services(
         crate::workloads::decide::apply_service(d, id, workload, affected.contains(&workload.name))
             .map_err(|refusal| about_service(request, &service.name, refusal))?;
     }
-    crate::workloads::decide::settle_relations(d).map_err(|refusal| {
+    let may_restart =
+        |name: &Name| !spec.partial || spec.services.iter().any(|it| it.workload.name == *name);
+    crate::workloads::decide::settle_relations_within(d, &may_restart).map_err(|refusal| {
         let workload = refusal.origin.map(|(id, _)| id);
         match services.iter().find(|(_, id)| Some(**id) == workload) {
             Some((name, _)) => about_service(request, name, refusal),
@@ -172,6 +181,14 @@ fn admit(
 ) -> Result<(), Rejection> {
     let name = &request.spec.name;
     state.require_named_format("stacks")?;
+    if request
+        .spec
+        .services
+        .iter()
+        .any(|it| it.workload.policy.one_off)
+    {
+        state.require_format_4("one-off containers")?;
+    }
     state.find_namespace(request.spec.namespace.as_str(), &Visibility::everything())?;
     if old.is_some_and(|old| old.deleting) {
         let message =

@@ -28,7 +28,12 @@ pub fn check_stack(
     let removed = old
         .into_iter()
         .flat_map(|old| &old.services)
-        .filter_map(|(name, id)| Some((name, after.get(*id).filter(|w| w.deleting)?)));
+        .filter_map(|(name, id)| {
+            Some((
+                name,
+                after.get(*id).filter(|w| w.deleting && !w.policy.one_off)?,
+            ))
+        });
     let changes = applied.chain(removed).map(|(service, new)| ServiceChange {
         service: service.clone(),
         workload: new.name.clone(),

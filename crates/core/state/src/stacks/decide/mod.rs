@@ -49,10 +49,42 @@ pub(crate) fn delete(
             .origin_stack(member)
             .is_some_and(|stack| stack.name == *name)
         {
-            crate::workloads::decide::begin_delete(d, member.id, volumes)?;
+            if member.policy.one_off && member.deleting && !old.deleting && !volumes {
+                // From now on, the flag would extend to the stack's volumes.
+                let record = WorkloadRecord {
+                    remove_volumes: false,
+                    removal_error: None,
+                    ..member.clone()
+                };
+                crate::workloads::decide::store(d, record);
+            } else {
+                crate::workloads::decide::begin_delete(d, member.id, volumes)?;
+            }
         }
     }
     Ok(Reply::Ok)
+}
+
+/// Deletes the temporary service of a `stack run`, with its anonymous volumes.
+pub(crate) fn delete_one_off(
+    d: &mut ChangeBuilder<'_>,
+    workload: &WorkloadRecord,
+) -> Result<Reply, Rejection> {
+    if workload.deleting {
+        return Ok(Reply::Ok);
+    }
+    // `down --volumes` deletes a stack's volumes through its services, so one must remain.
+    if let Some(stack) = d.state.stack_of(workload)
+        && stack.services.len() == 1
+    {
+        let message = format!(
+            "workload {} is the last service of its stack; run `prismctl stack down {}`",
+            workload.name, stack.name
+        );
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
+    workload_removed(d, workload);
+    crate::workloads::decide::begin_delete(d, workload.id, true)
 }
 
 pub(crate) fn record_error(

@@ -43,8 +43,12 @@ fn cycle_through(after: &WorkloadOverlay<'_>, start: &WorkloadRecord) -> Option<
 }
 
 /// The dependents asked for this with `restart: true`, so the caller needs no rights to their specs.
-pub(super) fn restart_dependents(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
-    let due = due_restarts(&WorkloadOverlay::of(d));
+pub(super) fn restart_dependents(
+    d: &mut ChangeBuilder<'_>,
+    may_restart: &dyn Fn(&Name) -> bool,
+) -> Result<(), Rejection> {
+    let mut due = due_restarts(&WorkloadOverlay::of(d));
+    due.retain(|(workload, _)| may_restart(&workload.name));
     for (mut workload, dependency) in due {
         change::start_again(
             d,

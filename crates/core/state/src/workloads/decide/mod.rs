@@ -18,7 +18,7 @@ mod revision;
 mod rollout;
 
 use prism_spec::InstanceSpec;
-use prism_types::{InstanceState, NodeState, Reason, Rejection, WorkloadId};
+use prism_types::{InstanceState, Name, NodeState, Reason, Rejection, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{Reply, RevisionRecord, State, Subject, WorkloadRecord, WorkloadRecordChange};
@@ -64,13 +64,21 @@ fn commit(
 
 /// Applies the rules between workloads, once a request has made all of its changes.
 pub(crate) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), WorkloadRefusal> {
+    settle_relations_within(d, &|_| true)
+}
+
+/// Like [`settle_relations`], but restarts only the dependents that `may_restart` accepts.
+pub(crate) fn settle_relations_within(
+    d: &mut ChangeBuilder<'_>,
+    may_restart: &dyn Fn(&Name) -> bool,
+) -> Result<(), WorkloadRefusal> {
     ports::allocate(d)?;
     let after = WorkloadOverlay::of(d);
     for workload in after.changed.values() {
         conflicts::check(&after, workload)?;
     }
     dependencies::check_cycles(&after)?;
-    Ok(dependencies::restart_dependents(d)?)
+    Ok(dependencies::restart_dependents(d, may_restart)?)
 }
 
 pub(crate) fn store(d: &mut ChangeBuilder<'_>, mut record: WorkloadRecord) {
@@ -94,6 +102,9 @@ pub(crate) fn delete(
     volumes: bool,
 ) -> Result<Reply, Rejection> {
     let workload = known(d.state, id)?;
+    if workload.policy.one_off {
+        return crate::stacks::decide::delete_one_off(d, workload);
+    }
     crate::stacks::decide::check_standalone(d.state, workload)?;
     d.changes
         .extend(d.state.keep_mounts(workload, volumes, d.now));

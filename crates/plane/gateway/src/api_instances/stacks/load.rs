@@ -1,5 +1,6 @@
 //! Turns a request into translated workloads with pinned images. It changes no stack.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_compose::{ComposeError, ComposeProject};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::background::LoadTask;
 use super::binds::{self, BindChoice, BindContext};
-use super::{about_service, blocking, build, git, images, sources, trees};
+use super::{about_service, blocking, build, git, images, selection, sources, trees};
 use crate::api_data::volumes;
 use crate::handler::api_error::{ApiError, ApiResult};
 
@@ -22,6 +23,8 @@ pub(super) struct LoadedStack {
     pub translation: Translation,
     pub warnings: Vec<String>,
     pub binds: BindChoice,
+    /// The services to apply. Only their images are built and pinned.
+    pub selected: BTreeSet<String>,
     /// The full name of the Git ref, as webhooks report it.
     pub followed_ref: Option<String>,
 }
@@ -31,8 +34,15 @@ pub(super) async fn load(task: Arc<LoadTask>) -> ApiResult<LoadedStack> {
     // One thread owns the checkout, so that a cancelled load removes it only after its last use.
     let (shared, runtime) = (task.clone(), tokio::runtime::Handle::current());
     let mut loaded = blocking(move || load_project(&shared, options, &runtime)).await?;
+    let services = std::mem::take(&mut loaded.translation.spec.services);
+    let (selected, others): (Vec<_>, Vec<_>) = services
+        .into_iter()
+        .partition(|it| loaded.selected.contains(&it.name));
+    loaded.translation.spec.services = selected;
     images::resolve(&task, &mut loaded.translation).await?;
     binds::preview(&task, &loaded.translation, &mut loaded.binds).await;
+    // The share of a disk quota depends on all services.
+    loaded.translation.spec.services.extend(others);
     Ok(loaded)
 }
 
@@ -92,7 +102,8 @@ fn load_project(
     let mut files = sources::SourceFiles::new(&task.body, checkout)?;
     let project = files.load(task)?;
     prefer_engine(task, &project, &mut options);
-    let inputs = prism_stack::inputs(&project);
+    let mut inputs = prism_stack::inputs(&project);
+    let selected = selection::resolve(&task.body, &project, &mut inputs, &mut options)?;
     let contents = files.read_inputs(&task.body, &project, &inputs, &mut options)?;
     let context = BindContext::new(task, &project, &files, &options);
     let binds = task.block_on(runtime, context.resolve(&mut options))?;
@@ -122,7 +133,7 @@ fn load_project(
         translation = translate(task, &project, &options)?;
     }
     trees::store(task, &contents, runtime)?;
-    if let Some((_, source)) = &fetched {
+    if let (Some((_, source)), None) = (&fetched, &task.body.select) {
         let source = prism_spec::GitSource {
             files: project.files,
             profiles: project.profiles,
@@ -139,6 +150,7 @@ fn load_project(
         translation,
         warnings,
         binds,
+        selected,
         followed_ref: checkout.and_then(|it| it.reference.clone()),
     })
 }

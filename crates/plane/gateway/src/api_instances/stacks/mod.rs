@@ -14,6 +14,7 @@ pub(crate) mod push;
 mod quota;
 pub(crate) mod request;
 mod secrets;
+mod selection;
 mod sources;
 pub(crate) mod trees;
 pub(crate) mod view;

@@ -11,7 +11,7 @@ use prism_types::{Id, Name, NodeId, TimeMs};
 
 use super::load::LoadedStack;
 use super::secrets::{SavedRequest, SecretWrites};
-use super::{StackKey, about_service, quota};
+use super::{StackKey, about_service, quota, selection};
 use crate::api_data::admission::AdmissionMode;
 use crate::api_data::volumes;
 use crate::api_instances::workloads::prepare::PreparedApply;
@@ -49,6 +49,7 @@ impl PreparedStack {
             translation,
             mut warnings,
             mut binds,
+            selected,
             followed_ref,
         } = loaded;
         let (mut header, mut secrets) = (translation.spec, SecretWrites::default());
@@ -58,26 +59,17 @@ impl PreparedStack {
         let record = |s: &State| super::binds::origin::record(s, body, binds.files, &mut header);
         binds.impact.extend(app.control.read(record).await);
         warnings.extend(binds.warnings);
-        for (name, value) in translation.secrets {
-            secrets.add(app, &header.namespace, &name, value.0).await?;
+        if let Some(select) = &body.select {
+            let narrow = |s: &State| selection::narrow(s, select, &selected, &mut header);
+            app.control.read(narrow).await?;
         }
-        if let (StackSource::Git(source), Some(caller), Op::StackApply | Op::StackPlan) =
-            (&header.source, &request.caller, request.route.op)
-        {
-            let certificate = caller.client.as_ref().map(ToString::to_string);
-            let saved = SavedRequest {
-                // A later push must not repeat a change of storage.
-                body: StackBody {
-                    binds: None,
-                    ..body.clone()
-                },
-                author: app.control.read(|s| s.principal(caller.token)).await,
-                certificate,
-                followed_ref,
-            };
-            secrets
-                .add_git(app, &header.namespace, source, saved)
-                .await?;
+        for (name, value) in translation.secrets {
+            if header.secrets.contains(&name) {
+                secrets.add(app, &header.namespace, &name, value.0).await?;
+            }
+        }
+        if !header.partial {
+            save_git_request(app, request, body, &header, followed_ref, &mut secrets).await?;
         }
         let (mut services, versions) = (Vec::new(), secrets.versions());
         for StackService { name, workload } in std::mem::take(&mut header.services) {
@@ -231,6 +223,35 @@ impl PreparedStack {
     }
 }
 
+async fn save_git_request(
+    app: &App,
+    request: &ApiRequest,
+    body: &StackBody,
+    header: &StackSpec,
+    followed_ref: Option<String>,
+    secrets: &mut SecretWrites,
+) -> ApiResult<()> {
+    if let (StackSource::Git(source), Some(caller), Op::StackApply | Op::StackPlan) =
+        (&header.source, &request.caller, request.route.op)
+    {
+        let certificate = caller.client.as_ref().map(ToString::to_string);
+        let saved = SavedRequest {
+            // A later push must not repeat a change of storage.
+            body: StackBody {
+                binds: None,
+                ..body.clone()
+            },
+            author: app.control.read(|s| s.principal(caller.token)).await,
+            certificate,
+            followed_ref,
+        };
+        secrets
+            .add_git(app, &header.namespace, source, saved)
+            .await?;
+    }
+    Ok(())
+}
+
 fn emptied(state: &State, services: &[(String, PreparedApply)]) -> Vec<Name> {
     let mut names = Vec::new();
     for (_, service) in services {
@@ -284,6 +305,7 @@ pub(super) fn is_skipped(state: &State, key: &StackKey, body: &StackBody, now: T
                 engine: old.engine,
                 services: Vec::new(),
                 inactive: Vec::new(),
+                partial: false,
                 source: StackSource::Files,
                 revision_id: old.revision_id.clone(),
                 secrets: Vec::new(),

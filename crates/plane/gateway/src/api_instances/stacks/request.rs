@@ -95,7 +95,10 @@ fn decode_body(request: &ApiRequest) -> ApiResult<StackBody> {
         });
     }
     let body = request.json()?;
-    match body_problem(&body).or_else(|| super::binds::origin::body_problem(&body)) {
+    let problem = body_problem(&body)
+        .or_else(|| super::binds::origin::body_problem(&body))
+        .or_else(|| super::selection::body_problem(&body));
+    match problem {
         Some((field, why)) => {
             Err(ApiError::invalid(format!("{field}: {why}")).detail("field", field))
         }

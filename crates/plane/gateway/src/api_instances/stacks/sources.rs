@@ -64,6 +64,11 @@ impl SourceFiles {
             project_name: Some(name.clone()),
             default_name: name,
             profiles: body.profiles.clone().unwrap_or_default(),
+            services: body
+                .select
+                .iter()
+                .flat_map(|it| it.services.clone())
+                .collect(),
             env: body.env.clone().unwrap_or_default(),
             env_files: body.env_files.clone().unwrap_or_default(),
             dotenv_overlay: dotenv_overlay(body).cloned(),

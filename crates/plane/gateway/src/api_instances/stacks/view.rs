@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use prism_api::{GitSourceView, ServiceView, StackView, WorkloadState};
+use prism_api::{GitSourceView, ServiceDependency, ServiceView, StackView, WorkloadState};
 use prism_spec::StackSource;
 use prism_state::{StackRecord, State};
 use prism_types::Labels;
@@ -14,10 +14,18 @@ use crate::app::App;
 pub(super) fn view(app: &App, state: &State, stack: &StackRecord, instances: usize) -> StackView {
     let services = stack.services.iter().filter_map(|(name, id)| {
         let workload = workloads::live_view(app, state, *id, instances)?;
+        let dependencies = state.workload_spec(*id)?.service.depends_on.iter();
+        let dependencies = dependencies.map(|it| ServiceDependency {
+            workload: it.workload.to_string(),
+            required: it.required,
+            restart: it.restart,
+        });
         Some(ServiceView {
             name: name.clone(),
             status: workload.status,
             completed: state.is_completed(state.workload(*id)?),
+            one_off: Some(state.workload(*id)?.policy.one_off),
+            depends_on: Some(dependencies.collect()),
             workload,
         })
     });

@@ -18,6 +18,15 @@ pub struct EnvArgs {
     env_file: Vec<PathBuf>,
 }
 
+impl From<Vec<(String, String)>> for EnvArgs {
+    fn from(env: Vec<(String, String)>) -> Self {
+        Self {
+            env,
+            env_file: Vec::new(),
+        }
+    }
+}
+
 /// Maximum size of an `--env-file`, in bytes.
 const FILE_MAX: u64 = 1 << 20;
 

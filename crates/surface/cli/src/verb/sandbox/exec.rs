@@ -45,24 +45,24 @@ pub struct ExecArgs {
 pub struct ExecOptions {
     /// Forward standard input to the command
     #[arg(short = 'i', long)]
-    stdin: bool,
+    pub(crate) stdin: bool,
     /// Allocate a pseudo-terminal
     #[arg(short = 't', long)]
-    pub(super) tty: bool,
+    pub(crate) tty: bool,
     /// Run as this user [default: root in a sandbox, the program's user elsewhere]
     #[arg(short, long, value_name = "USER[:GROUP]")]
-    user: Option<String>,
+    pub(crate) user: Option<String>,
     #[command(flatten)]
-    env: super::env::EnvArgs,
+    pub(crate) env: super::env::EnvArgs,
     /// Working directory [default: /work in a sandbox, the program's directory elsewhere]
     #[arg(short = 'w', long, value_name = "DIR")]
-    cwd: Option<String>,
+    pub(crate) cwd: Option<String>,
     /// Kill the command after this time, such as 5m
     #[arg(long, value_name = "TIME", value_parser = duration_text)]
-    time_limit: Option<String>,
+    pub(crate) time_limit: Option<String>,
     /// Program and arguments
     #[arg(last = true, required = true)]
-    command: Vec<String>,
+    pub(crate) command: Vec<String>,
 }
 
 impl ExecOptions {

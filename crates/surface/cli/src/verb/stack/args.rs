@@ -2,11 +2,14 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use prism_api::BindMode;
+use prism_api::{BindMode, ServiceSelection};
 use prism_spec::StackEngine;
 use prism_types::{Millis, parse_duration};
 
+use super::exec::StackExecArgs;
+use super::lifecycle::LifecycleArgs;
 use super::logs::StackLogsArgs;
+use super::one_off::StackRunArgs;
 use crate::impact::DataLossArgs;
 use crate::listing::{ListArgs, WatchArgs};
 use crate::verb::workload::select::workload_name;
@@ -22,6 +25,7 @@ Examples:
   prismctl stack up --git https://git.example/shop.git#main
   prismctl stack get shop --webhook
   prismctl stack logs shop web --follow
+  prismctl stack run web ./manage.py migrate
   prismctl stack down
 
 Each service becomes a workload named STACK-SERVICE. The project options can
@@ -41,8 +45,12 @@ pub(super) enum StackCommand {
 Mounts or copies relative binds, builds images on the cluster, and updates the
 services that changed. Services that left the file are removed; their volumes
 stay. If a service fails, prints the cause and its output and exits with
-status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]
+status 1. A timeout or Ctrl-C stops the wait but not the rollout.
+
+With service names, changes only those services and their dependencies.")]
     Up {
+        #[command(flatten)]
+        select: SelectArgs,
         #[command(flatten)]
         project: ProjectArgs,
         #[command(flatten)]
@@ -56,6 +64,8 @@ status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]
     /// Show the changes that `up` would make, and which ports would become public
     #[command(after_help = "Uploads files, builds and pulls as `up` does, but changes no service.")]
     Plan {
+        #[command(flatten)]
+        select: SelectArgs,
         #[command(flatten)]
         project: ProjectArgs,
         /// Stop waiting for the server's pulls and builds after this time and exit with status 124 [default: 1h]
@@ -81,6 +91,22 @@ status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]
     },
     /// Print the output of a stack's services
     Logs(StackLogsArgs),
+    /// Run a command in a new, temporary container of a service
+    Run(StackRunArgs),
+    /// Run a command in a running service
+    Exec(StackExecArgs),
+    /// Stop services, dependents first, and keep their files
+    Stop(LifecycleArgs),
+    /// Start stopped services after their dependencies
+    Start(LifecycleArgs),
+    /// Stop and start services, keeping their files and configuration
+    Restart {
+        #[command(flatten)]
+        services: LifecycleArgs,
+        /// Do not restart the dependents that have `restart: true`
+        #[arg(long)]
+        no_deps: bool,
+    },
     /// Stop and remove a stack's services, keeping its volumes
     Down {
         #[command(flatten)]
@@ -91,6 +117,29 @@ status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]
         #[command(flatten)]
         wait: WaitArgs,
     },
+}
+
+#[derive(Args, Debug, Default)]
+pub(super) struct SelectArgs {
+    /// Services to apply with their dependencies [default: all]
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Leave the dependencies of the named services as they are
+    #[arg(long, requires = "services")]
+    no_deps: bool,
+}
+
+impl SelectArgs {
+    pub(super) fn within(self, mut project: ProjectArgs) -> ProjectArgs {
+        if !self.services.is_empty() {
+            project.select = Some(ServiceSelection {
+                services: self.services,
+                no_deps: Some(self.no_deps),
+                one_off: None,
+            });
+        }
+        project
+    }
 }
 
 #[derive(Args, Clone, Copy, Debug)]
@@ -139,6 +188,8 @@ pub(super) struct ProjectArgs {
     /// Make `up` mount relative binds from this directory, or copy them [default: as before; for a new stack, host if a node sees the directory]
     #[arg(long, value_name = "MODE", value_parser = binds_parser(), help_heading = HEADING)]
     pub(super) binds: Option<BindMode>,
+    #[arg(skip)]
+    pub(super) select: Option<ServiceSelection>,
 }
 
 fn binds_parser() -> impl TypedValueParser<Value = BindMode> {
@@ -166,6 +217,7 @@ impl ProjectArgs {
             git: later.git.or(self.git),
             engine: later.engine.or(self.engine),
             binds: later.binds.or(self.binds),
+            select: later.select.or(self.select),
         }
     }
 
@@ -184,7 +236,13 @@ impl StackArgs {
     pub fn changes(&self) -> bool {
         matches!(
             self.command,
-            StackCommand::Up { .. } | StackCommand::Down { .. }
+            StackCommand::Up { .. }
+                | StackCommand::Down { .. }
+                | StackCommand::Run(_)
+                | StackCommand::Exec(_)
+                | StackCommand::Stop(_)
+                | StackCommand::Start(_)
+                | StackCommand::Restart { .. }
         )
     }
 
@@ -198,6 +256,9 @@ impl StackArgs {
         let time_limit = match &mut self.command {
             StackCommand::Up { wait, .. } | StackCommand::Down { wait, .. } => &mut wait.time_limit,
             StackCommand::Plan { time_limit, .. } => time_limit,
+            StackCommand::Stop(services)
+            | StackCommand::Start(services)
+            | StackCommand::Restart { services, .. } => &mut services.time_limit,
             _ => return,
         };
         time_limit.get_or_insert(limit);

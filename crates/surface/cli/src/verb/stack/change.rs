@@ -56,7 +56,7 @@ pub(super) async fn up(
     outcome(result, printed).map_err(|e| after_change(e, &name))
 }
 
-fn after_change(failure: Failure, name: &str) -> Failure {
+pub(super) fn after_change(failure: Failure, name: &str) -> Failure {
     failure
         .after_change()
         .or_next(Some(format!("prismctl stack get {name}")))
@@ -99,7 +99,7 @@ pub(super) async fn plan(
     out.doc(&json!(plan), || show::plan(&plan))
 }
 
-async fn send<T>(
+pub(super) async fn send<T>(
     request: impl AsyncFn() -> Result<T, ClientError>,
     limit: TimeLimit,
     out: &CliOutput,

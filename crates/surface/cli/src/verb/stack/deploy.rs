@@ -3,7 +3,7 @@
 use prism_api::{WorkloadView, routes};
 use prism_types::{Millis, Name, Reason};
 
-use super::args::{ProjectArgs, StackArgs, StackCommand, WaitArgs};
+use super::args::{ProjectArgs, SelectArgs, StackArgs, StackCommand, WaitArgs};
 use crate::exit::{Exit, Failure};
 use crate::impact::DataLossArgs;
 use crate::output::CliOutput;
@@ -30,6 +30,7 @@ pub(crate) async fn up(
             detach: false,
             time_limit,
         },
+        select: SelectArgs::default(),
         queue: false,
         loss,
     };

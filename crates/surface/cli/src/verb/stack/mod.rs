@@ -7,12 +7,16 @@ mod build;
 mod change;
 pub(super) mod deploy;
 mod directory;
+mod exec;
 mod git;
+mod lifecycle;
 mod local_work;
 mod logs;
+mod one_off;
 mod origin;
 mod project;
 mod request;
+mod service_order;
 mod show;
 #[cfg(test)]
 mod tests;
@@ -33,7 +37,12 @@ use project::LocalProject;
 /// # Errors
 /// If the project is invalid, a request or a service fails, or the output cannot be written.
 pub async fn run(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
-    local_work::interruptible(Box::pin(dispatch(args, server, out))).await
+    let forwards_signals = matches!(args.command, StackCommand::Run(_) | StackCommand::Exec(_));
+    let command = Box::pin(dispatch(args, server, out));
+    match forwards_signals {
+        true => command.await,
+        false => local_work::interruptible(command).await,
+    }
 }
 
 async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
@@ -42,16 +51,24 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
     match args.command {
         StackCommand::Config(project) => config(&outer.merged(project), out).await?,
         StackCommand::Up {
+            select,
             project,
             wait,
             queue,
             loss,
-        } => change::up(&outer.merged(project), wait, queue, loss, server()?, out).await?,
+        } => {
+            let project = select.within(outer.merged(project));
+            change::up(&project, wait, queue, loss, server()?, out).await?;
+        }
         StackCommand::Plan {
+            select,
             project,
             time_limit,
             queue,
-        } => change::plan(&outer.merged(project), time_limit, queue, server()?, out).await?,
+        } => {
+            let project = select.within(outer.merged(project));
+            change::plan(&project, time_limit, queue, server()?, out).await?;
+        }
         StackCommand::Ls(list) => {
             if outer != ProjectArgs::default() {
                 out.note("`ls` lists all stacks; the project options do not apply");
@@ -71,6 +88,13 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
             }
         }
         StackCommand::Logs(args) => return logs::run(outer, args.resolved(), server()?, out).await,
+        StackCommand::Run(args) => return Box::pin(args.run(outer, server()?, out)).await,
+        StackCommand::Exec(args) => return args.run(outer, server()?, out).await,
+        StackCommand::Stop(services) => services.stop(outer, server()?, out).await?,
+        StackCommand::Start(services) => services.start(outer, server()?, out).await?,
+        StackCommand::Restart { services, no_deps } => {
+            services.restart(outer, no_deps, server()?, out).await?;
+        }
         StackCommand::Down {
             stack,
             volumes,

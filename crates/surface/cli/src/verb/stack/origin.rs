@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-use prism_api::routes;
+use prism_api::{StackView, routes};
 use prism_compose::ComposeProject;
 use prism_spec::StackOrigin;
 use prism_types::Reason;
@@ -116,6 +116,20 @@ pub(super) fn identifier(repository: &str, directory: &str) -> Option<String> {
     Some(prism_objects::sha256_of(text.as_bytes()).ok()?.0)
 }
 
+/// The stack whose services a command names, with the same check as for `down`.
+pub(super) async fn own_stack(
+    args: &ProjectArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<StackView, Failure> {
+    let name = name_to_remove(None, args, false, server, out).await;
+    let name = name.map_err(|failure| match failure.reason() {
+        Some(Reason::WrongState) => failure.next("select a stack with -p NAME"),
+        _ => failure,
+    })?;
+    Ok(server.client().call(routes::StackGet.at(&name)).await?)
+}
+
 /// The stack that `down` removes. An inferred name must not select another project's stack.
 pub(super) async fn name_to_remove(
     positional: Option<String>,
@@ -129,7 +143,7 @@ pub(super) async fn name_to_remove(
     }
     let project = LocalProject::load(args)
         .await
-        .map_err(|e| e.next("name the stack; see prismctl stack ls"))?;
+        .map_err(|e| e.next("name the stack with -p NAME; see prismctl stack ls"))?;
     let name = prism_stack::stack_name(&project.compose.name).to_string();
     if !project.is_name_inferred() {
         return Ok(name);

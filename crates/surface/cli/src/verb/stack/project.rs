@@ -138,6 +138,11 @@ pub(super) fn load_options(args: &ProjectArgs) -> LoadOptions {
         project_name: args.project_name.clone(),
         default_name: String::new(),
         profiles: args.profiles.clone(),
+        services: args
+            .select
+            .iter()
+            .flat_map(|it| it.services.clone())
+            .collect(),
         env: variables.collect(),
         env_files: args.env_files.clone(),
         dotenv_overlay: None,

@@ -28,7 +28,7 @@ pub(super) async fn prepare(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(String, StackBody), Failure> {
-    let (engine, mode) = (args.engine, args.binds);
+    let (engine, mode, select) = (args.engine, args.binds, args.select.clone());
     if let Some(source) = args.git.clone() {
         let (args, out) = (args.clone(), out.clone());
         let (name, body) =
@@ -38,6 +38,7 @@ pub(super) async fn prepare(
             StackBody {
                 engine,
                 binds: mode,
+                select,
                 ..body
             },
         );
@@ -49,6 +50,7 @@ pub(super) async fn prepare(
         blocking(move || Ok((project.origin()?, directory::describe(&project), project))).await?;
     let name = stack_name(&project.compose.name).to_string();
     let inputs = prism_stack::inputs(&project.compose);
+    let builds = selected_builds(args, &project, &inputs)?;
     let secrets = read_secrets(&project, &inputs)?;
     let mut body = StackBody {
         engine,
@@ -56,6 +58,7 @@ pub(super) async fn prepare(
         trees: Some(BTreeMap::new()),
         binds: mode,
         directory,
+        select,
         origin: Some(origin.into()),
         name_inferred: Some(project.is_name_inferred()),
         ..loader_fields(&project.compose.name, &project.options)
@@ -69,22 +72,30 @@ pub(super) async fn prepare(
         out,
     );
     body.trees = Some(trees.await?);
-    if !inputs.builds.is_empty() {
+    if !builds.is_empty() {
         let mounted = located.map(|it| it.mounted).unwrap_or_default();
         let deployed = server.client().call(routes::StackGet.at(&name)).await;
         let previous = deployed.ok().map(|stack| stack.engine);
         let engine = predict_engine(&project, &body, previous, mounted, &inputs.builds, secrets)?;
-        let built = build::build_all(
-            &name,
-            &inputs.builds,
-            engine,
-            &project.directory,
-            server,
-            out,
-        );
+        let built = build::build_all(&name, &builds, engine, &project.directory, server, out);
         body.built_images = Some(built.await?);
     }
     Ok((name, body))
+}
+
+fn selected_builds(
+    args: &ProjectArgs,
+    project: &LocalProject,
+    inputs: &StackInputs,
+) -> Result<Vec<BuildInput>, Failure> {
+    let mut builds = inputs.builds.clone();
+    if let Some(select) = &args.select {
+        let no_deps = select.no_deps == Some(true);
+        let selected = prism_stack::select_services(&project.compose, &select.services, no_deps)
+            .map_err(Failure::invalid)?;
+        builds.retain(|it| selected.contains(&it.service));
+    }
+    Ok(builds)
 }
 
 /// Asks which binds need no upload. For an older server, removes the fields that it would refuse.
@@ -101,6 +112,9 @@ async fn locate_binds(
         Err(error) if error.reason() == Some(Reason::NotFound) => {
             if body.binds.take() == Some(BindMode::Host) {
                 return Err(Failure::from(error).next("older servers do not support --binds host"));
+            }
+            if body.select.is_some() {
+                return Err(Failure::from(error).next("older servers apply only whole stacks"));
             }
             (body.directory, body.origin, body.name_inferred) = (None, None, None);
             Ok(None)

@@ -200,6 +200,7 @@ fn stack(app: RolloutPhase, db: RolloutPhase) -> StackView {
             name: name.to_owned(),
             status: workload.status,
             workload,
+            one_off: None,
             ..ServiceView::sample()
         }
     };

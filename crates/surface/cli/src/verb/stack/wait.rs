@@ -49,7 +49,9 @@ impl PendingServices {
                 verdict: Verdict::Waiting,
             })
         };
-        Self(applied.stack.services.iter().filter_map(wait_for).collect())
+        let services = applied.stack.services.iter();
+        let lasting = services.filter(|it| it.one_off != Some(true));
+        Self(lasting.filter_map(wait_for).collect())
     }
 
     /// Drops the services that are ready, and returns one that has failed.
@@ -261,7 +263,7 @@ pub(super) async fn until_removed(
 }
 
 /// Waits up to `wait` for a change. Returns `None` once the stack is removed, even if its name is reused.
-async fn next_view(
+pub(super) async fn next_view(
     seen: &StackView,
     wait: Duration,
     server: &Server,
@@ -282,7 +284,7 @@ async fn next_view(
 }
 
 /// Returns the longest stop timeout of any service. Fetches each workload, because the stack view omits grace periods.
-async fn longest_stop_limit(stack: &StackView, server: &Server) -> Millis {
+pub(super) async fn longest_stop_limit(stack: &StackView, server: &Server) -> Millis {
     let mut longest = STALL_LIMIT;
     for service in &stack.services {
         if let Ok(view) = server

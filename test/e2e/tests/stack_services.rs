@@ -1,0 +1,84 @@
+//! Tests the `stack` subcommands that name services. Needs root.
+
+use crate::attachments::AS_ROOT;
+use crate::docker::engine_with_registry;
+use crate::services::run_as;
+use crate::stacks::run_with_docker;
+
+const PROJECT: &str = r#"cat > compose.yaml << 'END'
+name: shop
+x-base: &base
+  image: ${busybox:-tiny}
+  volumes: [data:/data]
+  x-prism: {update: {min_healthy: 100ms}}
+  command: [sh, -c, 'trap "echo $$ROLE >> /data/stops; exit" TERM; sleep 900 & wait']
+services:
+  db: {<<: *base, environment: {ROLE: db, VERSION: "${VERSION:-1}"}}
+  web: {<<: *base, environment: {ROLE: web, VERSION: "${VERSION:-1}"}, depends_on: [db]}
+  tool: {<<: *base, profiles: [tools], command: touch /data/tool}
+volumes: {data: {}}
+END
+stack() { prismctl stack "$@" < /dev/null; }
+"#;
+
+const RUN: &str = r#"echo input | ends 7 prismctl stack run --rm -e EXTRA=x web sh -c 'echo $ROLE $EXTRA $(cat) > /data/out; cat /data/out; exit 7' > printed
+same "$(cat printed)" 'web x input'; same "$(stack exec db cat /data/out)" 'web x input'
+lacks web wl ls
+stack down --volumes
+"#;
+
+fn run(lines: &str) {
+    run_as(
+        AS_ROOT,
+        &[
+            include_str!("stacks/binds.sh"),
+            "unset busybox\n",
+            PROJECT,
+            lines,
+        ]
+        .concat(),
+    );
+}
+
+#[test]
+fn run_has_the_services_settings_and_leaves_only_its_dependencies() {
+    run(RUN);
+}
+
+#[test]
+fn run_works_on_docker() {
+    let engine = "echo 'x-prism: {engine: docker}' >> compose.yaml\n";
+    run_with_docker(&engine_with_registry(), &[PROJECT, engine, RUN].concat());
+}
+
+#[test]
+fn up_changes_only_the_named_service() {
+    run(
+        r#"fails 'no service wbe' stack up wbe; fails 'not running' stack up --no-deps web
+stack up web; VERSION=2 stack up db
+same "$(stack exec db sh -c 'echo $VERSION') $(stack exec web -- sh -c 'echo $VERSION')" '2 1'"#,
+    );
+}
+
+#[test]
+fn services_stop_in_order_and_return_with_their_files() {
+    run(r#"stack up; stack exec web touch /kept
+stack stop; stack start web; stack restart web
+stack exec web test -e /kept; same "$(stack exec db cat /data/stops | xargs)" 'web db web'"#);
+}
+
+#[test]
+fn a_signal_reaches_the_command_and_the_container_is_removed() {
+    run(
+        r#"prismctl stack run web sh -c 'trap "exit 9" TERM; echo started; sleep 900 & wait' > printed & client=$!
+soon grep -q started printed; kill $client; ends 9 wait $client; lacks web wl ls"#,
+    );
+}
+
+#[test]
+fn down_deletes_the_volumes_of_a_stack_that_only_ran_a_command() {
+    run(
+        "stack run tool; stack run --no-deps web test -e /data/tool; lacks shop-db wl ls
+stack down --volumes; soon lacks shop prismctl volume ls",
+    );
+}

@@ -232,6 +232,9 @@ const RUN_AGAIN: &str = "this was a local run: repeat the same `prismctl run` co
 
 fn may_use_raw_terminal(command: &Command) -> bool {
     use verb::workload::WorkloadCommand::{Console, Exec};
+    if let Command::Stack(args) = command {
+        return args.runs_command();
+    }
     matches!(
         command,
         Command::Sandbox { .. } | Command::Workload(Exec(_) | Console(_))

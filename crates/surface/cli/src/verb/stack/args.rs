@@ -246,6 +246,11 @@ impl StackArgs {
         )
     }
 
+    /// Whether the subcommand passes the terminal and signals to a remote command.
+    pub fn runs_command(&self) -> bool {
+        matches!(self.command, StackCommand::Run(_) | StackCommand::Exec(_))
+    }
+
     /// Whether the subcommand prints until it is interrupted.
     pub fn follows(&self) -> bool {
         matches!(&self.command, StackCommand::Logs(args) if args.clone().resolved().follow)

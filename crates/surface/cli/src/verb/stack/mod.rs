@@ -37,7 +37,7 @@ use project::LocalProject;
 /// # Errors
 /// If the project is invalid, a request or a service fails, or the output cannot be written.
 pub async fn run(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
-    let forwards_signals = matches!(args.command, StackCommand::Run(_) | StackCommand::Exec(_));
+    let forwards_signals = args.runs_command();
     let command = Box::pin(dispatch(args, server, out));
     match forwards_signals {
         true => command.await,

@@ -22,16 +22,19 @@ def resident_kib(pid: int) -> int:
     return total
 
 
-def with_descendants(roots: list[int]) -> list[int]:
+def with_descendants(roots: list[int]) -> set[int]:
+    """Also finds the server's detached helpers, whose arguments name its directory."""
+    found = list(roots)
     children: dict[int, list[int]] = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
         with suppress(FileNotFoundError, ProcessLookupError):
             parent = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()[1]
             children.setdefault(int(parent), []).append(int(name))
-    found = list(roots)
+            if os.getcwdb() in Path(f"/proc/{name}/cmdline").read_bytes():
+                found.append(int(name))
     for pid in found:
         found.extend(children.get(pid, []))
-    return found
+    return set(found)
 
 
 def peak_kib(*command: str) -> int:

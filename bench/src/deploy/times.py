@@ -129,7 +129,9 @@ def main() -> None:
         finally:
             index.terminate()
     docker = shell("docker info --format '{{.ServerVersion}} {{.Driver}}'")
-    print(json.dumps({**results, "docker_version": docker, "compose_version": shell(f"{COMPOSE} version --short")}))
+    # This build of Compose reports its version as "dev".
+    packages = [path.stem for path in TOOLS.glob("builders/conda-meta/docker-compose-*")]
+    print(json.dumps({**results, "docker_version": docker, "compose_version": " ".join(packages)}))
 
 
 if __name__ == "__main__":

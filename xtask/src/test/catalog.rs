@@ -75,7 +75,7 @@ impl TestRun {
             ("prism-e2e", "remote_only") => Suite::RemoteOnly,
             ("prism-e2e", "pools") => Suite::Pools,
             ("prism-e2e", "services") => Suite::Services,
-            ("prism-e2e", "stacks" | "volume_backups") => Suite::Stacks,
+            ("prism-e2e", "builds" | "stacks" | "volume_backups") => Suite::Stacks,
             ("prism-e2e", "programs") => Suite::Programs,
             ("prism-e2e", "http_api") => Suite::Clients,
             (

@@ -25,9 +25,11 @@ pub const E2B_PYTHON: &str = "/opt/prism-test/e2b/sdk/bin/python";
 
 /// The directories whose Python files have complete type annotations.
 const TYPED_PYTHON: &[&str] = &[
+    "bench/src/deploy",
     "crates/contract/frontend/src/interpreter/prism_interpreter",
     "examples/pool-provider",
     "examples/stack/app",
+    "test/e2e/tests/builds/describe.py",
     "test/e2e/tests/services",
 ];
 

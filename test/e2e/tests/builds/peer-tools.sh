@@ -1,0 +1,16 @@
+# Builds with BuildKit on the engine at DOCKER_HOST, and with Buildah in the working directory.
+: "${DOCKER_HOST:?}"
+mkdir -p docker-client; ln -sf /opt/prism-test/docker26/cli-plugins docker-client/
+docker() { DOCKER_CONFIG=$PWD/docker-client /opt/prism-test/docker26/bin/docker "$@"; }
+buildah() {
+    TMPDIR=$PWD PATH=/opt/prism-test/builders/bin:$PATH command buildah --root "$PWD/storage" --runroot "$PWD/storage-run" \
+        --storage-driver overlay --storage-opt overlay.skip_mount_home=true "$@"
+}
+describe_with_docker() {
+    docker buildx build --network none -t built "$@" >&2
+    docker save -o built.tar built; python3 describe.py built.tar; rm built.tar
+}
+describe_with_buildah() {
+    buildah build --isolation chroot --pull=never --format docker --identity-label=false -t built "$@" >&2
+    buildah push --quiet built docker-archive:built.tar; python3 describe.py built.tar; rm built.tar
+}

@@ -104,7 +104,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         format!("\n  grpc     {address} (get a certificate: prismctl{flag} ca issue NAME)")
     });
     output::print_banner(&format!(
-        "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}{grpc}\n  try      prismctl{flag} info\n  {footer}"
+        "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}{grpc}\n  browse   prismctl{flag} open (logs you in to the dashboard)\n  try      prismctl{flag} info\n  {footer}"
     ));
     Ok(previous)
 }

@@ -45,3 +45,14 @@ browserTest("a log resumes after a lost connection with each line once", async (
   assert.deepEqual(numbers, numbers.map((_, index) => String(index + 1)));
   await server.api(`${job}/cancel`, {});
 });
+
+browserTest("a log asks for a login after the session has ended", async (tab) => {
+  const job = await server.submit("outlives", "echo started; exec sleep 600");
+  await tab.open(`/ui${job}/tasks/0`);
+  await tab.see(".log-lines", "started");
+  tab.expectError(/status of 401/);
+  await tab.page.context().clearCookies();
+  await server.submit("wakes-the-page", "true");
+  await tab.see(".log-status", "Log in");
+  await server.api(`${job}/cancel`, {});
+});

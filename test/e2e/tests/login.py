@@ -76,7 +76,9 @@ def token_login():
     caller = log_in(ctl("token create eyes --role viewer").stdout.strip())
     assert (caller["name"], caller["role"]) == ("eyes", "viewer"), caller
     ctl("logout")
-    ctl("whoami", succeeds=False)
+    for command in ["whoami", "run -- true"]:
+        error = ctl(command, succeeds=False).stderr
+        assert "not logged in" in error, error
     tokens = json.loads(ctl(f"--context {ADMIN['name']} token ls -o json").stdout)
     assert caller["token"] not in str(tokens), tokens
 

@@ -363,6 +363,9 @@ impl Server {
             Reason::Unauthenticated if self.target.token.is_none() && self.target.tls.cert.is_some() => {
                 "ask an administrator to run `prismctl ca issue NAME`, then replace the context's .pem and .key files".to_owned()
             }
+            Reason::Unauthenticated if self.target.token.is_none() => {
+                "you are not logged in: run `prismctl login`, or set PRISM_TOKEN to a token from an administrator (`prismctl token create NAME`)".to_owned()
+            }
             Reason::Unauthenticated if self.target.is_implicit_dev() => {
                 "restart `prismd dev` to get a new token for context dev".to_owned()
             }

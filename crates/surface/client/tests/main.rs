@@ -7,5 +7,6 @@ mod harness;
 mod lossy;
 
 mod client;
+mod queued;
 mod unit;
 mod workloads;

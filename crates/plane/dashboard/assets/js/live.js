@@ -64,6 +64,7 @@ function fail(state, problem) {
   isOutdated = true;
   nextFetchAt = performance.now() + RETRY_MS;
   if (!document.hidden) showConnection(state, problem);
+  if (state === "expired") document.dispatchEvent(new Event("prism:logged-out"));
 }
 
 async function refresh() {

@@ -42,6 +42,11 @@ class LogViewer {
     else if (!this.#source && !this.#timer) this.#connect();
   }
 
+  /** Stops retrying until the page is updated again. */
+  awaitLogin() {
+    if (this.root.dataset.state !== "ended") this.#stop("logged-out", "Log in to keep following");
+  }
+
   /** @param {string} selector */
   #part(selector) {
     return /** @type {HTMLElement} */ (this.root.querySelector(selector));
@@ -58,7 +63,7 @@ class LogViewer {
       message: (data) => this.#receive(data),
       attempt: (data) => this.#pane.note(`Attempt ${data.attempt}`),
       gap: (data) => this.#pane.note(data.message),
-      broken: (data) => this.#retry(`Reconnecting: ${data.message}`),
+      broken: (data) => this.#retry(`Waiting: ${data.message}`),
       refused: (data) => this.#stop("failed", data.message),
       end: () => {
         this.#pane.write(this.#decoder.decode());
@@ -72,7 +77,8 @@ class LogViewer {
         handle(JSON.parse(event.data));
       });
     }
-    source.addEventListener("error", () => this.#retry("Connection lost; reconnecting"));
+    // This event has no cause. The page's own updates tell an outage from an ended session.
+    source.addEventListener("error", () => this.#retry("Reconnecting…"));
   }
 
   /** @param {{text?: string, base64?: string}} data */
@@ -131,5 +137,6 @@ function update() {
 }
 
 document.addEventListener("prism:updated", update);
+document.addEventListener("prism:logged-out", () => viewer?.awaitLogin());
 document.addEventListener("visibilitychange", update);
 update();

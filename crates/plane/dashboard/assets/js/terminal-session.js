@@ -109,7 +109,9 @@ export class ShellSession {
       } catch (error) {
         if (error instanceof PermanentError) throw error;
       }
-      this.report("reconnecting", "Connection lost. Reconnecting to the same shell…");
+      // A hidden tab closes its own stream.
+      if (document.hidden) this.report("connecting", "Connecting…");
+      else this.report("reconnecting", "Connection lost. Reconnecting to the same shell…");
       await backOff(failures);
     }
   }

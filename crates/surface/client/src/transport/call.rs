@@ -25,6 +25,8 @@ pub struct Call {
     pub target: String,
     /// Whether the query has `follow=true`.
     pub(crate) follows: bool,
+    /// Whether a healthy server stays silent until a task leaves the queue.
+    pub(crate) waits_for_task: bool,
     pub(crate) body: Bytes,
     pub(crate) content_type: Option<&'static str>,
     /// The idempotency key. Mutating calls get a random one by default.
@@ -64,6 +66,7 @@ impl Call {
         Self {
             target: protect_dot_segments(&request.target()),
             follows: is_set("follow"),
+            waits_for_task: route.op == prism_api::Op::JobLogs && is_set("follow"),
             content_type: request.content_type(),
             body: request.body.into(),
             key: request

@@ -26,6 +26,23 @@ fn is_copying(error: &ClientError) -> bool {
     matches!(error, ClientError::Api { body, .. } if body.cause == Some(FailureCause::FilesCopying))
 }
 
+/// Whether a queued task can explain an attempt's `silence`. The caller then checks the server with
+/// another request. A rejection that came just before the timeout is the better explanation.
+fn may_be_queued(call: &Call, was_rejected: bool, silence: Duration) -> bool {
+    call.waits_for_task && (!was_rejected || silence > 2 * CONNECT_TIMEOUT)
+}
+
+/// Whether the server is up but a node is disconnected.
+fn is_node_lost(error: &ClientError) -> bool {
+    matches!(error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost
+        && body.cause != Some(FailureCause::ClusterUnreachable))
+}
+
+fn is_down(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unreachable { .. })
+        || error.reason() == Some(prism_types::Reason::NotLeader)
+}
+
 impl Client {
     /// Sends a call, retrying transient failures until its deadline.
     pub(crate) async fn send(&self, call: Call) -> Result<Response<Incoming>> {
@@ -49,6 +66,9 @@ impl Client {
                     return Ok(response);
                 }
                 Ok(Err(failure)) => failure,
+                Err(_) if may_be_queued(&call, last_rejection.is_some(), left) => {
+                    return Err(self.timeout_error(&call, None));
+                }
                 // A powered-off machine closes no connections, so a timeout may be an outage.
                 Err(_) => (
                     self.timeout_error(&call, last_rejection.take()),
@@ -60,10 +80,8 @@ impl Client {
                 Some(why) => self.with_unknown_outcome(error, &call, why),
                 None => error,
             };
-            // The server is up but a node is disconnected. Only `follow` requests wait longer than a reconnect takes.
-            let is_node_lost = matches!(&error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost
-                && body.cause != Some(FailureCause::ClusterUnreachable));
-            if is_node_lost && call.method == Method::GET && !call.follows {
+            // Only `follow` requests wait longer than a node takes to reconnect.
+            if is_node_lost(&error) && call.method == Method::GET && !call.follows {
                 deadline = deadline.min(started + NODE_RECONNECT_WAIT);
                 outage = None;
             }
@@ -85,10 +103,8 @@ impl Client {
                 deadline += more;
             }
             // A long timeout is meant for work in progress, not for an unavailable cluster.
-            let is_down = matches!(error, ClientError::Unreachable { .. })
-                || error.reason() == Some(prism_types::Reason::NotLeader);
             let is_long = call.method != Method::GET && call.extra_timeout >= LONG_CALL_MIN;
-            let is_late = is_down && is_long && started.elapsed() >= self.inner.timeout;
+            let is_late = is_down(&error) && is_long && started.elapsed() >= self.inner.timeout;
             if is_copying(&error) && started.elapsed() < COPY_WAIT {
                 deadline = self.extend_for_copy(&call, last_rejection.as_ref()) + pause;
             }

@@ -12,6 +12,8 @@ use crate::{PageContext, PageResult};
 #[template(path = "stacks/show.html")]
 struct StackPage {
     message: Option<String>,
+    /// Whether the message reports progress instead of a problem.
+    is_starting: bool,
     last_error: Option<String>,
     deploying: bool,
     facts: Facts,
@@ -28,6 +30,10 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .collect();
     let page = StackPage {
         message: stack.message.clone(),
+        is_starting: matches!(
+            stack.status,
+            WorkloadState::Pending | WorkloadState::Starting | WorkloadState::Updating
+        ),
         last_error: stack.last_error.clone(),
         deploying: stack.deploying,
         facts: facts(&cx, &stack),

@@ -40,7 +40,9 @@ pub async fn reachable(
     let Err(error) = probed else {
         return Ok(Some(server.retrying_across_reboots(globals)));
     };
+    let is_logged_out = target.token.is_none() && error.reason() == Some(Reason::Unauthenticated);
     if target.is_implicit_dev()
+        && !is_logged_out
         && !backend::is_remote_only()
         && let Some(detail) = address_occupant(&error)
     {

@@ -109,6 +109,8 @@ wire! {
         pub kind: String,
         /// ID of the affected resource.
         pub subject: String,
+        /// The affected work, build, volume or node as `KIND/NAME`, such as `job/train`.
+        pub resource: Option<String>,
         /// Human-readable description.
         pub message: String,
         /// Failure reason, if any.

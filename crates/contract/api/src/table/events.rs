@@ -20,7 +20,7 @@ declare_routes! {
             ),
             LIMIT,
             CURSOR,
-            param("subject", ParamKind::Text, "Filter by resource ID or current resource name"),
+            param("subject", ParamKind::Text, "Filter by resource ID, current name or `KIND/NAME`"),
             param(
                 "kind",
                 ParamKind::Texts,

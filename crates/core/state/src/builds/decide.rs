@@ -134,6 +134,7 @@ fn emit(d: &mut ChangeBuilder<'_>, record: &BuildRecord, kind: &str, outcome: &s
         reason,
         message,
     );
+    d.set_event_resource("build", record.short_name());
 }
 
 fn close(d: &mut ChangeBuilder<'_>, mut record: BuildRecord) {

@@ -190,6 +190,9 @@ pub struct EventRecord {
     /// The attempt that failed, if the event reports one.
     #[serde(default, with = "prism_types::named::only")]
     pub attempt: Option<crate::FailedAttempt>,
+    /// The affected object as `KIND/NAME`, so that its name outlives it.
+    #[serde(default, with = "prism_types::named::only")]
+    pub resource: Option<String>,
     /// The event's namespace, if any. Absent from events written by older versions.
     #[serde(default)]
     pub namespace: Option<Name>,

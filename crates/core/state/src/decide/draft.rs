@@ -106,6 +106,7 @@ impl<'a> ChangeBuilder<'a> {
             reason,
             message,
             attempt: None,
+            resource: None,
             namespace: None,
             audit: None,
         });
@@ -116,6 +117,25 @@ impl<'a> ChangeBuilder<'a> {
         if let Some(event) = self.events.last_mut() {
             event.attempt = Some(attempt);
         }
+    }
+
+    /// Names the object of the newest event, for kinds that [`Subject`] cannot express.
+    pub fn set_event_resource(&mut self, kind: &str, name: &str) {
+        if let Some(event) = self.events.last_mut() {
+            event.resource = Some(format!("{kind}/{name}"));
+        }
+    }
+
+    /// The name to store with an event. Earlier data formats have none.
+    fn resource_of(&self, event: &EventRecord, changes: &[Change]) -> Option<String> {
+        if self.meta.data_format < crate::DataFormat::Volumes {
+            return None;
+        }
+        event
+            .resource
+            .clone()
+            .or_else(|| self.state.subject_name(&event.subject))
+            .or_else(|| super::subject_names::of_created(&event.subject, changes))
     }
 
     /// Emits an event with an explicit namespace, for a subject that may already have been removed.
@@ -148,6 +168,7 @@ impl<'a> ChangeBuilder<'a> {
             reason: None,
             message: format!("by {caller:?} from {}", origin.from),
             attempt: None,
+            resource: None,
             namespace,
             audit: Some(Box::new(Audit {
                 origin: origin.clone(),
@@ -293,6 +314,7 @@ impl<'a> ChangeBuilder<'a> {
         let Some(mut event) = self.audit.take().filter(|_| wanted) else {
             return;
         };
+        event.resource = self.resource_of(&event, changes);
         event.seq = self.meta.events_next;
         self.meta.events_next += 1;
         self.meta.audit_head = audit_digest(&encode_event(&event, self.meta.data_format));
@@ -306,8 +328,10 @@ impl<'a> ChangeBuilder<'a> {
             self.meta.events_next += 1;
             let of_subject = || namespace_of(self.state, changes, &event.subject);
             let namespace = event.namespace.clone().or_else(of_subject);
+            let resource = self.resource_of(&event, changes);
             changes.push(Change::Cluster(ClusterChange::Event(EventRecord {
                 seq,
+                resource,
                 namespace,
                 ..event
             })));

@@ -4,6 +4,7 @@
 pub(crate) mod clock;
 pub(crate) mod draft;
 pub(crate) mod restore;
+mod subject_names;
 pub(crate) mod tick;
 
 use std::sync::Arc;

@@ -40,7 +40,7 @@ fn table(cx: &PageContext, events: &[EventView]) -> Table {
             Cell::time(cx, event.at).tone(Tone::Muted),
             Cell::text(&audit.actor),
             Cell::text(&audit.op),
-            Cell::code(&event.subject)
+            Cell::code(event.resource.as_ref().unwrap_or(&event.subject))
                 .href(cx.url_with("/ui/events", &[("subject", &event.subject)])),
             Cell::text(&audit.from),
             Cell::code(&audit.request_id).tone(Tone::Muted),

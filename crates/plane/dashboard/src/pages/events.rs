@@ -75,18 +75,24 @@ pub(crate) fn table(cx: &PageContext, events: &[EventView]) -> Table {
     let columns = vec![
         Column::text("Time"),
         Column::text("Kind").secondary(),
+        Column::text("Subject"),
         Column::wide("Message"),
     ];
     let mut table = Table::new(cx, "Events", columns).empty("No events yet.");
     for event in events {
-        let message = match subject_path(&event.kind, &event.subject) {
-            Some(path) => Cell::link(&event.message, cx.url(&path)),
+        let message = match subject_url(cx, event) {
+            Some(url) => Cell::link(&event.message, url),
             None => Cell::text(&event.message),
         };
         let kind = Cell::text(&event.kind).tone(tone(&event.kind));
         table.row(
             event.seq,
-            vec![Cell::time(cx, event.at).tone(Tone::Muted), kind, message],
+            vec![
+                Cell::time(cx, event.at).tone(Tone::Muted),
+                kind,
+                Cell::optional(event.resource.as_ref()),
+                message,
+            ],
         );
     }
     table
@@ -102,6 +108,20 @@ fn tone(kind: &str) -> Tone {
         _ if kind.ends_with("_failed") => Tone::Bad,
         Tone::Good | Tone::Active => Tone::Muted,
         tone => tone,
+    }
+}
+
+fn subject_url(cx: &PageContext, event: &EventView) -> Option<String> {
+    let namespace = event
+        .namespace
+        .as_ref()
+        .map_or("", prism_types::Name::as_str);
+    match event.resource.as_deref().and_then(|it| it.split_once('/')) {
+        Some(("stack", name)) if event.kind != "stack.deleted" => {
+            Some(cx.url_in(&format!("/ui/stacks/{name}"), namespace))
+        }
+        Some(("build", name)) => Some(cx.url_with("/ui/builds", &[("name", name)])),
+        _ => subject_path(&event.kind, &event.subject).map(|path| cx.url(&path)),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests the overview, the change feed and the node lists.
 
 mod changes;
+mod event_names;
 mod nodes;
 
 use prism_api::{OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Role};

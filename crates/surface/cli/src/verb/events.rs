@@ -17,14 +17,14 @@ use prism_client::EventsQuery;
 Examples:
   prismctl events
   prismctl events --follow -o ndjson
-  prismctl events --subject 01k8z3v6m0000000000000000a
+  prismctl events --subject workload/web
   prismctl events --kind audit
   prismctl events --verify")]
 pub struct EventsArgs {
     /// Keep printing new events until interrupted
     #[arg(short, long)]
     pub follow: bool,
-    /// Show only events about this ID or name
+    /// Show only events about this ID, name or KIND/NAME
     #[arg(long, value_name = "ID")]
     subject: Option<String>,
     /// Filter by kind (job.completed) or family (job); `audit` requires the admin role
@@ -149,6 +149,14 @@ fn time_or_date(at: TimeMs, now: TimeMs) -> String {
     }
 }
 
+/// An event's message, after the name of its subject.
+pub(super) fn describe(event: &EventView) -> String {
+    match &event.resource {
+        Some(resource) => format!("{resource}: {}", event.message),
+        None => event.message.clone(),
+    }
+}
+
 fn print(out: &CliOutput, event: &Value) -> Result<(), Failure> {
     match out.format {
         Format::Table => {
@@ -159,11 +167,11 @@ fn print(out: &CliOutput, event: &Value) -> Result<(), Failure> {
                     time_or_date(e.at, now()),
                     text::escape(&e.kind)
                 );
-                let message = format!(
-                    "{} ({})",
-                    text::escape(&e.message),
-                    text::escape(&e.subject)
-                );
+                let message = match e.resource {
+                    Some(_) => describe(&e),
+                    None => format!("{} ({})", e.message, e.subject),
+                };
+                let message = text::escape(&message);
                 return out.print(&format!(
                     "{}\n",
                     text::fill(&message, &label, Some(columns))
@@ -174,7 +182,7 @@ fn print(out: &CliOutput, event: &Value) -> Result<(), Failure> {
                 human::timestamp(e.at),
                 text::escape(&e.kind),
                 text::escape(&e.subject),
-                text::escape(&e.message)
+                text::escape(&describe(&e))
             );
             out.print(&format!("{}\n", line.trim_end()))
         }

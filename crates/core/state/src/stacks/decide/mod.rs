@@ -193,4 +193,5 @@ fn emit(d: &mut ChangeBuilder<'_>, stack: &StackRecord, kind: &str, message: &st
         None,
         format!("stack {} {message}", stack.name),
     );
+    d.set_event_resource("stack", stack.name.as_str());
 }

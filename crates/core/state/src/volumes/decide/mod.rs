@@ -169,4 +169,5 @@ fn emit(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, kind: &str, descriptio
         volume.node_name
     );
     d.event(kind, subject, None, message);
+    d.set_event_resource("volume", volume.name());
 }

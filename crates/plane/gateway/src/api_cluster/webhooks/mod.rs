@@ -282,6 +282,7 @@ pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<
         at: app.control.now(),
         kind: "webhook.test".to_owned(),
         subject: hook.name.to_string(),
+        resource: None,
         message: "test event".to_owned(),
         reason: None,
         namespace: Some(hook.namespace.clone()),

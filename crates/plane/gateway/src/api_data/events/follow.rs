@@ -37,6 +37,7 @@ pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
         at,
         kind: "events.removed".to_owned(),
         subject: "cluster".to_owned(),
+        resource: None,
         message: format!(
             "some events up to number {last} are no longer available; fetch the current state of the resources you are watching"
         ),

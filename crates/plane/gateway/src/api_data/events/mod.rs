@@ -66,6 +66,7 @@ fn view(record: EventRecord) -> EventView {
         at: record.at,
         kind: record.kind.to_string(),
         subject: subject(&record.subject),
+        resource: record.resource,
         message: record.message,
         reason: record.reason,
         namespace: record.namespace,
@@ -78,6 +79,8 @@ pub(crate) struct EventSelector {
     subject: Option<String>,
     /// The name by which the subject was requested, if it was not an ID.
     name: Option<String>,
+    /// Selects every resource that has had this `KIND/NAME`.
+    resource: Option<String>,
     kinds: Vec<String>,
     period: list::Period,
     visibility: Visibility,
@@ -99,6 +102,7 @@ impl EventSelector {
         Self {
             subject: None,
             name: None,
+            resource: None,
             kinds,
             period: list::Period::default(),
             visibility,
@@ -113,6 +117,7 @@ impl EventSelector {
         let selector = Self {
             subject: text("subject").map(|id| id.to_ascii_lowercase()),
             name: text("subject").filter(|text| !subject_lookup::is_id(text)),
+            resource: None,
             kinds: request
                 .query
                 .words("kind")
@@ -146,9 +151,19 @@ impl EventSelector {
     fn matches(&self, event: &EventView) -> bool {
         let subject = self.subject.as_deref();
         subject.is_none_or(|id| within(&event.subject, id))
+            && self
+                .resource
+                .as_deref()
+                .is_none_or(|name| is_about(event, name))
             && (self.kinds.is_empty() || self.kinds.iter().any(|k| within(&event.kind, k)))
             && self.period.contains(Some(event.at))
     }
+}
+
+/// Whether an event is about the resource with this `KIND/NAME`, or about one of its tasks.
+fn is_about(event: &EventView, name: &str) -> bool {
+    let resource = event.resource.as_deref().unwrap_or_default();
+    resource == name || event.subject.contains('.') && within(resource, name)
 }
 
 /// Whether `text` equals `prefix` or is a dotted child of it, such as a job's task or a kind in a family.
@@ -184,7 +199,16 @@ pub(crate) async fn read(
         .last()
         .map_or(from, |last| last.seq.saturating_add(1));
     app.control
-        .read(|s| events.retain(|event| selector.can_see(s, event)))
+        .read(|s| {
+            events.retain(|event| selector.can_see(s, event));
+            // Older events have no stored name. Audit events are returned as stored.
+            for event in events
+                .iter_mut()
+                .filter(|it| it.resource.is_none() && it.audit.is_none())
+            {
+                event.resource = s.subject_name(&event.subject);
+            }
+        })
         .await;
     Ok(EventBatch {
         matching: events
@@ -289,10 +313,19 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let tag = list::tag(request, "v", "desc");
     let cursor: Option<u64> = list::cursor(request, &tag)?;
     let mut selector = EventSelector::from_request(request)?;
-    if let Some(name) = &selector.name {
+    if let Some(name) = selector.name.clone() {
         // Ignore `since` here: clients note a sequence number, submit, and then query by name.
-        selector.subject =
-            Some(subject_lookup::resolve(app, &selector, name, cursor.or(last)).await?);
+        let found = subject_lookup::resolve(app, &selector, &name, cursor.or(last)).await;
+        match found {
+            Err(error) if error.rejection.reason == Reason::NotFound => {
+                let find =
+                    |s: &State| subject_lookup::qualified_name(s, &selector.visibility, &name);
+                let resource = app.control.read(find).await.ok_or(error)?;
+                (selector.subject, selector.name) = (None, None);
+                selector.resource = Some(resource);
+            }
+            found => selector.subject = Some(found?),
+        }
     }
     if let Some(since) = since {
         check_resume_position(app, since).await?;

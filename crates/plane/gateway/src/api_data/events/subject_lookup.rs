@@ -260,6 +260,28 @@ pub(super) fn is_id(text: &str) -> bool {
         .is_some_and(|head| head.parse::<Id>().is_ok())
 }
 
+/// Returns the `KIND/NAME` for a filter that has this form already, or that names a stack or build.
+pub(super) fn qualified_name(state: &State, visibility: &Visibility, text: &str) -> Option<String> {
+    const KINDS: [&str; 10] = [
+        "job", "sweep", "schedule", "workload", "stack", "sandbox", "agent", "build", "volume",
+        "node",
+    ];
+    if text
+        .split_once('/')
+        .is_some_and(|(kind, _)| KINDS.contains(&kind))
+    {
+        return Some(text.to_owned());
+    }
+    if state
+        .stacks()
+        .any(|it| it.name.as_str() == text && visibility.searches(&it.namespace))
+    {
+        return Some(format!("stack/{text}"));
+    }
+    let build = state.find_build(text, visibility).ok()?;
+    Some(format!("build/{}", build.short_name()))
+}
+
 /// Resolves a name to the subject used in events. When resuming from event `last`, the name keeps
 /// the meaning that it had then.
 pub(super) async fn resolve(

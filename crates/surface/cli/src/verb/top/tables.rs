@@ -176,7 +176,11 @@ pub(super) fn events(events: &[EventView], now: TimeMs) -> Table {
         ("MESSAGE", Column::Cut),
     ]);
     for event in events {
-        table.row([&human::age(event.at, now), &event.kind, &event.message]);
+        table.row([
+            &human::age(event.at, now),
+            &event.kind,
+            &crate::verb::events::describe(event),
+        ]);
     }
     table
 }

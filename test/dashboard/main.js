@@ -8,6 +8,7 @@ import "./pages/logs.js";
 import "./pages/sweeps.js";
 import "./pages/workloads.js";
 import "./pages/stacks.js";
+import "./pages/builds.js";
 import "./pages/sandboxes.js";
 import "./pages/agents.js";
 import "./pages/pools.js";

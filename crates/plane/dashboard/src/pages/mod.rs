@@ -2,6 +2,7 @@
 
 mod agents;
 mod audit;
+mod builds;
 mod clusters;
 mod device_login;
 mod events;
@@ -30,6 +31,7 @@ pub(crate) fn routes() -> Router {
     Router::new()
         .merge(agents::routes())
         .merge(audit::routes())
+        .merge(builds::routes())
         .merge(clusters::routes())
         .merge(device_login::routes())
         .merge(events::routes())

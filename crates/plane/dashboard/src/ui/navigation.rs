@@ -26,6 +26,7 @@ const GROUPS: &[&[Section]] = &[
     &[
         ("Workloads", "/ui/workloads", Op::WorkloadList),
         ("Stacks", "/ui/stacks", Op::StackList),
+        ("Builds", "/ui/builds", Op::BuildList),
         ("Volumes", "/ui/volumes", Op::VolumeList),
         ("Sandboxes", "/ui/sandboxes", Op::SandboxList),
         ("Agents", "/ui/agents", Op::AgentList),

@@ -1,5 +1,6 @@
-//! The log viewer for tasks, workloads, stacks and agents, with its event stream and download.
+//! The log viewer for tasks, workloads, stacks, agents and builds, with its event stream and download.
 
+mod builds;
 mod merged;
 
 use askama::Template;
@@ -37,13 +38,14 @@ pub(crate) enum LogSource<'a> {
     Workload(&'a str),
     Stack(&'a str),
     Agent(&'a str),
+    Build(&'a str),
 }
 
 #[derive(Template)]
 #[template(path = "logs/viewer.html")]
 struct LogViewer {
     id: String,
-    streams: Tabs,
+    streams: Option<Tabs>,
     filters: Option<Filters>,
     events_url: String,
     download_url: String,
@@ -59,6 +61,7 @@ pub(crate) fn viewer(
     stderr_first: bool,
 ) -> Result<String, PageError> {
     let is_task = matches!(source, LogSource::Task { .. });
+    let is_build = matches!(source, LogSource::Build(_));
     let default = is_task.then_some(if stderr_first { "stderr" } else { "stdout" });
     let stream = cx.query("stream").or(default).unwrap_or_default();
     let given = |name: &'static str| (name, cx.query(name).unwrap_or_default().to_owned());
@@ -78,6 +81,7 @@ pub(crate) fn viewer(
         LogSource::Workload(id) => vec![("workload", id.to_owned()), given("instance")],
         LogSource::Stack(name) => vec![("stack", name.to_owned())],
         LogSource::Agent(id) => vec![("agent", id.to_owned())],
+        LogSource::Build(id) => vec![("build", id.to_owned())],
     };
     query.push(("stream", stream.to_owned()));
     let mut streams = Tabs::new("Output stream");
@@ -85,27 +89,23 @@ pub(crate) fn viewer(
         query.extend(merged::FILTERS.map(given));
         streams = streams.choice(cx, "Both", "stream", "");
     }
+    for name in ["stdout", "stderr"] {
+        streams = streams.tab(name, cx.here(&[("stream", name)]), stream == name);
+    }
     let query = Vec::from_iter(query.iter().map(|(name, value)| (*name, value.as_str())));
     let url = |path: &str| cx.url_with(path, &query);
     let viewer = LogViewer {
         id: match source {
             LogSource::Task { job, index, .. } => format!("log-{job}-{index}"),
-            LogSource::Workload(name) | LogSource::Stack(name) | LogSource::Agent(name) => {
+            LogSource::Workload(name)
+            | LogSource::Stack(name)
+            | LogSource::Agent(name)
+            | LogSource::Build(name) => {
                 format!("log-{name}")
             }
         },
-        streams: streams
-            .tab(
-                "stdout",
-                cx.here(&[("stream", "stdout")]),
-                stream == "stdout",
-            )
-            .tab(
-                "stderr",
-                cx.here(&[("stream", "stderr")]),
-                stream == "stderr",
-            ),
-        filters: (!is_task).then(|| filters(cx)),
+        streams: (!is_build).then_some(streams),
+        filters: (!is_task && !is_build).then(|| filters(cx)),
         events_url: url("/ui/logs/events"),
         download_url: url("/ui/logs/download"),
         style_url: cx.asset("css/logs.css"),
@@ -143,8 +143,16 @@ fn output(cx: &PageContext) -> Result<ApiRequest<()>, PageError> {
     }
 }
 
+/// Opens a log that the API returns as JSON. `None` means that only raw output is available.
+async fn converted(cx: &PageContext, as_events: bool) -> PageResult<Option<axum::body::Body>> {
+    match cx.query("build") {
+        Some(_) => Box::pin(builds::open(cx, as_events)).await.map(Some),
+        None => Box::pin(merged::open(cx, as_events)).await,
+    }
+}
+
 async fn events(cx: PageContext) -> PageResult {
-    let opened = match Box::pin(merged::open(&cx, true)).await {
+    let opened = match converted(&cx, true).await {
         Ok(Some(body)) => {
             let headers = [
                 ("content-type", "text/event-stream"),
@@ -179,13 +187,13 @@ async fn events(cx: PageContext) -> PageResult {
 
 async fn download(cx: PageContext) -> PageResult {
     let parts: Vec<&str> = [
-        "job", "task", "attempt", "stack", "workload", "instance", "agent", "stream",
+        "job", "task", "attempt", "stack", "workload", "instance", "agent", "build", "stream",
     ]
     .into_iter()
     .filter_map(|name| cx.query(name))
     .collect();
     let name = format!("{}.log", parts.join("-"));
-    if let Some(body) = Box::pin(merged::open(&cx, false)).await? {
+    if let Some(body) = converted(&cx, false).await? {
         return Ok(attachment(&name, body));
     }
     let request = output(&cx)?.query("format", "raw").untyped();

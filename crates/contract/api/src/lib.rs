@@ -53,6 +53,7 @@ mod user;
 mod volume_backups;
 mod volume_operations;
 mod webhook;
+mod work_type;
 mod workload;
 mod workload_metrics;
 
@@ -61,7 +62,7 @@ pub use access::{
     HealthView, ImageImport, ImageLoad, ImageView, RECENT_TROUBLE, RemovedEvents, Role,
     TokenCreate, TokenCreated, TokenView, without_secret,
 };
-pub use build::{BuildBody, BuildEvent, BuildEventKind, BuildLog, BuildView};
+pub use build::{BuildBody, BuildEvent, BuildEventKind, BuildLog, BuildLogin, BuildView};
 pub use changes::{ChangeNotice, ChangeTopic};
 pub use cluster::{
     ClusterDataItem, ClusterDataReport, ClusterInfo, ClusterResources, ConditionView, DrainBody,
@@ -101,8 +102,9 @@ pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;
 pub use orphan::{OrphanOwner, OrphanView};
 pub use overview::{
-    AgentCounts, ClusterUse, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewAgent,
-    OverviewJob, OverviewJobs, OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
+    AgentCounts, ClusterUse, OVERVIEW_WINDOWS, Overview, OverviewAgent, OverviewJob, OverviewJobs,
+    OverviewPoint, Percentiles, ResourceUse, Throughput, WorkCount, WorkloadCounts,
+    overview_event_kinds,
 };
 pub use policy::{Policy, Replay};
 pub use pool::{MachineView, PoolCandidateView, PoolRemoval, PoolState, PoolView};
@@ -144,6 +146,7 @@ pub use volume_operations::{
     VolumeOperationView, VolumeRestoreBody,
 };
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
+pub use work_type::WorkType;
 pub use workload::{
     CertificateState, CertificateView, FieldChangeView, INLINE_ITEMS_MAX, InstanceView,
     LastExitView, ListenerError, PlanAction, PlannedNode, PublishedPortView, ReplicaState,

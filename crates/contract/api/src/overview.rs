@@ -2,13 +2,16 @@
 
 use prism_types::{JobId, JobState, Name, TimeMs};
 
-use crate::{NodeCounts, TaskCounts};
+use crate::{NodeCounts, TaskCounts, WorkType};
 
 /// The values of the overview's `window` parameter. The first is the default.
 pub const OVERVIEW_WINDOWS: &[&str] = &["15m", "6h", "7d"];
+
 /// The `kind` filter for the events that clients show beside the overview.
-pub const OVERVIEW_EVENT_KINDS: &str =
-    "job,task,sweep,workload,instance,stack,sandbox,schedule,node,condition";
+pub fn overview_event_kinds() -> String {
+    let work = WorkType::ALL.iter().map(|kind| kind.as_str());
+    Vec::from_iter(work.chain(["task", "instance", "node", "condition"])).join(",")
+}
 
 wire! {
     /// Amounts of one resource on the nodes that are not offline.
@@ -93,6 +96,16 @@ wire! {
         pub newest: Vec<OverviewJob>,
     }
 
+    /// The amount of one kind of work.
+    pub struct WorkCount {
+        /// The kind, such as `stack`.
+        pub kind: String,
+        /// Number of resources, including finished ones that are retained.
+        pub total: u64,
+        /// Number that have not finished; `null` for kinds without this count.
+        pub active: Option<u64>,
+    }
+
     /// Workloads by health.
     pub struct WorkloadCounts {
         /// All workloads.
@@ -147,6 +160,8 @@ wire! {
         pub workloads: WorkloadCounts,
         /// Number of active sandboxes.
         pub sandboxes: u64,
+        /// Counts for every kind of work. Absent from older servers.
+        pub work: Option<Vec<WorkCount>>,
         /// Agent counts. Absent from older servers.
         pub agents: Option<AgentCounts>,
         /// Up to five each of blocked saves, parked agents and approvals, if the caller may read agents.
@@ -160,6 +175,16 @@ wire! {
 }
 
 impl Overview {
+    /// The kinds of work that exist, except those that the caller shows in more detail.
+    pub fn other_work(&self, shown: &[WorkType]) -> Vec<(WorkType, &WorkCount)> {
+        self.work
+            .iter()
+            .flatten()
+            .filter_map(|count| Some((WorkType::named(&count.kind)?, count)))
+            .filter(|(kind, count)| count.total > 0 && !shown.contains(kind))
+            .collect()
+    }
+
     /// The start of the series, if it covers only part of the window.
     pub fn partial_since(&self) -> Option<TimeMs> {
         let start = self.series.first().map_or(self.now, |point| point.at);

@@ -2,7 +2,10 @@
 
 use prism_spec::JobSpec;
 
-use crate::{Change, InstanceChange, InstanceRecord, JobChange, State, Subject};
+use crate::{
+    Change, InstanceChange, InstanceRecord, JobChange, ScheduleRecordChange, State, Subject,
+    WorkloadRecordChange,
+};
 
 fn job_name(spec: &JobSpec) -> String {
     let kind = spec.sweep().map_or("job", |_| "sweep");
@@ -46,6 +49,16 @@ pub(super) fn of_created(subject: &Subject, changes: &[Change]) -> Option<String
         }
         (Subject::Sandbox(id), Change::Instance(InstanceChange::Put(it))) if it.id == *id => {
             Some(sandbox_name(it))
+        }
+        (Subject::Workload(id), Change::Workload(WorkloadRecordChange::Put(it)))
+            if it.id == *id =>
+        {
+            Some(format!("workload/{}", it.name))
+        }
+        (Subject::Schedule(id), Change::Schedule(ScheduleRecordChange::Put(it)))
+            if it.id == *id =>
+        {
+            Some(format!("schedule/{}", it.name))
         }
         _ => None,
     })

@@ -135,3 +135,16 @@ fn namespace_links(cx: &PageContext) -> Vec<Link> {
     );
     links
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_of_work_has_a_section() {
+        for kind in prism_api::WorkType::ALL {
+            let cx = PageContext::for_test(&format!("/ui/{}", kind.plural()));
+            assert_eq!(section(&cx).map(|(_, _, op)| op), Some(kind.list_op()));
+        }
+    }
+}

@@ -4,13 +4,13 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{
     ClusterUse, OVERVIEW_WINDOWS, Op, Overview, OverviewJob, OverviewJobs, OverviewPoint,
-    Percentiles, ResourceUse, Throughput, WorkloadCounts, WorkloadState,
+    Percentiles, ResourceUse, Throughput, WorkCount, WorkType, WorkloadCounts, WorkloadState,
 };
 use prism_control::{
     ActivityInterval, DurationHistogram, ResourceLevel, ResourceSamples, TaskActivity,
 };
 use prism_state::{Job, State, Visibility};
-use prism_types::{TaskState, parse_duration};
+use prism_types::{Name, TaskState, parse_duration};
 
 use crate::api_cluster::cluster;
 use crate::api_instances::agents::attention;
@@ -61,6 +61,12 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             failing: summarize_jobs(state.jobs().rev().filter(is_failing), request),
             workloads: count_workloads(state, &visibility),
             sandboxes: sandboxes.count() as u64,
+            work: Some(
+                WorkType::ALL
+                    .iter()
+                    .map(|kind| count_work(state, *kind, &visibility))
+                    .collect(),
+            ),
             agents: Some(attention::count(app, state, |namespace| {
                 visibility.searches(namespace)
             })),
@@ -101,6 +107,63 @@ fn summarize_jobs<'a>(
         }
     }
     summary
+}
+
+fn count_work(state: &State, kind: WorkType, visibility: &Visibility) -> WorkCount {
+    let is_visible = |namespace: &Name| visibility.searches(namespace);
+    let (total, active) = match kind {
+        WorkType::Job | WorkType::Sweep => count_active(
+            state
+                .jobs()
+                .filter(|it| it.sweep().is_some() == (kind == WorkType::Sweep))
+                .filter(|it| is_visible(&it.spec().namespace))
+                .map(|it| !it.record().state.is_final()),
+        ),
+        WorkType::Sandbox => count_active(
+            state
+                .sandboxes()
+                .filter(|it| is_visible(&it.spec.namespace))
+                .map(|it| !it.state.is_final()),
+        ),
+        WorkType::Build => count_active(
+            state
+                .builds()
+                .filter(|it| is_visible(&it.namespace))
+                .map(|it| it.finished.is_none()),
+        ),
+        WorkType::Schedule => {
+            let all = state.schedules();
+            (all.filter(|it| is_visible(&it.namespace)).count(), None)
+        }
+        WorkType::Workload => {
+            let all = state.workloads();
+            (all.filter(|it| is_visible(&it.namespace)).count(), None)
+        }
+        WorkType::Stack => {
+            let all = state.stacks();
+            (all.filter(|it| is_visible(&it.namespace)).count(), None)
+        }
+        WorkType::Agent => {
+            let visible = state
+                .agents()
+                .attention()
+                .filter(|it| is_visible(it.namespace));
+            (visible.map(|it| it.total).sum(), None)
+        }
+    };
+    WorkCount {
+        kind: kind.to_string(),
+        total: total as u64,
+        active,
+    }
+}
+
+/// Returns the number of flags, and of those that are set.
+fn count_active(flags: impl Iterator<Item = bool>) -> (usize, Option<u64>) {
+    let (total, active) = flags.fold((0, 0), |(total, active), flag| {
+        (total + 1, active + u64::from(flag))
+    });
+    (total, Some(active))
 }
 
 fn count_workloads(state: &State, visibility: &Visibility) -> WorkloadCounts {

@@ -4,7 +4,7 @@ mod changes;
 mod event_names;
 mod nodes;
 
-use prism_api::{OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Role};
+use prism_api::{OVERVIEW_WINDOWS, Role, WorkType, overview_event_kinds};
 use prism_types::{Noun, Scope};
 use serde_json::{Value, json};
 
@@ -112,7 +112,7 @@ async fn the_overviews_event_filter_omits_token_events() {
     let events = get(
         &server,
         &token,
-        &format!("events?order=desc&kind={OVERVIEW_EVENT_KINDS}"),
+        &format!("events?order=desc&kind={}", overview_event_kinds()),
     )
     .await;
     assert!(
@@ -122,4 +122,20 @@ async fn the_overviews_event_filter_omits_token_events() {
             .starts_with("node."),
         "{events}"
     );
+}
+
+#[tokio::test]
+async fn every_kind_of_work_is_counted_within_the_tokens_scope() {
+    let server = server().await;
+    let token = server.token(Role::Admin).await;
+    run_job(&server, &token).await;
+    post(&server, &token, "builds", crate::builds::body()).await;
+    let own = get(&server, &token, "overview").await;
+    let other = get(&server, &viewer_of(&server, "other").await, "overview").await;
+    for (index, kind) in WorkType::ALL.iter().enumerate() {
+        let exists = matches!(kind, WorkType::Job | WorkType::Build);
+        assert_eq!(own["work"][index]["kind"], kind.as_str());
+        assert_eq!(own["work"][index]["total"], u64::from(exists), "{kind}");
+        assert_eq!(other["work"][index]["total"], 0, "{kind}");
+    }
 }

@@ -36,7 +36,7 @@ pub(super) fn stats(cx: &PageContext, overview: &Overview) -> Vec<Stat> {
     all.into_iter()
         .filter(|(_, count, ..)| *count > 0)
         .map(|(label, count, note, state, tone)| Stat {
-            label,
+            label: label.to_owned(),
             value: format::count(count),
             note: note.to_owned(),
             href: cx.url_with("/ui/agents", &[("state", state)]),

@@ -8,7 +8,7 @@ use askama::Template;
 use axum::Router;
 use axum::routing::get;
 use prism_api::{
-    EventPage, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewJob, OverviewJobs, routes,
+    EventPage, OVERVIEW_WINDOWS, Overview, OverviewJob, OverviewJobs, overview_event_kinds, routes,
 };
 
 use crate::api::PageRequest;
@@ -51,7 +51,7 @@ async fn show(cx: PageContext) -> PageResult {
         .call(&cx)
         .await?;
     let events: Option<EventPage> = routes::EventList
-        .query("kind", OVERVIEW_EVENT_KINDS)
+        .query("kind", overview_event_kinds())
         .query("order", "desc")
         .query("limit", RECENT_EVENTS)
         .optional(&cx)
@@ -74,6 +74,7 @@ fn page(cx: &PageContext, overview: &Overview, events: Option<EventPage>) -> Ove
         ("Active jobs", &overview.active),
     ];
     let mut stats = stats::headline(cx, overview, selected);
+    stats.extend(stats::other_work(cx, overview));
     stats.extend(agents::stats(cx, overview));
     OverviewPage {
         stats,
@@ -151,6 +152,28 @@ mod tests {
 
     fn html(overview: &Overview) -> String {
         page(&PageContext::for_test("/"), overview, None).to_string()
+    }
+
+    #[test]
+    fn every_kind_of_work_links_to_its_list() {
+        for kind in prism_api::WorkType::ALL {
+            let count = prism_api::WorkCount {
+                kind: kind.to_string(),
+                total: 2,
+                active: None,
+            };
+            let html = html(&Overview {
+                work: Some(vec![count]),
+                agents: None,
+                agents_needing_attention: Vec::new(),
+                ..Overview::sample()
+            });
+            let stats = html.split("<section").next().unwrap();
+            assert!(
+                stats.contains(&format!("/prism/ui/{}", kind.plural())),
+                "{kind}"
+            );
+        }
     }
 
     #[test]

@@ -1,21 +1,21 @@
 //! The headline counts on the dashboard's overview page. Each links to the list of the items that it counts.
 
-use prism_api::{NodeCounts, Overview, WorkloadCounts};
+use prism_api::{NodeCounts, Overview, WorkType, WorkloadCounts};
 
 use crate::ui::Tone;
 use crate::{PageContext, format};
 
 pub(super) struct Stat {
-    pub(super) label: &'static str,
+    pub(super) label: String,
     pub(super) value: String,
     pub(super) note: String,
     pub(super) href: String,
     pub(super) tone: Option<Tone>,
 }
 
-fn stat(label: &'static str, count: u64, note: String, href: String) -> Stat {
+fn stat(label: &str, count: u64, note: String, href: String) -> Stat {
     Stat {
-        label,
+        label: label.to_owned(),
         value: format::count(count),
         note,
         href,
@@ -62,6 +62,22 @@ pub(super) fn headline(cx: &PageContext, overview: &Overview, window: &str) -> V
             cx.url("/ui/sandboxes"),
         ),
     ]
+}
+
+/// One count for each kind of work that exists and is not in the headline.
+pub(super) fn other_work(cx: &PageContext, overview: &Overview) -> Vec<Stat> {
+    overview
+        .other_work(&[WorkType::Job, WorkType::Workload, WorkType::Sandbox])
+        .into_iter()
+        .map(|(kind, count)| {
+            let note = match count.active {
+                Some(active) => format!("{} active", format::count(active)),
+                None => "in total".to_owned(),
+            };
+            let url = cx.url(&format!("/ui/{}", kind.plural()));
+            stat(&format::capitalize(kind.plural()), count.total, note, url)
+        })
+        .collect()
 }
 
 fn nodes(cx: &PageContext, nodes: &NodeCounts) -> Stat {

@@ -262,14 +262,10 @@ pub(super) fn is_id(text: &str) -> bool {
 
 /// Returns the `KIND/NAME` for a filter that has this form already, or that names a stack or build.
 pub(super) fn qualified_name(state: &State, visibility: &Visibility, text: &str) -> Option<String> {
-    const KINDS: [&str; 10] = [
-        "job", "sweep", "schedule", "workload", "stack", "sandbox", "agent", "build", "volume",
-        "node",
-    ];
-    if text
-        .split_once('/')
-        .is_some_and(|(kind, _)| KINDS.contains(&kind))
-    {
+    let is_kind = |word: &str| {
+        prism_api::WorkType::named(word).is_some() || matches!(word, "volume" | "node")
+    };
+    if text.split_once('/').is_some_and(|(kind, _)| is_kind(kind)) {
         return Some(text.to_owned());
     }
     if state

@@ -37,12 +37,18 @@ pub async fn reachable(
             .await
             .map(drop),
     };
+    let has_answered = probed.as_ref().err().is_none_or(|it| it.reason().is_some());
+    if has_answered
+        && target.token.is_none()
+        && let Err(error) = client.call(routes::ClusterGet).await
+        && error.reason() == Some(Reason::Unauthenticated)
+    {
+        return Err(server.add_hint(error.into(), &crate::server::ErrorContext::default()));
+    }
     let Err(error) = probed else {
         return Ok(Some(server.retrying_across_reboots(globals)));
     };
-    let is_logged_out = target.token.is_none() && error.reason() == Some(Reason::Unauthenticated);
     if target.is_implicit_dev()
-        && !is_logged_out
         && !backend::is_remote_only()
         && let Some(detail) = address_occupant(&error)
     {

@@ -5,7 +5,7 @@ mod tables;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use prism_api::{EventView, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, routes};
+use prism_api::{EventView, OVERVIEW_WINDOWS, Overview, overview_event_kinds, routes};
 use prism_types::Reason;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -84,7 +84,7 @@ async fn render(window: &str, server: &Server, out: &CliOutput) -> Result<String
 
 async fn recent_events(server: &Server) -> Result<Vec<EventView>, Failure> {
     let request = routes::EventList
-        .query("kind", OVERVIEW_EVENT_KINDS)
+        .query("kind", overview_event_kinds())
         .query("order", "desc")
         .query("limit", RECENT_EVENTS);
     match server.call(request).await {

@@ -2,6 +2,7 @@
 
 use prism_api::{
     ClusterUse, EventView, Overview, OverviewJobs, OverviewPoint, Percentiles, ResourceUse,
+    WorkType,
 };
 use prism_types::{Millis, TimeMs};
 
@@ -38,6 +39,20 @@ pub(super) fn summary(overview: &Overview, window: &str) -> Table {
         ("sandboxes", human::count(overview.sandboxes)),
     ] {
         table.row([name, value.as_str()]);
+    }
+    let shown = [
+        WorkType::Job,
+        WorkType::Workload,
+        WorkType::Sandbox,
+        WorkType::Agent,
+    ];
+    for (kind, count) in overview.other_work(&shown) {
+        let total = human::count(count.total);
+        let text = match count.active {
+            Some(active) => format!("{} active of {total}", human::count(active)),
+            None => total,
+        };
+        table.row([kind.plural(), text.as_str()]);
     }
     crate::verb::info::agents(&mut table, overview.agents.as_ref());
     table

@@ -73,7 +73,7 @@ pub use expand::{
 };
 pub use group::{GroupHistory, GroupMember};
 pub use instance::{
-    AgentIdentity, BindTree, BuildBind, BuildRoot, BuildStepSpec, CAPABILITIES, ContainerOptions,
+    AgentIdentity, BuildBind, BuildRoot, BuildStepSpec, CAPABILITIES, ContainerOptions,
     ContainerSpec, ContentMount, ContentSource, CustomSpec, DEFAULT_CAPABILITIES,
     DependencyCondition, DiskFormat, DiskLocation, DockerHostOptions, DockerSpec, FieldChange,
     FileAccess, HealthCheck, HealthProbe, HealthSchedule, ImageDigest, InstanceOrder, InstanceSpec,

@@ -1,7 +1,7 @@
 //! The instance specs of `RUN` instructions.
 
 use prism_dockerfile::{BindMount, FileSource, RunMount, RunStep, SecretMount};
-use prism_spec::{BindTree, InstanceSpec, RunInputs, parse_sandbox_wire};
+use prism_spec::{BuildRoot, InstanceSpec, RunInputs, parse_sandbox_wire};
 use prism_types::named;
 
 fn spec(mounts: Vec<RunMount>, network: bool) -> InstanceSpec {
@@ -16,7 +16,13 @@ fn spec(mounts: Vec<RunMount>, network: bool) -> InstanceSpec {
         network,
     };
     let inputs = RunInputs {
-        trees: vec![(FileSource::Context, BindTree::Context("digest".into()))],
+        trees: vec![(
+            FileSource::Context,
+            BuildRoot {
+                layers: vec!["context".into()],
+                has_host_base: false,
+            },
+        )],
         secrets: [("id".to_owned(), "stored".to_owned())].into(),
         ..RunInputs::default()
     };
@@ -49,7 +55,7 @@ fn a_step_gets_only_the_secrets_that_it_mounts() {
 }
 
 #[test]
-fn a_stored_step_retains_the_context_that_it_binds() {
+fn a_stored_step_names_the_layers_that_it_binds() {
     let bind = BindMount {
         from: FileSource::Context,
         source: ".".into(),
@@ -58,5 +64,8 @@ fn a_stored_step_retains_the_context_that_it_binds() {
     };
     let bytes = named::append(&spec(vec![RunMount::Bind(bind)], true), Vec::new()).unwrap();
     let decoded: InstanceSpec = named::decode(&bytes).unwrap();
-    assert_eq!(decoded.tree_digests(), ["digest"]);
+    assert_eq!(
+        decoded.build_step().unwrap().binds[0].tree.layers,
+        ["context"]
+    );
 }

@@ -42,8 +42,9 @@ pub enum StepOutcome {
     Cached(StageRoot),
     /// The node carried out the step.
     Built(StageRoot),
-    /// The step needs a sandbox. Its result is committed under this key.
-    NeedsRun(String),
+    /// The step needs a sandbox. Holds the key to commit its result under, and the files of the
+    /// context that it mounts.
+    NeedsRun(String, StageRoot),
 }
 
 /// A finished image on the build's node.

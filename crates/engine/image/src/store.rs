@@ -145,10 +145,9 @@ impl ImageStore {
             return Err(ImageError::layout(&source.label, why));
         };
         let layers = self.unpack(&source, &found, &lock)?;
-        // The image runs without its blobs. A build that needs them reports their absence.
         let blobs = match first.as_str().starts_with(PULLED_PREFIX) {
             true => None,
-            false => self.keep_blobs(&source, &found).ok(),
+            false => self.keep_blobs(&source, &found),
         };
         let record = Record {
             name: String::new(),
@@ -210,6 +209,12 @@ impl ImageStore {
     pub fn resolve(&self, name: &str) -> Result<LoadedImage, ImageError> {
         let (name, record) = self.find_record(name)?;
         self.image(name, record)
+    }
+
+    /// The root directory of an unpacked layer, if the store has it.
+    pub fn layer_root(&self, name: &str) -> Option<PathBuf> {
+        let root = layer::directory(&self.dir, name);
+        (hex::decode(name).is_ok() && root.is_dir()).then_some(root)
     }
 
     fn find_record(&self, name: &str) -> Result<(ImageName, Record), ImageError> {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use prism_api::BuildEventKind;
-use prism_dockerfile::{FileSource, RunStep};
+use prism_dockerfile::RunStep;
 use prism_protocol::{BuildStepRequest, Stream, rpc};
-use prism_spec::{BindTree, BuildRoot, InstanceSpec, RunInputs};
+use prism_spec::{BuildRoot, InstanceSpec, RunInputs};
 use prism_state::{BuildCommand, State};
 use prism_types::image_build::StageRoot;
 use prism_types::{InstanceId, Reason, Rejection};
@@ -58,13 +58,11 @@ fn inputs(task: &BuildTask, request: &BuildStepRequest) -> RunInputs {
         layers: root.unpacked.clone(),
         has_host_base: root.host_skeleton.is_some(),
     };
-    let mut trees = vec![(
-        FileSource::Context,
-        BindTree::Context(request.context.clone()),
-    )];
-    for (source, root) in &request.sources {
-        trees.push((source.clone(), BindTree::Layers(mounted(root))));
-    }
+    let trees = request
+        .sources
+        .iter()
+        .map(|(source, root)| (source.clone(), mounted(root)))
+        .collect();
     RunInputs {
         root: mounted(&request.root),
         trees,

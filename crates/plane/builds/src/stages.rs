@@ -42,12 +42,22 @@ pub(crate) async fn build(task: &BuildTask, mut plan: BuildPlan) -> Result<Stage
             .base(&stage)
             .await
             .map_err(|error| request.at_line(stage.line, error))?;
-        let evaluated = plan
+        if request.body.login.is_some() {
+            image.config.on_build.clear();
+        }
+        let mut evaluated = plan
             .evaluate(stage.index, &image.config)
             .map_err(|error| request.refusal(error))?;
+        if let Some(login) = &request.body.login {
+            crate::login::apply(login, &image.config, &mut evaluated);
+        }
         image.config = evaluated.config;
         for step in &evaluated.steps {
             let root = builder.step(step, &image.root).await.map_err(|mut error| {
+                // The caller generated this Dockerfile, and names the step itself.
+                if request.body.login.is_some() {
+                    return error;
+                }
                 error.message = format!("{}: {}", abbreviated(&step.text), error.message);
                 request.at_line(step.line, error)
             })?;
@@ -124,6 +134,8 @@ impl StageBuilder<'_> {
     async fn open_external(&self, name: &str) -> Result<StageImage, Rejection> {
         let error = match self.open(Some(name.to_owned())).await {
             Ok(image) => return Ok(image),
+            // The node has the image, so a registry's image of that name must not replace it.
+            Err(error) if error.reason == Reason::Unsupported => return Err(error),
             Err(error) => error,
         };
         let refresh = self.task.request.body.pull == Some(true);
@@ -199,10 +211,12 @@ impl StageBuilder<'_> {
                 return Ok(root);
             }
             (StepOutcome::Built(root), _) => root,
-            (StepOutcome::NeedsRun(key), StepAction::Run(run)) => {
+            (StepOutcome::NeedsRun(key, context), StepAction::Run(run)) => {
+                let mut request = request.clone();
+                request.sources.push((FileSource::Context, context));
                 Box::pin(run_step::run(task, run, &request, &key)).await?
             }
-            (StepOutcome::NeedsRun(_), _) => return Err(prism_protocol::invalid_response()),
+            (StepOutcome::NeedsRun(..), _) => return Err(prism_protocol::invalid_response()),
         };
         task.report(
             BuildEventKind::Done,

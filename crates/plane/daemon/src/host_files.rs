@@ -304,14 +304,9 @@ impl HostFiles for EngineFiles {
     }
 
     fn image_layer(&self, name: &str) -> Result<PathBuf, RuntimeError> {
-        let dir = self.store.join("layers").join(name);
-        let is_file_name = Path::new(name).file_name().is_some_and(|it| it == name);
-        match is_file_name && dir.is_dir() {
-            true => Ok(dir),
-            false => Err(RuntimeError::NotFound(format!(
-                "this node has no layer {name}"
-            ))),
-        }
+        self.images
+            .layer_root(name)
+            .ok_or_else(|| RuntimeError::NotFound(format!("this node has no layer {name}")))
     }
 
     fn has_loaded_image(&self, name: &str) -> bool {

@@ -19,7 +19,7 @@ use prism_spec::InstanceSpec;
 use prism_types::{DesiredState, FailureCause, InstanceId, Millis, Reason, Rejection};
 
 use crate::builds;
-use crate::data_tasks;
+use crate::data_tasks::{self, cluster_files};
 use crate::entered_tasks;
 use crate::instances::{ExecRecord, ExecutorInbox, base_command};
 use crate::session::{WorkerShared, now};
@@ -124,6 +124,20 @@ impl Service {
                 Err(Rejection::unknown(Reason::Internal, format!("the node's worker thread failed: {e}; the outcome of the request is not known")))
             })
         })
+    }
+
+    /// Like [`Self::blocking`], for work that also sends requests to the executor.
+    fn with_executor<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Arc<WorkerShared>, &ExecutorInbox) -> Result<T, NodeError> + Send + 'static,
+    ) -> NodeFuture<'_, T> {
+        let (shared, executor) = (self.shared.clone(), self.executor.clone());
+        self.blocking(move |_| work(&shared, &executor))
+    }
+
+    /// A service for the calls that a data task makes to its own node.
+    fn for_data_task(&self) -> Arc<Self> {
+        Arc::new(Self::new(self.shared.clone(), self.executor.clone()))
     }
 
     /// Like [`Self::with_files`], but never while the sandbox's volumes are frozen.
@@ -349,7 +363,6 @@ impl NodeRpc for Service {
         self.shared.data_requester.attach_links(links);
     }
 
-    #[allow(clippy::too_many_lines, reason = "a table with one row for each call")]
     fn handle(&self, request: NodeRequest) -> NodeFuture<'_, NodeResponse> {
         serve_calls!(request, {
             Exec { sandbox, exec } => self.exec(sandbox, exec),
@@ -358,10 +371,8 @@ impl NodeRpc for Service {
             Execs { sandbox } => self.execs(sandbox),
             ExecInput { sandbox, exec, data, eof } => self.exec_input(sandbox, exec, data, eof),
             ExecSignal { sandbox, exec, signal } => self.exec_signal(sandbox, exec, signal),
-            ExecResize { sandbox, exec, rows, columns } =>
-                self.exec_resize(sandbox, exec, rows, columns),
-            Output { of, stream, offset, max, wait } =>
-                self.read_output(of, stream, offset, max, wait),
+            ExecResize { sandbox, exec, rows, columns } => self.exec_resize(sandbox, exec, rows, columns),
+            Output { of, stream, offset, max, wait } => self.read_output(of, stream, offset, max, wait),
             FileRead { sandbox, path, offset, max } => self.file_read(sandbox, path, offset, max),
             FileWrite { sandbox, path, data, mode } => self.file_write(sandbox, path, data, mode),
             OfferStream { stream } =>
@@ -389,11 +400,9 @@ impl NodeRpc for Service {
             Snapshot { sandbox } => self.snapshot(sandbox),
             Snapshots { sandbox } => self.snapshots(sandbox),
             ImageLoad { path, name } => self.image_load(path, name),
-            BackupDirectory {} => self.blocking(crate::data_tasks::cluster_files::directory),
-            StoredImages {} => self.blocking(crate::data_tasks::cluster_files::images),
-            InstallImage { image, layers } => self.blocking(move |s| {
-                crate::data_tasks::cluster_files::install_image(s, &image, layers)
-            }),
+            BackupDirectory {} => self.blocking(cluster_files::directory),
+            StoredImages {} => self.blocking(cluster_files::images),
+            InstallImage { image, layers } => self.blocking(move |s| cluster_files::install_image(s, &image, layers)),
             Images {} => self.images(),
             HoldImage { digest } => self.hold_image(digest),
             ImageInventory {} => self.image_inventory(),
@@ -405,24 +414,15 @@ impl NodeRpc for Service {
             IsStopped { sandbox } => self.is_stopped(sandbox),
             Data { call } => self.data(call),
             Instance { id, call } => self.instance_call(id, call),
-            StartDataTask { task, spec } => {
-                let service = Arc::new(Self::new(self.shared.clone(), self.executor.clone()));
-                data_tasks::start(&self.shared, service, task, spec)
-            },
+            StartDataTask { task, spec } => data_tasks::start(&self.shared, self.for_data_task(), task, spec),
             PollDataTask { task, seen, wait } => self.shared.data_tasks.poll(task, seen, wait),
             ContinueDataTask { task } => self.shared.data_tasks.proceed(task),
             CancelDataTask { task } => self.shared.data_tasks.cancel(task),
             WriteDataTask { task, chunk } => data_tasks::write(&self.shared, task, chunk),
             ReadDataTask { task, offset } => data_tasks::read(&self.shared, task, offset),
             ConnectDataTask { task, route } => data_tasks::connect(&self.shared, task, route),
-            CommitCopy { commit } => {
-                let (shared, executor) = (self.shared.clone(), self.executor.clone());
-                self.blocking(move |_| data_tasks::commit(&shared, &executor, &commit))
-            },
-            RemoveOldCopy { data } => {
-                let executor = self.executor.clone();
-                self.blocking(move |s| data_tasks::remove_old_copy(s, &executor, &data))
-            },
+            CommitCopy { commit } => self.with_executor(move |s, inbox| data_tasks::commit(s, inbox, &commit)),
+            RemoveOldCopy { data } => self.with_executor(move |s, inbox| data_tasks::remove_old_copy(s, inbox, &data)),
             SetDataGuards { guards } =>
                 self.blocking(move |s| crate::data_guards::set(s, guards).map_err(data::io_rejection)),
             OpenBuildBase { build, image, refresh } => builds::open_base(&self.shared, build, image, refresh),

@@ -118,6 +118,49 @@ pub(crate) struct WorkerShared {
 /// The runtime for tasks and the drivers for instances.
 type NodeEngines = (Arc<dyn Runtime>, Vec<Arc<dyn Driver>>);
 
+impl WorkerShared {
+    fn open(
+        config: Config,
+        files: Arc<dyn HostFiles>,
+        (runtime, drivers): NodeEngines,
+        data_requester: staging::data_requester::DataRequester,
+    ) -> Result<Self, WorkerError> {
+        Ok(Self {
+            table: load_table(&config.data_dir.join("sandboxes"))?,
+            gpus: staging::gpus::Gpus::open(&config),
+            membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
+            agents: NodeAgents::new(&config.data_dir, files.clone()),
+            log_history: crate::log_history::LogHistory::open(&config),
+            metrics_store: crate::metrics_store::MetricsStore::new(&config.data_dir),
+            data_guards: crate::data_guards::GuardStore::open(&config.data_dir),
+            run_meter: crate::metering::RunMeter::open(&config.data_dir),
+            subpaths: Default::default(),
+            pulls: Default::default(),
+            lookups: service::ImageLookups::default(),
+            build_calls: crate::builds::BuildCalls::default(),
+            data_requester,
+            write_gate: Default::default(),
+            data_tasks: Default::default(),
+            config,
+            runtime,
+            files,
+            drivers: DriverSet::new(drivers),
+            traces: TraceTable::default(),
+            readers: crate::instances::Readers::default(),
+            channels: crate::channels::Channels::default(),
+            entered_tasks: Default::default(),
+            offers_changed: tokio::sync::Notify::new(),
+            volume_created: tokio::sync::Notify::new(),
+            volume_inventory: parking_lot::Mutex::default(),
+            cleanups: tokio::sync::Semaphore::new(4),
+            current_offers: Default::default(),
+            storage: Default::default(),
+            task_ended: tokio::sync::Notify::new(),
+            live: parking_lot::Mutex::default(),
+        })
+    }
+}
+
 /// A node's worker.
 pub struct Worker {
     shared: Arc<WorkerShared>,
@@ -259,39 +302,12 @@ impl Worker {
         adapt_to_host(&mut config, &*runtime);
         let meter = open_meter(&config);
         let (staging, data_requester) = staged::Staging::new();
-        let shared = Arc::new(WorkerShared {
-            table: load_table(&config.data_dir.join("sandboxes"))?,
-            gpus: staging::gpus::Gpus::open(&config),
-            membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
-            agents: NodeAgents::new(&config.data_dir, files.clone()),
-            log_history: crate::log_history::LogHistory::open(&config),
-            metrics_store: crate::metrics_store::MetricsStore::new(&config.data_dir),
-            data_guards: crate::data_guards::GuardStore::open(&config.data_dir),
-            run_meter: crate::metering::RunMeter::open(&config.data_dir),
-            subpaths: Default::default(),
-            pulls: Default::default(),
-            lookups: service::ImageLookups::default(),
-            build_calls: crate::builds::BuildCalls::default(),
-            data_requester,
-            write_gate: Default::default(),
-            data_tasks: Default::default(),
+        let shared = Arc::new(WorkerShared::open(
             config,
-            runtime,
             files,
-            drivers: DriverSet::new(drivers),
-            traces: TraceTable::default(),
-            readers: crate::instances::Readers::default(),
-            channels: crate::channels::Channels::default(),
-            entered_tasks: Default::default(),
-            offers_changed: tokio::sync::Notify::new(),
-            volume_created: tokio::sync::Notify::new(),
-            volume_inventory: parking_lot::Mutex::default(),
-            cleanups: tokio::sync::Semaphore::new(4),
-            current_offers: Default::default(),
-            storage: Default::default(),
-            task_ended: tokio::sync::Notify::new(),
-            live: parking_lot::Mutex::default(),
-        });
+            (runtime, drivers),
+            data_requester,
+        )?);
         Self::prepare_node(&shared, &observed)?;
         Ok(Self {
             instances: ExecutorHandle::start(shared.clone()).map_err(WorkerError::Runtime)?,

@@ -25,22 +25,12 @@ pub struct BuildRoot {
     pub has_host_base: bool,
 }
 
-/// The files that a bind mount reads.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum BindTree {
-    /// The build context, by the digest of its manifest.
-    Context(String),
-    /// A stage or an image.
-    Layers(BuildRoot),
-}
-
 /// A bind mount whose source is resolved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BuildBind {
     /// The tree that holds `path`.
-    pub tree: BindTree,
+    pub tree: BuildRoot,
     /// A file or directory, relative to the tree's root.
     pub path: String,
     /// The mount point.
@@ -67,7 +57,7 @@ pub struct RunInputs {
     /// The result of the previous step.
     pub root: BuildRoot,
     /// The tree of each source that a bind mount names.
-    pub trees: Vec<(FileSource, BindTree)>,
+    pub trees: Vec<(FileSource, BuildRoot)>,
     /// The namespace's secret for each ID. An ID that is missing here is the secret's name.
     pub secrets: BTreeMap<String, String>,
 }

@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Attachments, ImageRef, Project, limits};
 
 pub use agent::AgentIdentity;
-pub use build_step::{BindTree, BuildBind, BuildRoot, BuildStepSpec, RunInputs};
+pub use build_step::{BuildBind, BuildRoot, BuildStepSpec, RunInputs};
 pub use capabilities::{CAPABILITIES, DEFAULT_CAPABILITIES};
 pub use compare::FieldChange;
 pub use container::ContainerSpec;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prism_types::is_default;
 use serde::{Deserialize, Serialize};
 
-use super::{BindTree, InstanceSpec};
+use super::InstanceSpec;
 
 /// A read-only file or directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,11 +56,6 @@ impl InstanceSpec {
             .iter()
             .filter_map(|v| v.sync.as_deref());
         let mut digests: Vec<&str> = trees.chain(mounted).chain(synced).collect();
-        let binds = self.build_step().into_iter().flat_map(|step| &step.binds);
-        digests.extend(binds.filter_map(|bind| match &bind.tree {
-            BindTree::Context(digest) => Some(digest.as_str()),
-            BindTree::Layers(_) => None,
-        }));
         digests.sort_unstable();
         digests.dedup();
         digests

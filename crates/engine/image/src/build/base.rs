@@ -1,15 +1,15 @@
 //! Opens the images that a build starts from or copies from.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use prism_fs::if_found;
 use prism_objects::{pin, sha256_of};
 use prism_types::image_build::{BuildBase, LayerBlob, StageRoot};
 
 use super::cache::StepResult;
-use super::invalid;
 use super::workspace::BuildWorkspace;
+use super::{commit, invalid, step};
 use crate::source::Source;
 use crate::{StartConfig, layer, manifest};
 
@@ -26,23 +26,55 @@ impl BuildWorkspace<'_> {
     }
 
     pub(super) fn open_loaded(&self, name: &str) -> io::Result<BuildBase> {
-        let incomplete = || {
-            invalid(format!(
-                "the node has the files of image {name} but not its archive, which a build needs; load it again with `prismctl image load`, with free disk space of twice its size"
-            ))
-        };
         let lock = self.lock()?;
         let (unpacked, blobs) = self.store.resolve_blobs(name).map_err(invalid)?;
-        let blobs = blobs.ok_or_else(incomplete)?;
-        for layer in &blobs.layers {
-            if_found(self.pin_layer(layer, &lock))?.ok_or_else(incomplete)?;
-        }
+        // Without these settings the result could be wrong. A stack falls back to Docker.
+        let blobs = blobs.ok_or_else(|| {
+            let problem = format!(
+                "image {name} was loaded without its ONBUILD, SHELL and EXPOSE settings, as older versions of Prism did; load it again with `prismctl image load`"
+            );
+            io::Error::new(io::ErrorKind::Unsupported, problem)
+        })?;
         for name in &unpacked {
             self.pin_unpacked(name, &lock)?;
         }
-        let config = if_found(fs::read(self.store.blob(&blobs.config)))?.ok_or_else(incomplete)?;
+        let mut has_blobs = blobs.layers.is_some();
+        let layers = blobs.layers.unwrap_or_default();
+        for layer in &layers {
+            has_blobs &= if_found(self.pin_layer(layer, &lock))?.is_some();
+        }
         drop(lock);
-        self.base(blobs.layers, unpacked, config)
+        let mut base = self.base(layers, unpacked, blobs.config.into_bytes())?;
+        if !has_blobs {
+            base.root = self.repack(&base.root)?;
+        }
+        Ok(base)
+    }
+
+    /// Creates new blobs from unpacked layers, such as those restored from a backup.
+    fn repack(&self, original: &StageRoot) -> io::Result<StageRoot> {
+        let mut root = StageRoot {
+            host_skeleton: original.host_skeleton.clone(),
+            ..StageRoot::default()
+        };
+        for name in original.unpacked.iter().rev() {
+            let identity = serde_json::to_vec(&("repack", &root, name))?;
+            let (key, _) = sha256_of(&identity[..])?;
+            let result = match self.cached(&key)? {
+                Some(result) => result,
+                None => {
+                    let files = layer::directory(&self.store.dir, name);
+                    let result = StepResult {
+                        history: key.clone(),
+                        layer: commit::pack_upper(self, &root, &files)?,
+                    };
+                    self.remember(&[key], &result)?;
+                    result
+                }
+            };
+            root = step::extend(root, result)?;
+        }
+        Ok(root)
     }
 
     pub(super) fn open_layout(&self, dir: &Path) -> io::Result<BuildBase> {

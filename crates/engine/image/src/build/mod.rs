@@ -16,6 +16,7 @@
 mod accounts;
 mod archive;
 mod base;
+mod binds;
 mod cache;
 mod changes;
 mod commit;

@@ -15,7 +15,7 @@ use super::key::{SourceIdentity, step_key};
 use super::layer_tree::LayerTree;
 use super::tree::FileTree;
 use super::workspace::BuildWorkspace;
-use super::{commit, copy, invalid};
+use super::{binds, commit, copy, invalid};
 use crate::manifest::LAYERS_MAX;
 
 /// A step that missed the cache.
@@ -51,14 +51,15 @@ impl BuildWorkspace<'_> {
         let layer = match &inputs.action {
             StepAction::Copy(action) => copy::copy(self, inputs, action)?,
             StepAction::Workdir(action) => copy::create_workdir(self, &inputs.root, action)?,
-            StepAction::Run(_) => {
+            StepAction::Run(action) => {
                 check_layer_count(&step.root)?;
                 let key = step.keys.last().cloned().unwrap_or_default();
                 fs::write(
                     self.dir.join("pending").join(&key),
                     serde_json::to_vec(&step)?,
                 )?;
-                return Ok(StepOutcome::NeedsRun(key));
+                let context = binds::store_mounted_context(self, &inputs.context, action)?;
+                return Ok(StepOutcome::NeedsRun(key, context));
             }
         };
         self.complete(step, layer).map(StepOutcome::Built)
@@ -102,7 +103,7 @@ pub(super) fn source_root<'i>(
         .ok_or_else(|| invalid(format!("the step lacks its source {from:?}")))
 }
 
-fn extend(mut root: StageRoot, result: StepResult) -> io::Result<StageRoot> {
+pub(super) fn extend(mut root: StageRoot, result: StepResult) -> io::Result<StageRoot> {
     root.history = result.history;
     if let Some(layer) = result.layer {
         check_layer_count(&root)?;

@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{ImageStore, Record, read_record};
 use crate::manifest::LayoutImage;
-use crate::source::Source;
+use crate::source::{DOCUMENT_MAX, Source};
 use crate::{ImageError, usable_space};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ImageBlobs {
-    /// The configuration's digest.
+    /// The OCI configuration. It is in the record because backups omit the blobs.
     pub config: String,
-    /// Lowest first.
-    pub layers: Vec<LayerBlob>,
+    /// Lowest first. `None` if they could not be copied.
+    pub layers: Option<Vec<LayerBlob>>,
 }
 
 impl ImageStore {
@@ -38,12 +38,17 @@ impl ImageStore {
         Ok((record.layers, record.blobs))
     }
 
-    /// Copies an image's blobs, unless they would take more than half of the free disk space.
-    pub(super) fn keep_blobs(
-        &self,
-        source: &Source,
-        image: &LayoutImage,
-    ) -> io::Result<ImageBlobs> {
+    /// Returns `None` if the configuration could make the record too large to read.
+    pub(super) fn keep_blobs(&self, source: &Source, image: &LayoutImage) -> Option<ImageBlobs> {
+        let config = String::from_utf8_lossy(&image.config).into_owned();
+        (config.len() as u64 <= DOCUMENT_MAX / 4).then(|| ImageBlobs {
+            config,
+            layers: self.copy_layers(source, image).ok(),
+        })
+    }
+
+    /// Fails if the blobs would take more than half of the free disk space.
+    fn copy_layers(&self, source: &Source, image: &LayoutImage) -> io::Result<Vec<LayerBlob>> {
         private_dir(&self.dir.join("blobs"))?;
         let mut available = usable_space(&self.dir)? / 2;
         let mut wanted = Vec::new();
@@ -79,9 +84,8 @@ impl ImageStore {
                 size,
             });
         }
-        let (config, _) = self.copy_blob(&image.config[..])?;
         prism_fs::sync(self.dir.join("blobs"))?;
-        Ok(ImageBlobs { config, layers })
+        Ok(layers)
     }
 
     fn copy_blob(&self, contents: impl Read) -> io::Result<(String, u64)> {
@@ -106,8 +110,7 @@ impl ImageStore {
             records.extend(read_record(&path)?);
         }
         for blobs in records.into_iter().filter_map(|record| record.blobs) {
-            keep.insert(blobs.config);
-            keep.extend(blobs.layers.into_iter().map(|layer| layer.digest));
+            keep.extend(blobs.layers.into_iter().flatten().map(|layer| layer.digest));
         }
         for (_, path) in entries(&self.dir.join("blobs")).filter(|(name, _)| !keep.contains(name)) {
             fs::remove_file(&path)

@@ -50,13 +50,31 @@ fn an_image_without_files_loads_and_has_a_stable_digest() {
 }
 
 #[test]
-fn a_base_without_blobs_works_after_another_load() {
+fn a_restored_base_is_packed_again_from_its_files() {
+    let (original, build) = (TestBuild::new(&[]), TestBuild::new(&[]));
+    original.base(vec![
+        Tar::new().file("a", b"a").file("b", b"b"),
+        Tar::new().file(".wh.b", b""),
+    ]);
+    let (dir, images) = original.store.stored_images().unwrap();
+    let copies = Vec::from_iter(images[0].layers.iter().map(|it| (it.clone(), dir.join(it))));
+    build.store.install(&images[0], &copies).unwrap();
+    let root = build.open(BuildOp::OpenLoaded("base".to_owned()));
+    assert_eq!(build.paths(&root), ".wh.b");
+    assert_eq!(build.open(BuildOp::OpenLoaded("base".to_owned())), root);
+    let image = load_elsewhere(&build, root);
+    assert_eq!(fs::read(image.layers[1].join("a")).unwrap(), b"a");
+}
+
+#[test]
+fn a_base_from_an_older_release_works_after_another_load() {
     let build = TestBuild::new(&[]);
     let base = || build.base(vec![Tar::new().dir("d")]);
     let original = base();
-    build.release(0);
-    assert_eq!(build.open(BuildOp::OpenLoaded("base".to_owned())), original);
-    fs::remove_dir_all(build.path("store/blobs")).unwrap();
+    let mut image = build.store.stored_images().unwrap().1.remove(0);
+    image.record = image.record.replace("\"blobs\"", "\"unknown\"");
+    build.store.remove("base").unwrap();
+    build.store.install(&image, &[]).unwrap();
     let error = build
         .call(BuildOp::OpenLoaded("base".to_owned()))
         .unwrap_err();

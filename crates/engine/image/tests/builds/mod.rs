@@ -175,7 +175,7 @@ impl TestBuild {
     }
 
     fn run(&self, step: RunStep, change: impl FnOnce(&Path)) -> StageRoot {
-        let StepOutcome::NeedsRun(step) = self.apply(StepAction::Run(step)).unwrap() else {
+        let StepOutcome::NeedsRun(step, _) = self.apply(StepAction::Run(step)).unwrap() else {
             panic!("the step is cached");
         };
         let upper = kit::scratch();
@@ -198,7 +198,7 @@ impl TestBuild {
 
     /// A file in the unpacked top layer.
     fn file(&self, root: &StageRoot, path: &str) -> PathBuf {
-        self.path(&format!("store/layers/{}/fs/{path}", root.unpacked[0]))
+        self.store.layer_root(&root.unpacked[0]).unwrap().join(path)
     }
 
     /// The entries of the top layer's blob as `PATH MODE UID:GID`, read by another tar library.

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use prism_dockerfile::{BindMount, RunMount};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags};
 
 use super::*;
@@ -63,4 +64,27 @@ fn a_step_beyond_the_layer_limit_is_refused_before_it_runs() {
     build.inputs.root = build.copy(copy(&["a"], "/"));
     let error = build.apply(StepAction::Run(run("more"))).unwrap_err();
     assert!(error.contains("127 layers"), "{error}");
+}
+
+#[test]
+fn a_bind_from_the_context_has_the_modes_of_its_files() {
+    let mut build = TestBuild::new(&["unused"]);
+    build.write("keys/id", b"key").mode = 0o600;
+    build.entry("keys").mode = 0o700;
+    build.entry("link").link = Some("keys".to_owned());
+    let mut step = run("make");
+    step.mounts.push(RunMount::Bind(BindMount {
+        from: FileSource::Context,
+        source: "link".to_owned(),
+        target: "/keys".to_owned(),
+        writable: false,
+    }));
+    let StepOutcome::NeedsRun(_, context) = build.apply(StepAction::Run(step)).unwrap() else {
+        panic!("the step is cached");
+    };
+    assert_eq!(
+        build.listing(&context),
+        ["keys/ 700 0:0", "keys/id 600 0:0", "link 777 0:0"]
+    );
+    assert_eq!(fs::read(build.file(&context, "link/id")).unwrap(), b"key");
 }

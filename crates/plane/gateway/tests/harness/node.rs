@@ -329,7 +329,7 @@ impl NodeRpc for FakeNode {
             IsStopped { .. } => ready_future(Ok(true)),
             Data { call } => self.data.answer(call),
             Instance { call, .. } => ready_future(self.serve_instance(call)),
-            ApplyBuildStep { .. } => ready_future(Ok(Some(prism_types::image_build::StepOutcome::NeedsRun(String::new())))),
+            ApplyBuildStep { .. } => ready_future(Ok(Some(prism_types::image_build::StepOutcome::NeedsRun(String::new(), Default::default())))),
             _ => too_old(),
         })
     }

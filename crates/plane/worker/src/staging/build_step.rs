@@ -10,11 +10,11 @@ use prism_driver::StagedBuild;
 use prism_runtime::{
     BuildMount, BuildMountSource, BuildSettings, Image, LayerOp, Scratch, UPPER_DIR,
 };
-use prism_spec::{BindTree, BuildRoot, BuildStepSpec, InstanceSpec};
+use prism_spec::{BuildRoot, BuildStepSpec, InstanceSpec};
 use prism_types::{Bytes, InstanceId, InstancePhase, RunId};
 
 use super::build_caches::{BuildCaches, CacheClaim};
-use super::{owner_dir, retain_tree};
+use super::owner_dir;
 use crate::Config;
 use crate::session::WorkerShared;
 
@@ -68,16 +68,9 @@ fn stage_step(
     fs::write(boot_file(&shared.config, id), fs::read(BOOT_ID)?)?;
     let mut mounts = Vec::new();
     for bind in &step.binds {
-        let layers = match &bind.tree {
-            BindTree::Layers(root) => layer_dirs(shared, root)?,
-            BindTree::Context(digest) => {
-                let tree = retain_tree(shared, namespace, digest, Some(id.0))?;
-                vec![tree.layer()?.join("work")]
-            }
-        };
         mounts.push(BuildMount {
             source: BuildMountSource::Layers {
-                layers,
+                layers: layer_dirs(shared, &bind.tree)?,
                 path: PathBuf::from(&bind.path),
             },
             at: PathBuf::from(&bind.at),

@@ -42,6 +42,7 @@ pub(crate) fn read(flags: E2bArgs, file: E2bArgs) -> Result<E2bConfig, String> {
         .or(file.e2b_domain)
         .filter(|text| !text.is_empty());
     Ok(E2bConfig {
+        has_bucket: false,
         templates: templates.collect::<Result<_, _>>()?,
         domain: domain
             .as_deref()

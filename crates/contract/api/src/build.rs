@@ -61,6 +61,22 @@ wire! {
         pub no_cache: Option<bool>,
         /// Ask registries for the current version of each base image.
         pub pull: Option<bool>,
+        /// Do not assign the name. The image is kept for an hour, and then while it is in use.
+        pub unnamed: Option<bool>,
+        /// Run each `RUN` as a sandbox's login command, with `sudo`. `ENV` and `ONBUILD` have no effect.
+        pub login: Option<BuildLogin>,
+    }
+
+    /// Settings of a build's login commands.
+    #[request]
+    #[derive(Default)]
+    pub struct BuildLogin {
+        /// User name or ID, optionally followed by `:group`. Default: `user`.
+        pub user: Option<String>,
+        /// An existing directory. Default: the base image's `WORKDIR`, or the home.
+        pub cwd: Option<String>,
+        /// Variables that add to or override the base image's.
+        pub env: Option<Labels>,
     }
 
     /// An image build.

@@ -48,4 +48,3 @@ pub struct RecoverySurvey {
     /// The other servers.
     pub others: Vec<DroppedServer>,
 }
-

@@ -43,6 +43,7 @@ fn step(n: u64, mib: u64) -> BuildCommand {
 
 fn complete(w: &mut World, n: u128) -> BuildRecord {
     let publication = ImagePublication {
+        assigns_name: true,
         namespace: name("default"),
         name: "web:latest".to_owned(),
         sequence: w.state.build(Id(n)).unwrap().sequence,

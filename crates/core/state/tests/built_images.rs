@@ -18,6 +18,7 @@ fn image(version: u64) -> BuiltImage {
 
 fn publish(version: u64) -> ImageCommand {
     ImageCommand::Publish(Box::new(ImagePublication {
+        assigns_name: true,
         namespace: name("team"),
         name: "web".to_owned(),
         sequence: version,

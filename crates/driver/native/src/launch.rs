@@ -32,9 +32,9 @@ const PYTHON_PROGRAMS: &str = "/usr/local/lib/prism/python/bin";
 /// Where that environment's pip puts programs, for the login user and for root.
 const PIP_PROGRAMS: &str = "/home/user/.local/bin:/var/local/python/bin";
 
-/// A sandbox without an image uses the node's Python environment, if it is installed.
-fn default_path(spec: &InstanceSpec, image: Option<&ImageInfo>) -> String {
-    match spec.is_sandbox() && image.is_none() && Path::new(PYTHON_PROGRAMS).exists() {
+/// A sandbox on the host image uses the node's Python environment, if it is installed.
+fn default_path(is_host_sandbox: bool) -> String {
+    match is_host_sandbox && Path::new(PYTHON_PROGRAMS).exists() {
         true => format!("{PYTHON_PROGRAMS}:{TASK_PATH}:{PIP_PROGRAMS}"),
         false => TASK_PATH.to_owned(),
     }
@@ -104,11 +104,34 @@ fn add_tools_to_path(env: &mut Env, is_image_login: bool) {
     }
 }
 
-/// A build step gets none of Prism's variables, because they could end up in the image.
+fn add_defaults(env: &mut Env, spec: &InstanceSpec) {
+    env.extend([("LANG", "C.UTF-8"), ("PYTHONUNBUFFERED", "1")]);
+    if !spec.options.unlimited.cpu {
+        env.extend(thread_count_env(spec.resources.cpu));
+    }
+}
+
+fn add_git_config(env: &mut Env, is_on_host: bool) {
+    if is_on_host && *HAS_LOCAL_GIT {
+        env.set("GIT_CONFIG_SYSTEM", "/etc/gitconfig");
+    }
+}
+
+/// Only a login step gets Prism's variables, because they could end up in the image.
 fn build_step_program(spec: &InstanceSpec, staged: &StagedInstance) -> Program {
+    let is_login = Login::split(&spec.main_command()).0.is_some();
+    let is_on_host = spec.build_step().is_some_and(|it| it.root.has_host_base);
     let mut env = Env::default();
+    if is_login {
+        env.set("PATH", default_path(is_on_host));
+        add_defaults(&mut env, spec);
+        add_git_config(&mut env, is_on_host);
+    }
     env.extend(&spec.env);
     staged.env.apply_to(&mut env);
+    if is_login {
+        add_tools_to_path(&mut env, !is_on_host);
+    }
     Program {
         argv: with_user(spec.user().map(str::to_owned), spec.main_command()),
         env,
@@ -300,20 +323,15 @@ impl LaunchBuilder<'_> {
             ImageRef::Host => None,
         };
         let sandbox_user = apply_start_settings(spec, image.as_ref(), &mut command);
-        let path = default_path(spec, image.as_ref());
+        let is_on_host = image.as_ref().is_none_or(|image| image.has_host_base);
+        let path = default_path(spec.is_sandbox() && is_on_host);
         let mut env = Env::from_iter([("PATH", path.as_str()), ("HOME", "/root")]);
         // A workload's image was built for Docker's environment, and may lack this locale.
         let is_image_workload =
             spec.program().is_some() && matches!(spec.image(), ImageRef::Named(_));
         if !is_image_workload {
-            env.extend([
-                ("USER", "root"),
-                ("LANG", "C.UTF-8"),
-                ("PYTHONUNBUFFERED", "1"),
-            ]);
-            if !spec.options.unlimited.cpu {
-                env.extend(thread_count_env(spec.resources.cpu));
-            }
+            env.set("USER", "root");
+            add_defaults(&mut env, spec);
         }
         let disk = spec.resources.disk.0;
         env.extend((disk > 0 && !spec.options.unlimited.disk).then_some((DISK_VARIABLE, disk)));
@@ -327,11 +345,10 @@ impl LaunchBuilder<'_> {
             env.remove("HOME");
             env.remove("USER");
         }
-        let is_image_login = command.login && image.is_some();
-        match image {
-            Some(image) => env.extend(image.env),
-            None if *HAS_LOCAL_GIT => env.set("GIT_CONFIG_SYSTEM", "/etc/gitconfig"),
-            None => {}
+        let is_image_login = command.login && !is_on_host;
+        add_git_config(&mut env, is_on_host);
+        if let Some(image) = image {
+            env.extend(image.env);
         }
         if has_command_user {
             // The runtime looks these up inside the sandbox.

@@ -80,4 +80,3 @@ pub fn path_identity(path: &Path) -> io::Result<String> {
     let boot = platform::boot_id()?;
     Ok(format!("{}:{}:{}", boot.trim(), meta.dev(), meta.ino()))
 }
-

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod log;
+mod login;
 mod node;
 mod output;
 mod placement;

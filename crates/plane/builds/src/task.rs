@@ -69,6 +69,7 @@ impl BuildTask {
             .await;
         let result = match &stored {
             Ok(copies) => Ok(ImagePublication {
+                assigns_name: self.request.body.unnamed != Some(true),
                 namespace: self.request.namespace().clone(),
                 name: self.request.name.clone(),
                 sequence,

@@ -31,6 +31,8 @@ pub struct Config {
     pub domain: Option<String>,
     /// Whether new sandboxes are microVMs.
     pub microvm: bool,
+    /// Whether snapshots are copied to a bucket. The server sets this when it starts.
+    pub has_bucket: bool,
 }
 
 /// Creates the frontend that serves the E2B API on the API port, which accepts up to

@@ -99,8 +99,12 @@ impl NodeExtension for ServerExtension {
             config.advertise.clone(),
             public_url,
         ];
+        let e2b = E2bConfig {
+            has_bucket: config.offers.bucket.is_some(),
+            ..self.e2b.clone()
+        };
         gateway.frontends.extend([
-            prism_e2b::frontend(self.e2b.clone(), gateway.connections_max),
+            prism_e2b::frontend(e2b, gateway.connections_max),
             prism_dashboard::frontend(self.public_url.clone()),
             prism_mcp::frontend(names.into_iter().flatten()),
         ]);

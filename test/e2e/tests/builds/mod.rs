@@ -122,4 +122,3 @@ fn images_match_those_of_docker_and_buildah() {
 fn an_ordinary_accounts_images_match_those_of_docker_and_buildah() {
     compare_with_peers(&[SUBORDINATE_IDS, AS_USER].concat());
 }
-

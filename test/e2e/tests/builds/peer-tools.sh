@@ -2,8 +2,10 @@
 : "${DOCKER_HOST:?}"
 mkdir -p docker-client; ln -sf /opt/prism-test/docker26/cli-plugins docker-client/
 docker() { DOCKER_CONFIG=$PWD/docker-client /opt/prism-test/docker26/bin/docker "$@"; }
+printf '[network]\nnetwork_backend = "cni"\n' > containers.conf
 buildah() {
-    TMPDIR=$PWD PATH=/opt/prism-test/builders/bin:$PATH command buildah --root "$PWD/storage" --runroot "$PWD/storage-run" \
+    CONTAINERS_CONF=$PWD/containers.conf TMPDIR=$PWD PATH=/opt/prism-test/builders/bin:$PATH \
+        command buildah --root "$PWD/storage" --runroot "$PWD/storage-run" \
         --storage-driver overlay --storage-opt overlay.skip_mount_home=true "$@"
 }
 describe_with_docker() {

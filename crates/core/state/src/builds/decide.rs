@@ -98,7 +98,8 @@ pub(super) fn finish(
     }
     match &report.result {
         Ok(publication) => {
-            record.superseded = !crate::images::decide::publish(d, publication)?;
+            record.superseded =
+                !crate::images::decide::publish(d, publication)? && publication.assigns_name;
             record.image = Some(publication.image.reference(&record.name));
             record.bytes = Some(publication.image.size().0);
             let outcome = match record.superseded {

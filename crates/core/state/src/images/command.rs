@@ -17,6 +17,8 @@ pub struct ImagePublication {
     pub namespace: Name,
     /// `NAME[:TAG]`.
     pub name: String,
+    /// If false, the image is recorded without taking the name.
+    pub assigns_name: bool,
     /// Orders builds by their creation. A name never moves to a lower number.
     pub sequence: u64,
     /// The contents.

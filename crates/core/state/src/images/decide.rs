@@ -40,7 +40,7 @@ pub(crate) fn publish(
         created: same.map_or(d.now, |it| it.created),
         kept_until,
     };
-    if named.is_none_or(|it| it.names[&name] <= new.sequence) {
+    if new.assigns_name && named.is_none_or(|it| it.names[&name] <= new.sequence) {
         if let Some(mut old) = named
             .filter(|it| it.image.digest != new.image.digest)
             .cloned()

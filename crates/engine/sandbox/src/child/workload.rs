@@ -8,13 +8,14 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use super::harden::{self, ProcessRole};
 use super::user::{self, User};
 use super::user_files::UserFiles;
-use super::{Context, SetupResult, StepContext, WAKE_FD, program};
+use super::{Context, SetupResult, StepContext, WAKE_FD, login, program};
 
 /// A main program whose user has been looked up.
 pub struct MainProgram<'a> {
     pub program: Program,
     user: Option<User>,
     options: Option<&'a WorkloadOptions>,
+    allows_sudo: bool,
 }
 
 impl<'a> MainProgram<'a> {
@@ -24,8 +25,21 @@ impl<'a> MainProgram<'a> {
         options: Option<&'a WorkloadOptions>,
         files: &UserFiles,
     ) -> SetupResult<Self> {
+        let is_build_step = options.is_some_and(|it| it.container.build.is_some());
+        if is_build_step && let Some(command) = login::prepare(requested)? {
+            // An earlier step may have added the tools.
+            let _ = user::add_tools(std::path::Path::new("/"));
+            let (user, program) = user::resolve(&command, false)?;
+            program::enter_working_dir(Some(&program), &[])?;
+            return Ok(Self {
+                program,
+                user,
+                options,
+                allows_sudo: true,
+            });
+        }
         let (user, mut program) = user::resolve(requested, true)?;
-        if options.is_some_and(|it| it.container.build.is_some()) {
+        if is_build_step {
             // As in Docker, a build step gets only `HOME`, and its files keep their owners.
             for name in ["USER", "LOGNAME"] {
                 if requested.env.get(name).is_none() {
@@ -39,12 +53,14 @@ impl<'a> MainProgram<'a> {
             program,
             user,
             options,
+            allows_sudo: false,
         })
     }
 
     /// Drops privileges and changes to the program's user.
     pub fn lock(&self, ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
         match (self.options, self.user.as_ref()) {
+            (_, Some(user)) if self.allows_sudo => harden::harden_as_user(ctx, user)?,
             (Some(options), user) => {
                 harden::harden_workload(ctx, role, &options.container.process, user)?
             }

@@ -25,9 +25,6 @@ pub(super) struct Document {
     pub(super) tags: BTreeMap<String, Tag>,
     /// The sandbox that holds uploads for the active builds.
     pub(super) staging: Option<String>,
-    /// Results of steps, oldest first. Unlike those of builds, their snapshots can expire.
-    #[serde(default)]
-    pub(super) checkpoints: Vec<Template>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -121,12 +118,6 @@ impl Document {
             .iter()
             .filter_map(|build| build.template.snapshot.clone())
             .collect()
-    }
-
-    /// The snapshots of builds and checkpoints.
-    pub(super) fn owned_snapshots(&self) -> BTreeSet<String> {
-        let cached = self.checkpoints.iter().filter_map(|it| it.snapshot.clone());
-        cached.chain(self.snapshots()).collect()
     }
 
     pub(super) fn add(&mut self, build: Build) -> Result<()> {

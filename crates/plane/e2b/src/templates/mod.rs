@@ -1,6 +1,6 @@
 //! Templates: named, tagged snapshots with default settings.
 //!
-//! A build runs its steps in an ordinary sandbox and takes a snapshot. Builds, tags and logs are
+//! A build runs its steps with the image builder and takes a snapshot. Builds, tags and logs are
 //! stored in the native template record, so any server can report on them.
 
 mod build;

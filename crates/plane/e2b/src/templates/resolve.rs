@@ -36,9 +36,6 @@ pub(crate) struct Template {
     pub(crate) workdir: Option<String>,
     pub(crate) start_command: Option<String>,
     pub(crate) ready_command: Option<String>,
-    /// Digest of the base and steps behind the snapshot, if other builds may continue from it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) steps_key: Option<String>,
 }
 
 /// Returns a template that the server defines for every namespace.

@@ -61,8 +61,7 @@ impl<'a> ShellCommand<'a> {
             }
             let chunk = chunk.output()?;
             on_output(&chunk);
-            output.extend_from_slice(&chunk);
-            output.drain(..output.len().saturating_sub(OUTPUT_MAX));
+            keep_tail(&mut output, &chunk);
         };
         let Some(reason) = exit.reason else {
             return Ok(String::from_utf8_lossy(&output).into_owned());
@@ -73,10 +72,20 @@ impl<'a> ShellCommand<'a> {
             (None, _, Some(signal)) => format!("signal {signal} ({reason})"),
             _ => reason.to_string(),
         };
-        let tail =
-            String::from_utf8_lossy(&output[output.len().saturating_sub(ERROR_OUTPUT_MAX)..]);
-        Err(Error::invalid(format!("{cause}\n{tail}").trim_end()))
+        Err(exit_error(&cause, &output))
     }
+}
+
+/// Appends `chunk`, and drops the start of a long output.
+pub(super) fn keep_tail(output: &mut Vec<u8>, chunk: &[u8]) {
+    output.extend_from_slice(chunk);
+    output.drain(..output.len().saturating_sub(OUTPUT_MAX));
+}
+
+/// The error of a failed command, with the end of its output.
+pub(super) fn exit_error(cause: &str, output: &[u8]) -> Error {
+    let tail = String::from_utf8_lossy(&output[output.len().saturating_sub(ERROR_OUTPUT_MAX)..]);
+    Error::invalid(format!("{cause}\n{tail}").trim_end())
 }
 
 /// Adds the failed action to an error's message.

@@ -137,7 +137,7 @@ impl TemplateStore {
                 ),
                 None => return Err(self.not_found()),
             };
-            let before = document.owned_snapshots();
+            let before = document.snapshots();
             let result = change(&mut document)?;
             let body = TemplateBody {
                 if_version,
@@ -147,7 +147,7 @@ impl TemplateStore {
             let request = routes::TemplatePut.at(self.reference.id()).json(&body);
             match self.call(request).await {
                 Ok(()) => {
-                    for unused in &before - &document.owned_snapshots() {
+                    for unused in &before - &document.snapshots() {
                         self.discard(routes::SnapshotDelete, &unused).await;
                     }
                     return Ok(result);
@@ -172,9 +172,7 @@ impl TemplateStore {
         };
         self.call(routes::TemplateDelete.at(self.reference.id()))
             .await?;
-        let mut snapshots = document.owned_snapshots();
-        snapshots.extend(view.snapshots);
-        for snapshot in snapshots {
+        for snapshot in view.snapshots {
             self.discard(routes::SnapshotDelete, &snapshot).await;
         }
         if let Some(staging) = &document.staging {

@@ -139,15 +139,35 @@ pub(super) async fn deliver(
     sandbox: &str,
     directory: &str,
 ) -> Result<()> {
-    let api = &store.account.api;
-    let missing = || Error::invalid("its files were not uploaded");
-    let staging = store.load().await?.staging.ok_or_else(missing)?;
-    let source = locate(api, &staging, hash).await?.ok_or_else(missing)?;
-    let request = routes::ArchiveGet
-        .at(staging)
-        .query("path", format!("{source}/."));
-    let archive = api.open(request).await?.into_body();
-    unpack(api, sandbox, directory, archive).await
+    let upload = StagedUpload::find(store, hash).await?;
+    let archive = upload.archive(store).await?;
+    unpack(&store.account.api, sandbox, directory, archive).await
+}
+
+/// A complete upload in the staging sandbox.
+#[derive(Debug)]
+pub(super) struct StagedUpload {
+    sandbox: String,
+    directory: String,
+}
+
+impl StagedUpload {
+    pub(super) async fn find(store: &TemplateStore, hash: &str) -> Result<Self> {
+        let missing = || Error::invalid("its files were not uploaded");
+        let sandbox = store.load().await?.staging.ok_or_else(missing)?;
+        let directory = locate(&store.account.api, &sandbox, hash)
+            .await?
+            .ok_or_else(missing)?;
+        Ok(Self { sandbox, directory })
+    }
+
+    /// Streams the files as a tar archive.
+    pub(super) async fn archive(&self, store: &TemplateStore) -> Result<Body> {
+        let request = routes::ArchiveGet
+            .at(&self.sandbox)
+            .query("path", format!("{}/.", self.directory));
+        Ok(store.account.api.open(request).await?.into_body())
+    }
 }
 
 /// Streams a tar archive, which may be compressed, into a new directory.

@@ -29,6 +29,7 @@ pub async fn storage() -> Vec<Op> {
     let import = json!({"tree": "ab".repeat(32), "name": "x"}).to_string();
     a.check(Op::ImageImport, "", &import).await;
     let publish = prism_state::ImageCommand::Publish(Box::new(prism_state::ImagePublication {
+        assigns_name: true,
         namespace: "default".parse().unwrap(),
         name: "web".to_owned(),
         sequence: 1,

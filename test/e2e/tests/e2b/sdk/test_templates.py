@@ -99,17 +99,13 @@ def test_an_edited_file_repeats_only_the_later_steps(tmp_path: Path) -> None:
     assert build("a") == build("b") != build("c", skip_cache=True) == build("d")
 
 
-def test_a_step_that_leaves_a_process_runs_again() -> None:
-    for word in ["first", "second"]:
-        template = (
-            Template()
-            .from_base_image()
-            .run_cmd("nohup sleep 600 >/dev/null 2>&1 & echo $! > pid")
-            .run_cmd(f"kill -0 $(cat pid) && echo {word}")
-        )
-        log: list[LogEntry] = []
-        Template.build(template, "daemon", on_build_logs=log.append)
-        assert not any("CACHED" in entry.message for entry in log)
+def test_a_built_step_has_the_environment_of_a_sandbox() -> None:
+    probe = 'id -u; sudo id -u; echo "$PWD $USER $PATH $LANG"; cat <<EOF\n$TEXT\nEOF\n'
+    template = Template().from_base_image().set_envs({"TEXT": "a\nUSER root"}).run_cmd(f"({probe}) > seen")
+    log: list[LogEntry] = []
+    Template.build(template, "login", on_build_logs=log.append)
+    assert [entry.message for entry in log if "not cached" in entry.message] == []
+    assert output("login", "cat seen") == output("login", probe)
 
 
 def test_tags_can_be_assigned_and_removed() -> None:

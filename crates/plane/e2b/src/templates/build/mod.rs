@@ -1,10 +1,12 @@
 //! Handlers that request, start and report on builds.
 
-mod cache;
+mod context;
+mod image;
 mod log;
 mod plan;
 mod runner;
 mod steps;
+mod workspace;
 
 use axum::Json;
 use axum::body::Body;

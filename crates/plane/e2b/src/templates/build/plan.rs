@@ -66,8 +66,7 @@ pub(super) struct BuildPlan {
     pub(super) base: Template,
     pub(super) steps: Vec<Step>,
     pub(super) cache_key: String,
-    /// The index of the first step that must not come from the cache.
-    pub(super) forced_from: Option<usize>,
+    pub(super) skip_cache: bool,
 }
 
 impl BuildPlan {
@@ -113,7 +112,6 @@ impl BuildPlan {
                 ));
             }
         };
-        base.steps_key = None;
         base.cpu_count = size.cpu_count.or(base.cpu_count);
         base.memory_mb = size.memory_mb.or(base.memory_mb);
         if definition.start_cmd.is_some() {
@@ -122,13 +120,8 @@ impl BuildPlan {
         base.ready_command = definition.ready_cmd.or(base.ready_command);
         Ok(Self {
             cache_key: digest(&json!([base, steps]).to_string()),
-            forced_from: match definition.force {
-                Some(true) => Some(0),
-                _ => definition
-                    .steps
-                    .iter()
-                    .position(|step| step.force == Some(true)),
-            },
+            skip_cache: definition.force == Some(true)
+                || definition.steps.iter().any(|step| step.force == Some(true)),
             base,
             steps,
         })

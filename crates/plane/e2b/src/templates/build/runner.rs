@@ -1,7 +1,6 @@
 //! Runs one build in the background and records its progress.
 
-mod checkpoints;
-
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -12,9 +11,12 @@ use tokio::time::{Instant, sleep};
 use super::failure;
 use super::log::BuildLog;
 use super::plan::BuildPlan;
+use super::steps::StepRunner;
+use super::workspace::TemplateWorkspace;
 use crate::error::{Error, Result};
 use crate::sandboxes::{await_running, native_spec, set_lifetime};
 use crate::templates::document::{Build, Document, Failure, LogLine, Status};
+use crate::templates::shell::failed;
 use crate::templates::store::{TemplateStore, now};
 use crate::templates::{Template, start};
 
@@ -29,9 +31,11 @@ const LOGS_MAX: usize = 192 << 10;
 
 #[derive(Debug)]
 pub(super) struct BuildRunner {
-    store: TemplateStore,
+    pub(super) store: TemplateStore,
     id: String,
-    log: BuildLog,
+    pub(super) log: BuildLog,
+    /// Counts the deleted sandboxes, so that each has its own name.
+    retired: AtomicU32,
 }
 
 impl BuildRunner {
@@ -40,6 +44,7 @@ impl BuildRunner {
             store,
             id,
             log: BuildLog::default(),
+            retired: AtomicU32::new(0),
         }
     }
 
@@ -73,8 +78,17 @@ impl BuildRunner {
     }
 
     /// The sandboxes that run the steps and check the result. Names allow clean-up after a cancelled create.
-    fn sandbox_names(&self) -> [String; 3] {
-        ["build", "cache", "check"].map(|role| format!("template-{role}-{}", self.id))
+    pub(super) fn sandbox_names(&self) -> [String; 2] {
+        let number = self.retired.load(Ordering::Relaxed);
+        ["build", "check"].map(|role| format!("template-{role}-{}-{number}", self.id))
+    }
+
+    /// Deletes a sandbox whose files are outdated.
+    pub(super) async fn retire(&self, sandbox: Option<String>) {
+        if let Some(id) = sandbox {
+            self.store.discard(routes::SandboxDelete, &id).await;
+            self.retired.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     fn snapshot_name(&self) -> String {
@@ -82,7 +96,7 @@ impl BuildRunner {
     }
 
     async fn build(&self, plan: BuildPlan, twin: Option<String>) -> Result<Template, Failure> {
-        if let Some(twin) = twin.filter(|_| plan.forced_from.is_none())
+        if let Some(twin) = twin.filter(|_| !plan.skip_cache)
             && let Some(template) = self.reuse(&twin).await
         {
             self.log.note(&format!(
@@ -97,8 +111,22 @@ impl BuildRunner {
             .or(plan.base.image.as_ref())
             .unwrap_or(&plan.base.id);
         self.log.note(&format!("FROM {base}"));
-        let (sandbox, template) = self.run_steps(&plan).await?;
-        self.finalize(&sandbox, template)
+        let workspace = Box::pin(TemplateWorkspace::open(self, &plan)).await;
+        let mut runner = StepRunner {
+            workspace: workspace.map_err(|error| failure("base", error))?,
+            template: plan.base,
+        };
+        for (number, step) in (1..).zip(&plan.steps) {
+            self.log
+                .note(&format!("[{number}/{}] {step}", plan.steps.len()));
+            runner
+                .apply(step)
+                .await
+                .map_err(|error| failure(&format!("{number}"), failed(&step.to_string(), error)))?;
+        }
+        let sandbox = runner.workspace.sandbox().await;
+        let sandbox = sandbox.map_err(|error| failure("finalize", error))?;
+        self.finalize(&sandbox, runner.template)
             .await
             .map_err(|error| failure("finalize", error))
     }
@@ -119,7 +147,7 @@ impl BuildRunner {
         is_available.then_some(template)
     }
 
-    async fn launch(&self, name: &str, template: &Template) -> Result<InstanceId> {
+    pub(super) async fn launch(&self, name: &str, template: &Template) -> Result<InstanceId> {
         let mut spec = native_spec(&self.store.account, template);
         spec["name"] = name.into();
         spec["timeout"] = SANDBOX_LEASE.into();
@@ -147,11 +175,15 @@ impl BuildRunner {
         let account = &self.store.account;
         self.log.note("Taking the snapshot");
 
-        let snapshot = self.final_snapshot(sandbox).await?;
+        let snapshot = routes::SnapshotCreate
+            .at(sandbox)
+            .query("name", self.snapshot_name())
+            .call(&account.api)
+            .await?;
         (template.image, template.snapshot) = (None, Some(snapshot.id));
         self.store.discard(routes::SandboxDelete, sandbox).await;
         self.log.note("Starting a sandbox from the snapshot");
-        let [.., name] = self.sandbox_names();
+        let [_, name] = self.sandbox_names();
         start(
             &account.api,
             &template,

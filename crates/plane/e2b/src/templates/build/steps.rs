@@ -1,24 +1,18 @@
-//! Applies build steps to a sandbox.
+//! Translates build steps to commands.
 
 use prism_api::ExecBody;
 
-use super::log::BuildLog;
 use super::plan::{CopyStep, Step};
+use super::workspace::TemplateWorkspace;
 use crate::error::{Error, Result};
-use crate::templates::shell::{self, ShellCommand};
-use crate::templates::store::TemplateStore;
-use crate::templates::{Template, uploads};
+use crate::templates::{Template, shell};
 
 const HELPERS: &str = include_str!("steps.sh");
-/// Holds an upload in the build's sandbox until it is copied to its destination.
-const SCRATCH: &str = "/tmp/.prism-template-copy";
 const ENV_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct StepRunner<'a> {
-    pub(super) store: &'a TemplateStore,
-    pub(super) log: &'a BuildLog,
-    pub(super) sandbox: &'a str,
+    pub(super) workspace: TemplateWorkspace<'a>,
     /// The settings after the steps so far.
     pub(super) template: Template,
 }
@@ -27,8 +21,8 @@ impl StepRunner<'_> {
     pub(super) async fn apply(&mut self, step: &Step) -> Result<()> {
         match step {
             Step::Run { command, user } => {
-                let running = self.spawn(shell::command(command), user.as_deref()).await?;
-                running.wait(&|bytes| self.log.output(bytes)).await?;
+                let body = self.with_settings(shell::command(command), user.as_deref());
+                self.workspace.change(body, None).await?;
             }
             Step::Copy(copy) => self.copy(copy).await?,
             Step::Env(pairs) => self.set_env(pairs).await?,
@@ -37,37 +31,19 @@ impl StepRunner<'_> {
                     self.absolute(path).await?,
                     self.helper(None, &["identity"]).await?,
                 );
-                self.template.workdir = Some(
-                    self.helper(Some("root"), &["workdir", &path, &owner])
-                        .await?,
-                );
+                self.change(&["make_directory", &path, &owner], None)
+                    .await?;
+                self.template.workdir = Some(self.helper(Some("root"), &["workdir", &path]).await?);
             }
             Step::User(name) => {
                 let name = self.expand(name).await?;
                 if self.helper(Some(&name), &["identity"]).await.is_err() {
-                    self.helper(Some("root"), &["add_user", &name]).await?;
+                    self.change(&["add_user", &name], None).await?;
                 }
                 self.template.user = Some(name);
             }
         }
         Ok(())
-    }
-
-    pub(super) async fn count_processes(&self) -> Option<u32> {
-        self.helper(Some("root"), &["count_processes"])
-            .await
-            .ok()?
-            .parse()
-            .ok()
-    }
-
-    /// Whether the steps have left no process running, given the count before them. Later steps may
-    /// need such a process, and a snapshot does not hold it.
-    pub(super) async fn is_idle(&self, before: Option<u32>) -> bool {
-        self.count_processes()
-            .await
-            .zip(before)
-            .is_some_and(|(now, before)| now <= before)
     }
 
     /// As in a Dockerfile, all values of one step see the variables from before the step.
@@ -88,27 +64,23 @@ impl StepRunner<'_> {
         self.helper(None, &[":"]).await.map(drop)
     }
 
-    async fn copy(&self, copy: &CopyStep) -> Result<()> {
+    async fn copy(&mut self, copy: &CopyStep) -> Result<()> {
         let destination = self.absolute(&copy.destination).await?;
         let user = match &copy.owner {
             Some(name) => Some(self.expand(name).await?),
             None => None,
         };
         let owner = self.helper(user.as_deref(), &["identity"]).await?;
-        uploads::deliver(self.store, &copy.hash, self.sandbox, SCRATCH).await?;
+        let upload = self.workspace.upload_directory();
         let (source, mode) = (
             normalize(&copy.source),
             copy.mode.as_deref().unwrap_or_default(),
         );
-        self.helper(
-            Some("root"),
-            &["copy", SCRATCH, &source, &destination, &owner, mode],
-        )
-        .await
-        .map(drop)
+        let args: [&str; 6] = ["copy", upload, &source, &destination, &owner, mode];
+        self.change(&args, Some(copy.hash.as_str())).await
     }
 
-    async fn absolute(&self, path: &str) -> Result<String> {
+    async fn absolute(&mut self, path: &str) -> Result<String> {
         match self.expand(path).await? {
             path if path.starts_with('/') => Ok(path),
             path => self.helper(None, &["absolute", &path]).await,
@@ -116,27 +88,39 @@ impl StepRunner<'_> {
     }
 
     /// Expands variables in the sandbox, where the image's are set too.
-    async fn expand(&self, text: &str) -> Result<String> {
+    async fn expand(&mut self, text: &str) -> Result<String> {
         if !text.contains('$') {
             return Ok(text.to_owned());
         }
         let body = shell::script(&format!("printf %s {}", double_quote(text)), &[]);
-        self.spawn(body, None).await?.wait(&|_| ()).await
+        let body = self.with_settings(body, None);
+        self.workspace.query(body).await
     }
 
-    /// Calls a function of `steps.sh` and returns its output.
-    async fn helper(&self, user: Option<&str>, args: &[&str]) -> Result<String> {
+    /// Calls a function of `steps.sh` that changes no files, and returns its output.
+    async fn helper(&mut self, user: Option<&str>, args: &[&str]) -> Result<String> {
+        let body = self.helper_command(user, args);
+        self.workspace.query(body).await
+    }
+
+    /// Calls a function of `steps.sh` as root, and keeps its changes.
+    async fn change(&mut self, args: &[&str], upload: Option<&str>) -> Result<()> {
+        let body = self.helper_command(Some("root"), args);
+        self.workspace.change(body, upload).await
+    }
+
+    fn helper_command(&self, user: Option<&str>, args: &[&str]) -> ExecBody {
         let mut body = shell::script(HELPERS, args);
         // An earlier step may have removed the working directory.
         body.cwd = (args.first() != Some(&"absolute")).then(|| "/".to_owned());
-        self.spawn(body, user).await?.wait(&|_| ()).await
+        self.with_settings(body, user)
     }
 
-    async fn spawn(&self, mut body: ExecBody, user: Option<&str>) -> Result<ShellCommand<'_>> {
+    fn with_settings(&self, mut body: ExecBody, user: Option<&str>) -> ExecBody {
         body.user = user.or(self.template.user.as_deref()).map(str::to_owned);
         body.cwd = body.cwd.or_else(|| self.template.workdir.clone());
         body.env = Some(self.template.env.clone());
-        ShellCommand::spawn(&self.store.account.api, self.sandbox, &body).await
+        body
     }
 }
 

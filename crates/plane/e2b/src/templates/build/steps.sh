@@ -7,18 +7,6 @@ identity() {
     printf %s "$(id -u):$(id -g)"
 }
 
-# Counts the processes, without zombies and kernel threads.
-count_processes() {
-    count=0
-    for file in /proc/[0-9]*/stat; do
-        read -r line 2>/dev/null <"$file" || continue
-        # shellcheck disable=SC2086 # Splits the fields after the command's name.
-        set -- ${line##*) }
-        [ "$1" = Z ] || [ $(($7 & 0x200000)) != 0 ] || count=$((count + 1))
-    done
-    printf %s "$count"
-}
-
 # absolute PATH
 absolute() {
     case $1 in
@@ -44,9 +32,8 @@ make_directory() {
     fi
 }
 
-# workdir PATH OWNER
+# workdir PATH
 workdir() {
-    make_directory "$1" "$2"
     cd "$1"
     printf %s "$PWD"
 }

@@ -1,0 +1,93 @@
+//! The files of a template while its steps run.
+
+use prism_api::ExecBody;
+
+use super::image::{ImageBuilder, UPLOAD_DIRECTORY};
+use super::plan::BuildPlan;
+use super::runner::BuildRunner;
+use crate::error::Result;
+use crate::templates::shell::ShellCommand;
+use crate::templates::{Template, uploads};
+
+/// Holds an upload in the build's sandbox until it is copied to its destination.
+const SCRATCH: &str = "/tmp/.prism-template-copy";
+
+/// With a builder, changes go to its image and sandboxes only read them. Otherwise, every command
+/// runs in one sandbox.
+#[derive(Debug)]
+pub(super) struct TemplateWorkspace<'a> {
+    runner: &'a BuildRunner,
+    builder: Option<ImageBuilder<'a>>,
+    /// The settings of `sandbox`.
+    base: Template,
+    sandbox: Option<String>,
+}
+
+impl<'a> TemplateWorkspace<'a> {
+    pub(super) async fn open(runner: &'a BuildRunner, plan: &BuildPlan) -> Result<Self> {
+        let mut workspace = Self {
+            runner,
+            builder: ImageBuilder::open(&runner.store, plan, &runner.log).await?,
+            base: plan.base.clone(),
+            sandbox: None,
+        };
+        if workspace.builder.is_none() {
+            workspace.sandbox().await?;
+        }
+        Ok(workspace)
+    }
+
+    /// Returns the ID of a sandbox that has the current files.
+    pub(super) async fn sandbox(&mut self) -> Result<String> {
+        if let Some(id) = &self.sandbox {
+            return Ok(id.clone());
+        }
+        if let Some(builder) = &self.builder {
+            self.base.image = Some(builder.image.clone());
+        }
+        let [name, _] = self.runner.sandbox_names();
+        let id = self.runner.launch(&name, &self.base).await?.to_string();
+        Ok(self.sandbox.insert(id).clone())
+    }
+
+    /// The directory in which [`Self::change`] provides an upload.
+    pub(super) fn upload_directory(&self) -> &'static str {
+        match self.builder {
+            Some(_) => UPLOAD_DIRECTORY,
+            None => SCRATCH,
+        }
+    }
+
+    /// Returns the output of a command that changes no files.
+    pub(super) async fn query(&mut self, command: ExecBody) -> Result<String> {
+        if let Some(builder) = &mut self.builder
+            && builder.lacks_account(command.user.as_deref())
+        {
+            self.runner.retire(self.sandbox.take()).await;
+            Box::pin(builder.add_account()).await?;
+        }
+        let sandbox = self.sandbox().await?;
+        let api = &self.runner.store.account.api;
+        let running = ShellCommand::spawn(api, &sandbox, &command).await?;
+        running.wait(&|_| ()).await
+    }
+
+    /// Runs a command, logs its output and keeps its changes. `upload` is the hash of its files.
+    pub(super) async fn change(&mut self, command: ExecBody, upload: Option<&str>) -> Result<()> {
+        let runner = self.runner;
+        if let Some(builder) = &mut self.builder {
+            // The step may need the sandbox's share of the quota.
+            runner.retire(self.sandbox.take()).await;
+            return Box::pin(builder.run(command, upload, &runner.log)).await;
+        }
+        let sandbox = self.sandbox().await?;
+        if let Some(hash) = upload {
+            uploads::deliver(&runner.store, hash, &sandbox, SCRATCH).await?;
+        }
+        let running = ShellCommand::spawn(&runner.store.account.api, &sandbox, &command).await?;
+        running
+            .wait(&|bytes| runner.log.output(bytes))
+            .await
+            .map(drop)
+    }
+}

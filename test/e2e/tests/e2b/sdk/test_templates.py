@@ -99,6 +99,27 @@ def test_an_edited_file_repeats_only_the_later_steps(tmp_path: Path) -> None:
     assert build("a") == build("b") != build("c", skip_cache=True) == build("d")
 
 
+def test_a_process_survives_until_the_last_step() -> None:
+    for word in ["first", "second"]:
+        template = (
+            Template()
+            .from_base_image()
+            .run_cmd("echo before > /tmp/seen")
+            .run_cmd("echo daemon >> /tmp/seen; nohup sleep 600 >/dev/null 2>&1 & echo $! > pid")
+            .run_cmd(f"kill -0 $(cat pid) && echo {word} >> /tmp/seen")
+        )
+        Template.build(template, "daemon")
+        assert output("daemon", "cat /tmp/seen") == ["before", "daemon", word]
+
+
+def test_the_last_step_runs_once_although_it_leaves_a_process() -> None:
+    log: list[LogEntry] = []
+    template = Template().from_base_image().run_cmd("sleep 600 & echo $((6 * 7))-started")
+    Template.build(template, "last", on_build_logs=log.append)
+    assert sum("42-started" in entry.message for entry in log) == 1
+    assert output("last", "find /tmp -name '.prism*'") == []
+
+
 def test_a_built_step_has_the_environment_of_a_sandbox() -> None:
     probe = 'id -u; sudo id -u; echo "$PWD $USER $PATH $LANG"; cat <<EOF\n$TEXT\nEOF\n'
     template = Template().from_base_image().set_envs({"TEXT": "a\nUSER root"}).run_cmd(f"({probe}) > seen")

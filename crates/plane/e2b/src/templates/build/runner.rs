@@ -120,11 +120,11 @@ impl BuildRunner {
             self.log
                 .note(&format!("[{number}/{}] {step}", plan.steps.len()));
             runner
-                .apply(step)
+                .apply(step, &plan.steps[number..])
                 .await
                 .map_err(|error| failure(&format!("{number}"), failed(&step.to_string(), error)))?;
         }
-        let sandbox = runner.workspace.sandbox().await;
+        let sandbox = runner.workspace.finish().await;
         let sandbox = sandbox.map_err(|error| failure("finalize", error))?;
         self.finalize(&sandbox, runner.template)
             .await

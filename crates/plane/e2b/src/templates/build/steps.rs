@@ -18,11 +18,12 @@ pub(super) struct StepRunner<'a> {
 }
 
 impl StepRunner<'_> {
-    pub(super) async fn apply(&mut self, step: &Step) -> Result<()> {
+    pub(super) async fn apply(&mut self, step: &Step, later: &[Step]) -> Result<()> {
         match step {
             Step::Run { command, user } => {
                 let body = self.with_settings(shell::command(command), user.as_deref());
-                self.workspace.change(body, None).await?;
+                let is_last = !later.iter().any(|it| matches!(it, Step::Run { .. }));
+                Box::pin(self.workspace.run(body, is_last)).await?;
             }
             Step::Copy(copy) => self.copy(copy).await?,
             Step::Env(pairs) => self.set_env(pairs).await?,

@@ -6,11 +6,14 @@ use super::image::{ImageBuilder, UPLOAD_DIRECTORY};
 use super::plan::BuildPlan;
 use super::runner::BuildRunner;
 use crate::error::Result;
-use crate::templates::shell::ShellCommand;
+use crate::templates::shell::{self, ShellCommand};
 use crate::templates::{Template, uploads};
 
 /// Holds an upload in the build's sandbox until it is copied to its destination.
 const SCRATCH: &str = "/tmp/.prism-template-copy";
+const WATCH: &str = include_str!("watch.sh");
+/// Exists in the image of a command that left a process running. Unlike an exit status, it is cached.
+const PROCESS_MARKER: &str = "/tmp/.prism-template-process";
 
 /// With a builder, changes go to its image and sandboxes only read them. Otherwise, every command
 /// runs in one sandbox.
@@ -38,7 +41,7 @@ impl<'a> TemplateWorkspace<'a> {
     }
 
     /// Returns the ID of a sandbox that has the current files.
-    pub(super) async fn sandbox(&mut self) -> Result<String> {
+    async fn sandbox(&mut self) -> Result<String> {
         if let Some(id) = &self.sandbox {
             return Ok(id.clone());
         }
@@ -70,6 +73,44 @@ impl<'a> TemplateWorkspace<'a> {
         let api = &self.runner.store.account.api;
         let running = ShellCommand::spawn(api, &sandbox, &command).await?;
         running.wait(&|_| ()).await
+    }
+
+    /// Runs a client's command. Its background processes must survive unless it `is_last`, and
+    /// the builder stops them, so such a command and all later ones move to one sandbox.
+    pub(super) async fn run(&mut self, command: ExecBody, is_last: bool) -> Result<()> {
+        let Some(previous) = self.builder.as_ref().map(|it| it.image.clone()) else {
+            return self.change(command, None).await;
+        };
+        // The last command is watched too, so that it stays cached when another is appended.
+        let mut watched = command.clone();
+        watched.argv = shell::script(WATCH, &[PROCESS_MARKER]).argv;
+        watched.argv.extend_from_slice(&command.argv);
+        self.change(watched, None).await?;
+        if is_last || !self.take_process_marker().await? {
+            return Ok(());
+        }
+        self.runner.log.note(
+            "The step leaves a process running, so it runs again in one sandbox with the remaining steps",
+        );
+        self.runner.retire(self.sandbox.take()).await;
+        (self.builder, self.base.image) = (None, Some(previous));
+        self.change(command, None).await
+    }
+
+    /// Removes the marker from the sandbox, and returns whether it existed.
+    async fn take_process_marker(&mut self) -> Result<bool> {
+        let script = r#"[ ! -e "$1" ] || { echo found; rm -f "$1"; }"#;
+        let mut command = shell::script(script, &[PROCESS_MARKER]);
+        (command.user, command.cwd) = (Some("root".to_owned()), Some("/".to_owned()));
+        Ok(!self.query(command).await?.is_empty())
+    }
+
+    /// Returns the ID of the sandbox to take the snapshot of.
+    pub(super) async fn finish(&mut self) -> Result<String> {
+        if self.builder.is_some() {
+            self.take_process_marker().await?;
+        }
+        self.sandbox().await
     }
 
     /// Runs a command, logs its output and keeps its changes. `upload` is the hash of its files.

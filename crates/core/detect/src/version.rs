@@ -40,6 +40,12 @@ impl VersionRequest {
 }
 
 impl LanguageRuntime {
+    /// Whether `reference` is a version of the official image, from any registry.
+    pub(crate) fn is_own_image(&self, reference: &str) -> bool {
+        let name = reference.rsplit('/').next().unwrap_or_default();
+        name.split([':', '@']).next() == Some(self.image)
+    }
+
     /// Writes `FROM`, and a check if the project requests a version.
     pub(crate) fn write_base(
         &self,

@@ -221,6 +221,18 @@ fn only_the_directory_of_a_site_is_served() {
 }
 
 #[test]
+fn a_built_site_is_not_served_from_a_node_image() {
+    let vite = ("package.json", r#"{"scripts": {"build": "vite build"}}"#);
+    for (base, server) in [("library/node:22", "FROM python:"), ("host", "FROM host")] {
+        let options = DetectOptions {
+            base: Some(base),
+            ..DetectOptions::default()
+        };
+        assert_in_order(&recipe_with(&[vite], options), &["npm run build", server]);
+    }
+}
+
+#[test]
 fn text_from_the_project_adds_no_instruction() {
     let pyproject = (
         "pyproject.toml",

@@ -68,7 +68,9 @@ pub(crate) fn write(
         recipe.choose(format!(
             "static site: {directory} (written by the build script)"
         ));
-        return site::write_built(directory, options.base, recipe);
+        // The server needs Python, which the slim Node images lack.
+        let base = options.base.filter(|base| !RUNTIME.is_own_image(base));
+        return site::write_built(directory, base, recipe);
     }
     let command = options.command.map(str::to_owned).or_else(|| start_command(files, &package)).ok_or_else(|| {
         DetectError("package.json has no `start` script; add one, pass --command, or serve the files with --builder static".to_owned())

@@ -15,6 +15,20 @@ use crate::project::{note, scan};
 use crate::spec_file::read_limited;
 
 const LISTED_MAX: usize = 5;
+const CREDENTIAL_NAMES: &[&str] = &[
+    ".aws",
+    ".envrc",
+    ".git-credentials",
+    ".gnupg",
+    ".kube",
+    ".netrc",
+    ".pgpass",
+    ".pypirc",
+    ".ssh",
+    "id_ecdsa",
+    "id_ed25519",
+    "id_rsa",
+];
 
 /// The files to leave out. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,18 +74,19 @@ fn holds_credentials(path: &Path) -> bool {
             .any(|key| line.contains(*key))
             && !line.contains("${")
     };
-    match path
-        .file_name()
-        .and_then(|name| name.to_str())
-        .unwrap_or_default()
-    {
-        ".env" | ".envrc" | ".netrc" | ".pypirc" | ".ssh" | ".aws" => true,
-        ".env.example" | ".env.sample" | ".env.template" => false,
-        ".npmrc" | ".yarnrc.yml" => {
-            path.is_file() && !read_text(path).is_ok_and(|text| !text.lines().any(has_token))
-        }
-        name => name.starts_with(".env."),
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if matches!(&*name, ".npmrc" | ".yarnrc.yml") {
+        return path.is_file() && !read_text(path).is_ok_and(|text| !text.lines().any(has_token));
     }
+    CREDENTIAL_NAMES.contains(&&*name) || is_env_file(&name)
+}
+
+/// Matches `.env`, `.env.local`, `.env-prod` and `prod.env`, but not their examples.
+fn is_env_file(name: &str) -> bool {
+    let label = name
+        .strip_suffix(".env")
+        .or_else(|| name.strip_prefix(".env")?.strip_prefix(['.', '-', '_']));
+    label.is_some_and(|label| !["example", "sample", "template"].contains(&label))
 }
 
 impl ContextFiles {
@@ -269,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_deploy_uploads_local_files_only_on_request() {
-        let paths = ".env .env.production .npmrc a/.env a/node_modules/b v/pyvenv.cfg";
+        let paths = ".env .env-old .env.production .npmrc id_rsa prod.env a/.env a/node_modules/b v/pyvenv.cfg";
         for filter in [ContextFilter::Deploy, ContextFilter::Generated] {
             assert_eq!(
                 selected(paths, (".dockerignore", "!.env.production"), filter),

@@ -208,6 +208,16 @@ pub fn print_dockerfile(args: &DeployArgs, out: &CliOutput) -> CliResult {
     Ok(Exit::Ok)
 }
 
+/// Adds the advice to a build that started, but failed outside its commands.
+fn suggest_host_image(failure: Failure) -> Failure {
+    use Reason::{Cancelled, ExitCode, OutOfMemory, Timeout};
+    match failure.reason() {
+        None | Some(ExitCode | OutOfMemory | Cancelled | Timeout) => failure,
+        Some(_) if !failure.is_after_change() => failure,
+        Some(_) => failure.next("if the base image cannot be pulled, pass --image host"),
+    }
+}
+
 pub(super) async fn deploy(
     args: &DeployArgs,
     server: &Server,
@@ -227,21 +237,9 @@ pub(super) async fn deploy(
     settings.into_spec("unbuilt", &[], release.as_deref(), is_local)?;
     let built = image_build::send(build.body()?, context, server)
         .await
-        .map_err(|failure| {
-            match has_default_base
-                && failure.is_after_change()
-                && !matches!(
-                    failure.reason(),
-                    None | Some(
-                        Reason::ExitCode
-                            | Reason::OutOfMemory
-                            | Reason::Cancelled
-                            | Reason::Timeout
-                    )
-                ) {
-                true => failure.next("if the base image cannot be pulled, pass --image host"),
-                false => failure,
-            }
+        .map_err(|failure| match has_default_base {
+            true => suggest_host_image(failure),
+            false => failure,
         })?;
     let image = image_build::latest_reference(&built)?;
     // The settings may have changed during the build.

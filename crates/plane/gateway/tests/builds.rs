@@ -1,14 +1,32 @@
 //! The routes of builds. On the fake node, a `RUN` step runs until the test ends it.
 
 use prism_api::Role;
-use prism_state::{BuildCommand, InstanceCommand, InstanceRecord, NewBuild};
-use prism_types::{Id, InstancePhase, InstanceStatus, RunReport, Scope, StopCause, TimeMs};
+use prism_state::{
+    BuildCommand, ImageCommand, ImagePublication, InstanceCommand, InstanceRecord, NewBuild,
+};
+use prism_types::{Id, InstancePhase, InstanceStatus, Noun, RunReport, Scope, StopCause, TimeMs};
 use serde_json::{Value, json};
 
 use crate::harness::{self, HttpResponse, Request, Server};
 
 pub fn body() -> Value {
     json!({"name": "web", "dockerfile": "FROM scratch\nRUN make\n"})
+}
+
+/// Records an image that no node holds.
+pub async fn publish(server: &Server, name: &str) {
+    let command = ImageCommand::Publish(Box::new(ImagePublication {
+        assigns_name: true,
+        namespace: "default".parse().unwrap(),
+        name: name.to_owned(),
+        sequence: 1,
+        image: prism_types::BuiltImage {
+            digest: "ab".repeat(32),
+            ..Default::default()
+        },
+        holders: [].into(),
+    }));
+    server.control.propose(command.into(), None).await.unwrap();
 }
 
 struct BuildApi {
@@ -170,4 +188,19 @@ async fn another_namespace_cannot_see_a_build() {
     assert_eq!(api.get("").await["items"], json!([]));
     let path = format!("/api/v1/builds/{}/logs", build["id"].as_str().unwrap());
     assert_eq!(api.send(Request::get(&path)).await.status, 404);
+}
+
+#[tokio::test]
+async fn a_token_for_sandboxes_cannot_assign_or_remove_an_image_name() {
+    let mut api = BuildApi::start().await;
+    let scope = Scope {
+        nouns: Some([Noun::Sandboxes].into()),
+        ..Scope::default()
+    };
+    api.token = api.server.scoped_token(Role::Submitter, scope).await.1;
+    assert_eq!(api.create("name", json!("postgres")).await.status, 403);
+    publish(&api.server, "postgres").await;
+    let removal = Request::new("DELETE", "/api/v1/built-images/postgres");
+    assert_eq!(api.send(removal).await.status, 403);
+    api.create("unnamed", json!(true)).await.ok();
 }

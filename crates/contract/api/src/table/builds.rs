@@ -1,4 +1,5 @@
 //! Routes for image builds. Their steps run in sandboxes, so they need the same token scope.
+//! Assigning a name also needs the scope `images`.
 
 use prism_types::Noun;
 

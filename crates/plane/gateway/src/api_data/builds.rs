@@ -7,9 +7,9 @@ use axum::http::Response;
 use prism_api::{BuildBody, BuildEvent, BuildView, Page};
 use prism_builds::BuildService;
 use prism_state::{BuildCommand, IdempotencyKey, Origin, Reply, State, stored_reply};
-use prism_types::{Id, Name, Reason, Rejection, built_image_name};
+use prism_types::{Id, Name, Reason, Rejection, Verb, built_image_name};
 
-use super::contents;
+use super::{built_images, contents};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -46,6 +46,9 @@ pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Respons
         Some(Reply::OperationCreated { id }) => id,
         _ => {
             let (namespace, body) = (app.namespace(request).await?, request.json::<BuildBody>()?);
+            if body.unnamed != Some(true) {
+                built_images::check_scope(request, Verb::Create)?;
+            }
             let accepted =
                 submit(app, &namespace, body, request.key.clone(), request.origin()).await;
             request.effect.record(accepted)?

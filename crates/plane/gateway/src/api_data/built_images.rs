@@ -11,7 +11,7 @@ use prism_content::{ArchivePart, archive_parts};
 use prism_control::Control;
 use prism_spec::{ContentRange, InstanceSpec};
 use prism_state::{Command, ImageCommand, ImageRecord, State};
-use prism_types::{ResolvedImage, built_image_name};
+use prism_types::{Noun, Reason, ResolvedImage, Verb, built_image_name};
 
 use crate::api_data::admission::field_error;
 use crate::app::App;
@@ -38,6 +38,18 @@ pub(crate) fn resolve(
     state
         .resolve_built_image(&spec.namespace, name)
         .map_err(|e| field_error("image", e))
+}
+
+/// A name selects the image of all later work in its namespace. A token that is limited to sandboxes,
+/// such as one given to an untrusted program, must not control it.
+pub(super) fn check_scope(request: &ApiRequest, verb: Verb) -> ApiResult<()> {
+    match &request.caller {
+        Some(caller) if !caller.scope.allows(Noun::Images, verb) => Err(ApiError::new(
+            Reason::Forbidden,
+            format!("this token may not {verb} images; use one whose scope includes `images`"),
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn view(record: &ImageRecord, name: &str) -> BuiltImageView {
@@ -86,7 +98,11 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 }
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (text, namespace) = (request.param("name")?, app.namespace(request).await?);
+    let (text, namespace) = (
+        request.param("name")?,
+        find(app, request).await?.0.namespace,
+    );
+    check_scope(request, Verb::Delete)?;
     app.propose(
         request,
         Command::Image(ImageCommand::Remove(namespace, text.to_owned())),

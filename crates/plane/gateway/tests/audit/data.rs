@@ -28,22 +28,7 @@ pub async fn storage() -> Vec<Op> {
     a.check(Op::ImageRemove, "app", "").await;
     let import = json!({"tree": "ab".repeat(32), "name": "x"}).to_string();
     a.check(Op::ImageImport, "", &import).await;
-    let publish = prism_state::ImageCommand::Publish(Box::new(prism_state::ImagePublication {
-        assigns_name: true,
-        namespace: "default".parse().unwrap(),
-        name: "web".to_owned(),
-        sequence: 1,
-        image: prism_types::BuiltImage {
-            digest: "ab".repeat(32),
-            ..Default::default()
-        },
-        holders: [].into(),
-    }));
-    a.server
-        .control
-        .propose(publish.into(), None)
-        .await
-        .unwrap();
+    crate::builds::publish(&a.server, "web").await;
     a.check(Op::BuiltImageRemove, "web", "").await;
     let template = r#"{"if_version": 0, "snapshots": [], "document": "hunter2"}"#;
     a.check(Op::TemplatePut, "t", template).await;

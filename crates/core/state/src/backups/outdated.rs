@@ -39,7 +39,14 @@ impl State {
         let Some(target) = self.repositories().find(|it| it.name == *repository) else {
             return Vec::new();
         };
-        self.newest_cluster_backups()
+        let mut newest = self.newest_cluster_backups();
+        // A repository's first cluster backup is not in the catalog while it runs.
+        for running in self.operations_on(&DataSubject::Cluster) {
+            if let (Some(name), Some(time)) = (running.kind.target_repository(), running.started) {
+                newest.entry(name).or_insert(time);
+            }
+        }
+        newest
             .into_iter()
             .filter(|(name, time)| {
                 *name != repository && (*time..=operation.created).contains(&target.updated)

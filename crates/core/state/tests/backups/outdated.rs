@@ -138,3 +138,18 @@ fn a_volume_backup_beside_the_cluster_backup_does_not_wait() {
     assert_eq!(w.state.startable_operations(), [id]);
     assert!(is_findable(&w, id));
 }
+
+#[test]
+fn a_volume_backup_waits_for_a_first_cluster_backup_that_lacks_its_repository() {
+    let mut w = world();
+    let kind = OperationKind::ClusterBackup {
+        repository: name("main"),
+    };
+    let first = queue(&mut w, kind, DataSubject::Cluster);
+    w.ok(BackupCommand::Start(first));
+    add(&mut w, "other");
+    let id = queue_volume_backup(&mut w, "other");
+    assert!(w.state.startable_operations().is_empty());
+    w.ok(failure(first));
+    assert_eq!(w.state.startable_operations(), [id]);
+}

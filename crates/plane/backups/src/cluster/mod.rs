@@ -96,7 +96,7 @@ async fn workspace(service: &Backups) -> Result<(NodeId, PathBuf), Rejection> {
 /// Objects are written without a sync, so those of an unfinished backup cannot be trusted.
 fn begin(dir: &Path, unfinished: &Path) -> io::Result<()> {
     if unfinished.try_exists()? {
-        for part in ["agents", "uploads"] {
+        for part in ["agents", "images", "uploads"] {
             prism_fs::if_found(fs::remove_dir_all(dir.join(part)))?;
         }
     }

@@ -25,7 +25,7 @@ pub use error::{DockerfileError, ErrorKind};
 pub use graph::MAX_STAGES;
 pub use ignore::IgnoreRules;
 pub use mode::ModeChange;
-pub use options::PlanOptions;
+pub use options::{PlanOptions, oci_architecture};
 pub use plan::{BuildPlan, EvaluatedStage, PlannedStage};
 pub use step::{
     BaseImage, BindMount, BuildStep, CacheMount, CacheSharing, CopyStep, FileSource, InlineFile,

@@ -47,7 +47,8 @@ impl PlanOptions {
     }
 }
 
-pub(crate) fn oci_architecture(name: &str) -> &str {
+/// Converts the kernel's name of an architecture to the OCI spelling.
+pub fn oci_architecture(name: &str) -> &str {
     match name {
         "x86_64" | "x86-64" => "amd64",
         "aarch64" => "arm64",

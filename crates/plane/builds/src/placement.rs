@@ -1,7 +1,7 @@
 //! Chooses the node of a build.
 
 use prism_control::Control;
-use prism_dockerfile::BuildPlan;
+use prism_dockerfile::{BuildPlan, oci_architecture};
 use prism_spec::{ImageRef, IsolationSpec};
 use prism_state::{DataFormat, Node, State, has_image, lacks_isolation_or_image};
 use prism_types::{Bytes, Reason, Rejection};
@@ -94,11 +94,7 @@ fn mismatch(
     images: &[ImageRef],
 ) -> Option<String> {
     let record = node.record();
-    let architecture = match record.facts.arch.as_str() {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
+    let architecture = oci_architecture(&record.facts.arch);
     if record.pool.is_some() {
         Some("is a temporary node of a pool".to_owned())
     } else if !node.is_schedulable() {

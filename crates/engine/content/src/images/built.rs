@@ -11,7 +11,6 @@ use prism_fs::{FileLock, entries, if_found, private_dir};
 use prism_image::StartConfig;
 use prism_objects::{UseTime, pin};
 use prism_types::BuiltImage;
-use serde_json::Value;
 
 use super::download::{Document, Download};
 use super::inspect::read_verified;
@@ -145,10 +144,9 @@ fn describe(dir: &Path, digest: &str) -> io::Result<BuiltImage> {
         .config
         .as_ref()
         .ok_or_else(|| invalid("the manifest has no configuration"))?;
-    let document = read(entry.sha256())?;
-    let config = StartConfig::parse(&document)
-        .map_err(|why| invalid(format!("invalid image configuration: {why}")))?
-        .settings();
+    let start = StartConfig::parse(&read(entry.sha256())?)
+        .map_err(|why| invalid(format!("invalid image configuration: {why}")))?;
+    let config = start.settings();
     if serde_json::to_vec(&config)?.len() > SETTINGS_MAX {
         return Err(invalid(
             "the image's commands and settings exceed 64 KiB; move long commands to a script",
@@ -162,11 +160,10 @@ fn describe(dir: &Path, digest: &str) -> io::Result<BuiltImage> {
             .chain(&manifest.layers)
             .map(|it| (it.sha256().to_owned(), it.size)),
     );
-    let document: Value = serde_json::from_slice(&document)?;
     Ok(BuiltImage {
         digest: digest.to_owned(),
         arch: std::env::consts::ARCH.to_owned(),
-        has_host_base: document["config"]["Labels"]["dev.prism.base"] == "host",
+        has_host_base: start.has_host_base(),
         blobs,
         config,
     })

@@ -63,6 +63,7 @@ mod shutdown;
 mod single_instance;
 mod slow_clients;
 mod slow_members;
+mod ssh;
 mod stack_binds;
 mod stack_builds;
 mod stack_services;

@@ -208,7 +208,8 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("prism-local", &["prism-client"]),
     ("prism-embedded", &["prism-local"]),
-    ("prism-cli", &["prism-client", "prism-local"]),
+    ("prism-ssh", &["prism-client"]),
+    ("prism-cli", &["prism-client", "prism-local", "prism-ssh"]),
 ];
 
 /// Forbidden dependencies on lower rings: (path prefix of the dependent, dependencies, reason).

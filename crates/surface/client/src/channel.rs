@@ -14,7 +14,7 @@ use crate::{ByteStream, Client, Result, Target};
 /// Extra time for the remote end, on top of the client's timeout.
 const CHANNEL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time without outgoing data after which a relay sends a keepalive.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
+pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// An open channel. The node closes one that is not used for a minute.
 #[derive(Clone, Debug)]
@@ -112,7 +112,8 @@ impl Channel {
         tokio::try_join!(self.send_all(from), self.receive_all(to)).map(drop)
     }
 
-    async fn send_all(&self, mut from: impl AsyncRead + Unpin) -> io::Result<()> {
+    /// Sends `from` and then EOF. Keeps the channel open while `from` is idle.
+    pub async fn send_all(&self, mut from: impl AsyncRead + Unpin) -> io::Result<()> {
         loop {
             let mut chunk = BytesMut::with_capacity(256 << 10);
             let read = tokio::time::timeout(KEEPALIVE_INTERVAL, from.read_buf(&mut chunk)).await;
@@ -126,7 +127,8 @@ impl Channel {
         }
     }
 
-    async fn receive_all(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+    /// Copies the incoming bytes to `to`, and shuts it down at their end.
+    pub async fn receive_all(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
         let mut bytes = self.read().await.map_err(io::Error::other)?;
         while let Some(chunk) = bytes.next().await.map_err(io::Error::other)? {
             to.write_all(&chunk).await?;

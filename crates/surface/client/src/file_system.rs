@@ -9,6 +9,7 @@ use prism_types::posix_files::{
     DATA_MAX, FileRef, FileStat, OpenFlags, PosixCall, PosixError, PosixReply, PosixResult,
 };
 
+use crate::channel::KEEPALIVE_INTERVAL;
 use crate::{ByteStream, Channel, Target};
 
 /// A file session. Its errors have the kind `NotFound`, `PermissionDenied` or `Other`, or
@@ -132,6 +133,18 @@ impl FileSystem {
     /// Makes a call that has no result, such as a rename.
     pub async fn change(&mut self, call: PosixCall) -> io::Result<()> {
         self.call(&call, &[]).await.map(drop)
+    }
+
+    /// Waits for `event`, and meanwhile keeps the node from closing the idle session.
+    pub async fn idle_until<T>(&mut self, event: impl Future<Output = T>) -> io::Result<T> {
+        let mut event = std::pin::pin!(event);
+        loop {
+            if let Ok(output) = tokio::time::timeout(KEEPALIVE_INTERVAL, &mut event).await {
+                return Ok(output);
+            }
+            let keepalive = self.channel.write(Bytes::new(), false);
+            keepalive.await.map_err(aborted)?;
+        }
     }
 
     /// Ends the session. Dropping it also does, once the server notices.

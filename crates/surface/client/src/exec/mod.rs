@@ -4,13 +4,16 @@ mod stream;
 
 use std::time::Duration;
 
-use prism_api::{ExecBody, ExecView, SignalBody, TtySize, routes};
-use prism_types::InstanceId;
+use prism_api::{ExecBody, ExecView, ExitView, SignalBody, TtySize, routes};
+use prism_types::{InstanceId, Outcome, Reason};
 
 use crate::transport::fresh_key;
 use crate::{Client, Result, Target};
 
 pub use stream::{ExecOutput, ExecStream};
+
+/// Delay before resending input that a slow program could not accept.
+const INPUT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// API calls for the execs of one [`Target`]. Each fails if the server refuses the request
 /// or is unreachable.
@@ -102,6 +105,22 @@ impl Execs {
         self.client.call(request.bytes(data.into())).await
     }
 
+    /// Like [`Self::input`], but retries until the program has read enough to accept the data.
+    pub async fn feed(&self, exec: &str, data: &[u8], eof: bool) -> Result<()> {
+        loop {
+            match self.input(exec, data, eof).await {
+                // EOF alone is idempotent.
+                Err(e)
+                    if e.is_retryable()
+                        && (data.is_empty() || e.outcome() == Outcome::NotApplied) =>
+                {
+                    tokio::time::sleep(INPUT_RETRY_DELAY).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Sends a signal, such as `TERM`, `SIGTERM` or `15`.
     pub async fn signal(&self, exec: &str, signal: &str) -> Result<()> {
         let signal = signal.to_owned();
@@ -125,6 +144,19 @@ impl Execs {
             routes::TaskExecResize,
         ]);
         self.client.call(request.at(exec).json(&size)).await
+    }
+}
+
+/// Maps a program's exit to a status, following shell conventions.
+pub fn exit_status(exit: &ExitView) -> u8 {
+    match (exit.code, exit.signal, exit.reason) {
+        (_, _, Some(Reason::Timeout)) => 124,
+        // The program exited with 0 on SIGTERM, without finishing its work.
+        (Some(0), _, Some(Reason::Cancelled)) => 143,
+        (Some(code), _, _) => u8::try_from(code & 0xff).unwrap_or(1),
+        (None, Some(signal), _) => u8::try_from(128 + (signal & 0x7f)).unwrap_or(1),
+        (None, None, Some(Reason::StartFailed)) => 127,
+        (None, None, _) => 1,
     }
 }
 

@@ -1,0 +1,176 @@
+//! Connects a session channel to an exec.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prism_api::{ExecBody, ExitView, Stream};
+use prism_client::{ClientError, ExecOutput, ExecStream, Execs};
+use prism_types::{MessageMarker, Reason};
+use russh::{ChannelMsg, ChannelReadHalf, Sig};
+
+use crate::connection::Connection;
+use crate::session::{Output, STDERR, SessionControl, SessionEnd, terminal_size};
+
+/// A quarter of the node's input buffer, so that a request rarely waits for it to drain.
+const INPUT_CHUNK_BYTES: usize = 256 << 10;
+/// Delay before SIGHUP is resent. Bash misses one that arrives just before it waits for a key.
+const HANGUP_RESEND_DELAY: Duration = Duration::from_secs(1);
+
+struct RemoteCommand {
+    execs: Execs,
+    id: String,
+    has_terminal: bool,
+}
+
+/// Starts a command, on a replacement instance if need be.
+pub(crate) async fn start(
+    connection: &Connection,
+    body: &ExecBody,
+) -> Result<(prism_client::Target, ExecStream), ClientError> {
+    connection
+        .open(|target| async move {
+            let stream = target.execs().stream(body).await?;
+            Ok((target, stream))
+        })
+        .await
+}
+
+/// Runs a command to its end, and stops it if the channel closes or data is lost first.
+pub(crate) async fn run(
+    connection: &Connection,
+    body: &ExecBody,
+    input: ChannelReadHalf,
+    output: &Output,
+    mut control: SessionControl,
+) -> SessionEnd {
+    // Not cancelled with the channel, because the command could start and never be stopped.
+    let (target, stream) = match start(connection, body).await {
+        Ok(started) => started,
+        Err(error) => return SessionEnd::failure(error),
+    };
+    let command = RemoteCommand {
+        execs: target.execs(),
+        id: stream.id().to_owned(),
+        has_terminal: body.tty.is_some(),
+    };
+    let closed = control.closed.clone();
+    let failure = tokio::select! {
+        exit = copy_output(stream, output) => match exit {
+            Ok(exit) => return session_end(&exit),
+            Err(failure) => failure,
+        },
+        error = command.copy_input(input) => format!("only part of the input arrived: {error}"),
+        never = command.apply(&mut control) => match never {},
+        () = closed.cancelled() => "the channel was closed".to_owned(),
+    };
+    command.hang_up().await;
+    SessionEnd::failure(failure)
+}
+
+async fn copy_output(mut events: ExecStream, output: &Output) -> Result<ExitView, String> {
+    let mut expected = [0; 2];
+    while let Some(event) = events.next().await.map_err(|e| e.to_string())? {
+        let (stream, offset, data) = match event {
+            ExecOutput::Started(_) => continue,
+            ExecOutput::Exit(exit) => return Ok(exit),
+            ExecOutput::Data {
+                stream,
+                offset,
+                data,
+            } => (stream, offset, data),
+        };
+        let expected = &mut expected[usize::from(stream == Stream::Stderr)];
+        if offset > *expected {
+            return Err(format!("{} bytes of output were lost", offset - *expected));
+        }
+        *expected = offset + data.len() as u64;
+        let sent = match stream {
+            Stream::Stdout => output.data_bytes(data).await,
+            Stream::Stderr => output.extended_data_bytes(STDERR, data).await,
+        };
+        sent.map_err(|e| e.to_string())?;
+    }
+    Err("the command's output ended without an exit status".to_owned())
+}
+
+fn session_end(exit: &ExitView) -> SessionEnd {
+    // The client has received all output, even if the node's log has not kept it.
+    let causes = exit.message.iter().flat_map(|message| message.split("; "));
+    let causes = Vec::from_iter(causes.filter(|it| !MessageMarker::LogTruncated.ends(it)));
+    SessionEnd {
+        status: prism_client::exit_status(exit),
+        message: (exit.reason.is_some() && !causes.is_empty()).then(|| causes.join("; ")),
+    }
+}
+
+impl RemoteCommand {
+    /// Returns only if input was lost. Sends EOF only when the client does, so that the command
+    /// cannot mistake partial input for complete input.
+    async fn copy_input(&self, mut input: ChannelReadHalf) -> ClientError {
+        let mut is_open = true;
+        while let Some(message) = input.wait().await {
+            let sent = match message {
+                ChannelMsg::Data { data } if is_open => self.send(&data).await,
+                // Like sshd, leave a terminal open.
+                ChannelMsg::Eof if is_open && !self.has_terminal => {
+                    self.execs.feed(&self.id, &[], true).await
+                }
+                _ => continue,
+            };
+            let Err(error) = sent else { continue };
+            match error.reason() {
+                // On a terminal, the user can see which input arrived.
+                _ if self.has_terminal => {}
+                // The command exited or closed its input. Its status reports the outcome.
+                Some(Reason::Invalid | Reason::WrongState | Reason::NotFound) => is_open = false,
+                _ => return error,
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn send(&self, data: &Bytes) -> Result<(), ClientError> {
+        for chunk in data.chunks(INPUT_CHUNK_BYTES) {
+            self.execs.feed(&self.id, chunk, false).await?;
+        }
+        Ok(())
+    }
+
+    /// Forwards signals and window changes. SSH has no way to report that one failed.
+    async fn apply(&self, control: &mut SessionControl) -> Infallible {
+        loop {
+            let _ = tokio::select! {
+                Some(signal) = control.signals.recv() => {
+                    self.execs.signal(&self.id, &signal_name(signal)).await
+                }
+                Ok(()) = control.size.changed() => {
+                    let size = terminal_size(*control.size.borrow_and_update());
+                    self.execs.resize(&self.id, size).await
+                }
+                else => std::future::pending().await,
+            };
+        }
+    }
+
+    /// Tells the command that nobody reads its output.
+    async fn hang_up(&self) {
+        let signal = if self.has_terminal { "HUP" } else { "TERM" };
+        if self.execs.signal(&self.id, signal).await.is_ok()
+            && self.has_terminal
+            && let Ok(view) = self.execs.get(&self.id, Some(HANGUP_RESEND_DELAY)).await
+            && view.exit.is_none()
+        {
+            // The command may have exited meanwhile.
+            let _ = self.execs.signal(&self.id, signal).await;
+        }
+    }
+}
+
+fn signal_name(signal: Sig) -> String {
+    match signal {
+        Sig::Custom(name) => name,
+        // The variants are named after their signals.
+        standard => format!("{standard:?}"),
+    }
+}

@@ -1,0 +1,103 @@
+//! Tests `prismctl ssh` and its generated configuration with the OpenSSH client and rsync.
+
+use prism_e2e::Server;
+
+/// Installs the configuration for a `prismctl` whose path needs every kind of quoting.
+const SETUP: &str = r#"
+for tool in ssh scp sftp rsync curl; do command -v $tool > /dev/null || skip "$tool is not installed"; done
+bin="$PWD/a b\\'c\"%h \$d #e"; mkdir "$bin"; ln -s "$(command -v prismctl)" "$bin"; PATH=$bin:$PATH
+HOME=$PWD prismctl ssh --install; grep -F %%h .ssh/config; config=$PWD/.ssh/config
+ssh() { command ssh -F "$config" "$@"; }
+scp() { command scp -F "$config" "$@"; }
+sftp() { command sftp -F "$config" "$@"; }
+sb create --name box
+"#;
+
+fn with_ssh(script: &str) {
+    Server::start().bash(&format!("{SETUP}{script}"));
+}
+
+#[test]
+fn a_command_has_the_streams_status_and_environment_of_exec() {
+    with_ssh(
+        r#"
+head -c 5000000 /dev/urandom > f; ssh box.prism cat < f | cmp - f
+ends 7 ssh box.prism 'echo out; echo err >&2; exit 7' > out 2> err; same "$(cat out)/$(cat err)" out/err
+ends 143 ssh box.prism 'kill $$'
+same "$(LANG=xx_XX ssh -o SendEnv=LANG box.prism 'env | sort')" "$(sb exec box -- bash -c 'env | sort' 2> err)"
+same "$(ssh user@box.prism 'echo $USER')" user
+same "$(prismctl ssh user@sandbox/box -- echo '$USER')" user
+"#,
+    );
+}
+
+#[test]
+fn a_terminal_follows_the_window_and_hangs_up_with_the_client() {
+    with_ssh(
+        r#"
+python3 - "$config" <<'END'
+import fcntl, os, pty, struct, sys, termios
+pid, terminal = pty.fork()
+if not pid:
+    os.execvp("ssh", ["ssh", "-F", sys.argv[1], "-t", "box.prism",
+        "trap 'stty size' WINCH; trap 'touch hung-up; exit' HUP; echo ready; for _ in $(seq 600); do sleep 0.1; done"])
+def expect(text, seen=b""):
+    while text not in seen:
+        seen += os.read(terminal, 1000)
+expect(b"ready")
+fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 33, 111, 0, 0))
+expect(b"33 111")
+os.close(terminal)
+END
+soon inside 'test -e hung-up'
+"#,
+    );
+}
+
+#[test]
+fn scp_sftp_and_rsync_copy_to_the_working_directory() {
+    with_ssh(
+        r#"
+mkdir -p tree/sub; head -c 1500000 /dev/urandom > 'tree/sub/a b'; : > tree/empty; chmod 750 tree/empty; touch -d @1000000000 tree/empty
+scp -rp tree box.prism:by-sftp; scp -O -rp tree box.prism:by-scp; rsync -a -e 'ssh -F .ssh/config' tree/ box.prism:by-rsync
+for copy in by-sftp by-scp by-rsync; do
+    scp -rp box.prism:/work/$copy .; diff -r tree $copy; same "$(stat -c '%a %Y' $copy/empty)" '750 1000000000'
+done
+printf '%s\n' 'mkdir d' 'put tree/empty d/a' 'put tree/empty d/b' 'rename d/a d/b' 'ln -s b d/link' | sftp -b - box.prism
+same "$(inside 'echo d/* $(readlink d/link)')" 'd/b d/link b'
+fails 'No such file' scp box.prism:missing .
+"#,
+    );
+}
+
+#[test]
+fn forwards_and_sessions_share_a_connection_without_blocking_each_other() {
+    with_ssh(
+        r#"
+head -c 3000000 /dev/urandom > f; sb cp f box:; inside 'python3 -m http.server 80 --bind 127.0.0.1 2> /dev/null &'
+command ssh -F "$config" -MNS master -L ./web:localhost:80 -R 81:./web box.prism 2> said & master=$!
+soon ssh -S master -O check box.prism
+command ssh -F "$config" -S master box.prism 'touch started; exec sleep 600' < /dev/zero & blocked=$!
+get() { curl -fsS --unix-socket web http://box/f "$@"; }
+soon get -o got; cmp f got; ends 23 get -o /dev/full; get | cmp - f
+ssh -S master box.prism curl -fsS http://127.0.0.1:81/f | cmp - f
+ends 255 ssh -S master -W localhost:9 box.prism; grep 'cannot forward to localhost:9' said
+soon inside 'test -e started'; sb rm box; if wait $blocked; then false; fi
+ends 255 wait $master
+"#,
+    );
+}
+
+#[test]
+fn a_failed_connection_reports_its_cause() {
+    with_ssh(
+        r#"
+fails 'absent' ssh absent.prism true
+fails 'absent' ssh -o ControlMaster=auto -o ControlPath=master -o ControlPersist=1 absent.prism true
+fails 'token' env PRISM_TOKEN=wrong ssh -F "$config" box.prism true
+fails 'stranger' ssh stranger@box.prism true
+ends 255 ssh 'a;touch${IFS}injected;.prism' true; test ! -e injected
+same "$(ssh -G "a'b.prism" 2>&1 | grep -c '^proxycommand' || true)" 0
+"#,
+    );
+}

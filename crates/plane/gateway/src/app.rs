@@ -283,7 +283,7 @@ pub(crate) fn http_router(entry: EntryPoint) -> Router {
         // Image names contain slashes, which a proxy may have unescaped. Forwarded paths contain them too.
         let path = route
             .path
-            .replace("images/{", "images/{*")
+            .replace("/images/{", "/images/{*")
             .replace("{path}", "{*path}");
         http_router = http_router.route(&path, on(filter, handler));
     }

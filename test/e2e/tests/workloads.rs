@@ -1,5 +1,6 @@
 //! Tests `prismctl workload` against real nodes. Tests that need images are in `docker`.
 
+mod any_kind;
 mod inputs;
 mod logs;
 mod reach;

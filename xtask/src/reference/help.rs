@@ -91,7 +91,7 @@ impl CommandHelp {
 
     /// Lists the direct subcommands.
     pub fn subcommands(&self) -> Vec<HelpEntry> {
-        let lists = self.sections.iter().filter(|s| s.title == "Commands");
+        let lists = self.sections.iter().filter(|s| s.lists_commands());
         lists.flat_map(HelpSection::entries).collect()
     }
 
@@ -109,7 +109,7 @@ impl CommandHelp {
         let sections = root.iter().flat_map(|root| &root.sections);
         let global: Vec<HelpEntry> = sections.flat_map(HelpSection::entries).collect();
         let mut text = String::new();
-        for section in self.sections.iter().filter(|s| s.title != "Commands") {
+        for section in self.sections.iter().filter(|s| !s.lists_commands()) {
             if section.lists_options() {
                 let mut entries = section.entries();
                 entries.retain(|entry| !global.iter().any(|other| other.is_same(entry)));
@@ -124,6 +124,12 @@ impl CommandHelp {
 }
 
 impl HelpSection {
+    /// `prismctl` has several lists, with titles such as "Data commands".
+    fn lists_commands(&self) -> bool {
+        let mut words = self.title.split(' ');
+        words.any(|word| word.eq_ignore_ascii_case("commands"))
+    }
+
     /// Whether the section lists options or arguments, as opposed to subcommands or free text.
     pub fn lists_options(&self) -> bool {
         self.body.trim_start().starts_with(['-', '<', '['])

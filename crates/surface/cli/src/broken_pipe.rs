@@ -13,6 +13,7 @@ use crate::verb::key::KeyCommand;
 use crate::verb::sandbox::SandboxCommand;
 use crate::verb::sweep::SweepCommand;
 use crate::verb::workload::WorkloadCommand;
+use crate::work::WorkCommand;
 
 static CLOSED_AT_FIRST_WRITE: OnceLock<bool> = OnceLock::new();
 
@@ -44,7 +45,8 @@ pub fn follows(command: &Command) -> bool {
         Command::Events(args) => args.follow,
         Command::Job(JobCommand::Logs(args)) => args.follows(),
         Command::Job(JobCommand::Results(args)) => args.follow,
-        Command::Sandbox(SandboxCommand::Logs { follow, .. }) => *follow,
+        Command::Sandbox(SandboxCommand::Logs(args)) => args.follow,
+        Command::Work(command) => command.follows(),
         Command::Workload(WorkloadCommand::Logs(args)) => args.follow,
         Command::Agent(AgentCommand::Logs(args)) => args.follow,
         Command::Key(KeyCommand::Watch { .. }) => true,
@@ -59,6 +61,8 @@ pub fn has_outcome(command: &Command) -> bool {
     match command {
         Command::Run(_)
         | Command::Doctor(_)
+        | Command::Apply(_)
+        | Command::Work(WorkCommand::Wait(_))
         | Command::Job(JobCommand::Wait(_) | JobCommand::Submit(_))
         | Command::Sweep(SweepCommand::Run(_)) => true,
         Command::Job(_)

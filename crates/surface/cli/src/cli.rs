@@ -3,18 +3,19 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::parser::ValueSource;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use prism_api::WorkType;
 use prism_types::nearest;
 
 use crate::server::ErrorContext;
 use crate::settings::Globals;
-use crate::verb;
+use crate::work::{self, WorkCommand};
+use crate::{help, kinds, verb};
 
-const ABOUT: &str = "Run jobs, parameter sweeps and sandboxes on your own machines";
+const ABOUT: &str = "Run jobs, services, sandboxes and agents on your own machines";
 
 const LONG_ABOUT: &str = "\
-Run jobs, parameter sweeps and sandboxes on your own machines.
+Run jobs, services, sandboxes and agents on your own machines.
 
 `prismctl run FILE` needs no server: it runs a job or sweep locally, shows progress, prints the result and \
 leaves nothing running. Most other commands use the server of the current context, or the one selected with \
@@ -24,12 +25,12 @@ const AFTER_HELP: &str = "\
 Examples:
   prismctl example digits                    create an example project
   prismctl run digits/sweep.yaml             run a parameter sweep
-  prismctl job submit job.yaml --wait        submit a job and wait for it
-  prismctl sandbox create --name box         create a sandbox
-  prismctl sandbox exec box -- python3 -c 'print(6*7)'
-  prismctl workload apply web.yaml           keep a service running
-  prismctl stack up                          run this directory's compose.yaml
-  prismctl agent run agent.yaml              run a durable agent
+  prismctl deploy                            build and serve this directory
+  prismctl apply agent.yaml                  start the work that a file defines
+  prismctl ls                                list all work
+  prismctl logs web --follow                 follow the output of any work
+  prismctl exec -it web -- sh                open a shell in it
+  prismctl open                              open the dashboard
   prismctl doctor                            check this machine's setup
 
 Exit codes:
@@ -39,7 +40,7 @@ Exit codes:
   3    some tasks completed and some did not
   4    the server is unreachable, or the token became invalid while waiting
   130  interrupted (Ctrl-C)
-  `sandbox exec` and `workload exec` exit with the status of their command.
+  `exec` and `ssh` exit with the status of their command.
 
 Files and environment:
   $XDG_CONFIG_HOME/prism/contexts.toml   saved cluster connections
@@ -79,6 +80,15 @@ pub enum Command {
     Run(Box<verb::run::RunArgs>),
     /// Build and run a directory, and print its URL
     Deploy(Box<verb::deploy::DeployArgs>),
+    /// Create or update the work that a file defines
+    Apply(work::apply::WorkApplyArgs),
+    /// List work of every kind
+    Ls(work::ls::WorkListArgs),
+    /// The commands that take any kind of work.
+    #[command(flatten)]
+    Work(WorkCommand),
+    /// Connect to running work with OpenSSH, without sshd in its image
+    Ssh(Box<verb::ssh::SshArgs>),
     /// Build an image from a Dockerfile on the cluster
     Build(Box<verb::build::BuildArgs>),
     /// Create an example project, or list the examples
@@ -205,14 +215,10 @@ impl Command {
                 ("image", true, (None, load))
             }
             Self::Volume(c) => ("volume", true, (None, c.changes())),
-            Self::Repository(c) => (
-                "repository",
-                true,
-                (
-                    None,
-                    !matches!(c, verb::repository::RepositoryCommand::Ls(_)),
-                ),
-            ),
+            Self::Repository(c) => {
+                let ls = matches!(c, verb::repository::RepositoryCommand::Ls(_));
+                ("repository", true, (None, !ls))
+            }
             Self::Schedule(c) => ("schedule", true, c.about()),
             Self::Webhook(c) => (
                 "webhook",
@@ -244,6 +250,9 @@ impl Command {
             Self::Server(c) => ("join token", false, (None, c.changes())),
             Self::Ca(c) => ("node", true, (None, c.changes())),
             Self::Explain(_) => ("job", true, (None, false)),
+            Self::Apply(_) | Self::Ls(_) | Self::Work(_) | Self::Ssh(_) => {
+                ("work", false, (None, false))
+            }
             Self::Info(_) | Self::Mcp | Self::Top(_) | Self::Events(_) => {
                 ("job", false, (None, false))
             }
@@ -261,6 +270,24 @@ impl Command {
 }
 
 impl Cli {
+    /// The whole command line, with the shared verbs and the grouped help.
+    pub fn definition() -> clap::Command {
+        help::grouped(kinds::add_shared_verbs(Self::command()))
+    }
+
+    /// Reads a shared verb, such as `sweep logs`, as the command that it was copied from.
+    fn shared_verb(matches: &ArgMatches) -> Option<Result<Command, clap::Error>> {
+        let (noun, of_noun) = matches.subcommand()?;
+        let (kind, verb) = (WorkType::named(noun)?, of_noun.subcommand_name()?);
+        let row = kinds::row(kind);
+        if row.job_verbs.contains(&verb) {
+            return Some(FromArgMatches::from_arg_matches(of_noun).map(Command::Job));
+        }
+        row.common_verbs.contains(&verb).then(|| {
+            WorkCommand::from_arg_matches(of_noun).map(|it| Command::Work(it.limited_to(kind)))
+        })
+    }
+
     /// Parses a command line. `args[0]` is the program name.
     ///
     /// # Errors
@@ -277,12 +304,13 @@ impl Cli {
         args.get(1)
             .filter(|verb| *verb == "run")
             .and_then(|_| read(only_run()).ok())
-            .map_or_else(|| read(Self::command()), Ok)
+            .map_or_else(|| read(Self::definition()), Ok)
             .and_then(|matches| {
-                let mut cli: Self = clap::FromArgMatches::from_arg_matches(&matches)?;
-                let is_flag = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
-                cli.globals.is_context_first = is_flag("context") && !is_flag("api");
-                Ok(cli)
+                let mut globals = Globals::from_arg_matches(&matches)?;
+                globals.note_sources(&matches);
+                let command = Self::shared_verb(&matches)
+                    .unwrap_or_else(|| Command::from_arg_matches(&matches))?;
+                Ok(Self { globals, command })
             })
             .map_err(|e| suggest(e, args))
     }
@@ -314,7 +342,7 @@ fn suggest(mut e: clap::Error, args: &[OsString]) -> clap::Error {
         Some(ContextValue::String(word)) => word.clone(),
         _ => return e,
     };
-    let mut root = Cli::command();
+    let mut root = Cli::definition();
     root.build();
     let mut current = &root;
     for word in args.iter().skip(1).filter_map(|a| a.to_str()) {
@@ -355,7 +383,7 @@ mod tests {
 
     #[test]
     fn clap_definition_is_valid() {
-        Cli::command().debug_assert();
+        Cli::definition().debug_assert();
     }
 
     const DOCUMENTED: &[&str] = &[
@@ -364,6 +392,16 @@ mod tests {
         "build api -f x -t a --target b --build-arg K=V --secret c",
         "build ls --watch",
         "deploy shop --name a --image host",
+        "apply -f web.yaml --detach",
+        "ls workloads agent --watch",
+        "logs stack/shop/web -f --tail 5 --since 1h",
+        "exec -it web --slot 1 -- sh",
+        "cp job/train:out . --task 3",
+        "forward web 8080:80",
+        "sweep logs x --task 3 --tail 5",
+        "schedule logs nightly",
+        "agent wait a --time-limit 1m",
+        "build wait web",
         "example",
         "example digits",
         "job submit job.yaml --wait --name x",
@@ -547,7 +585,7 @@ mod tests {
     /// Every `prismctl WORD WORD` in help texts and error pages must name existing subcommands.
     #[test]
     fn help_renders_and_mentions_only_existing_subcommands() {
-        let mut root = Cli::command();
+        let mut root = Cli::definition();
         root.build();
         let mut texts: Vec<String> = crate::error_pages::ALL
             .iter()

@@ -1,10 +1,14 @@
 //! The single-machine examples from `examples/`, embedded in the binary so that they need no checkout.
 
+use prism_api::WorkType;
+
 /// An embedded example.
 #[derive(Clone, Copy, Debug)]
 pub struct Example {
     /// The name of the example and its directory.
     pub name: &'static str,
+    /// The kind of work that it shows.
+    pub kind: WorkType,
     /// A short description.
     pub about: &'static str,
     /// The `prismctl` subcommand that starts it.
@@ -30,6 +34,7 @@ macro_rules! files {
 pub const ALL: &[Example] = &[
     Example {
         name: "digits",
+        kind: WorkType::Sweep,
         about: "a sweep that trains 24 small neural networks on handwritten digits",
         command: "run",
         run: "sweep.yaml",
@@ -38,6 +43,7 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "hello-job",
+        kind: WorkType::Job,
         about: "a minimal job that runs one command eight times",
         command: "run",
         run: "job.yaml",
@@ -46,6 +52,7 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "map-job",
+        kind: WorkType::Job,
         about: "one task for each line of a file",
         command: "run",
         run: "job.yaml",
@@ -54,6 +61,7 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "runners",
+        kind: WorkType::Sweep,
         about: "a sweep that compares three programs and summarises their results",
         command: "run",
         run: "sweep.yaml",
@@ -64,6 +72,7 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "turbine",
+        kind: WorkType::Sweep,
         about: "a project with PyPI packages, a data set and a saved model",
         command: "run",
         run: "sweep.yaml",
@@ -76,6 +85,7 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "service",
+        kind: WorkType::Workload,
         about: "a web server with a health check; needs prismd",
         command: "workload apply",
         run: "workload.yaml",
@@ -84,11 +94,48 @@ pub const ALL: &[Example] = &[
     },
     Example {
         name: "hello-agent",
+        kind: WorkType::Agent,
         about: "a durable agent that survives a crash; needs prismd",
         command: "agent run",
         run: "agent.yaml",
         prepare: None,
         files: files!("hello-agent": "README.md", "agent.py", "agent.yaml"),
+    },
+    Example {
+        name: "hello-sandbox",
+        kind: WorkType::Sandbox,
+        about: "an isolated environment for commands; needs prismd",
+        command: "apply",
+        run: "sandbox.yaml",
+        prepare: None,
+        files: files!("hello-sandbox": "README.md", "sandbox.yaml"),
+    },
+    Example {
+        name: "nightly",
+        kind: WorkType::Schedule,
+        about: "a job that runs every night; needs prismd",
+        command: "apply",
+        run: "job.yaml",
+        prepare: None,
+        files: files!("nightly": "README.md", "job.yaml"),
+    },
+    Example {
+        name: "hello-build",
+        kind: WorkType::Build,
+        about: "an image of a small web site; needs prismd",
+        command: "build hello-build -t hello-build -f",
+        run: "Dockerfile",
+        prepare: None,
+        files: files!("hello-build": "README.md", "Dockerfile", "index.html"),
+    },
+    Example {
+        name: "hello-stack",
+        kind: WorkType::Stack,
+        about: "a Compose file with two services; needs prismd",
+        command: "apply",
+        run: "compose.yaml",
+        prepare: None,
+        files: files!("hello-stack": "README.md", "Dockerfile", "compose.yaml"),
     },
 ];
 

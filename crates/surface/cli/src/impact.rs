@@ -9,7 +9,7 @@ use crate::output::CliOutput;
 use crate::server::Server;
 
 /// Consent to losing data as a side effect.
-#[derive(Args, Clone, Copy, Debug)]
+#[derive(Args, Clone, Copy, Debug, Default)]
 pub struct DataLossArgs {
     /// Proceed even if the change deletes, overwrites or abandons stored data
     #[arg(long)]
@@ -17,6 +17,10 @@ pub struct DataLossArgs {
 }
 
 impl DataLossArgs {
+    pub(crate) fn is_set(self) -> bool {
+        self.accept_data_loss
+    }
+
     /// Adds the consent. A server without previews does not need it, and would refuse it.
     pub(crate) async fn add_to<B, R>(
         self,

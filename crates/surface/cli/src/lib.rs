@@ -13,13 +13,16 @@ mod environment;
 mod error_pages;
 mod examples;
 mod exit;
+mod help;
 mod image_build;
 mod impact;
 mod input;
 mod json_arg;
+mod kinds;
 mod lints;
 mod listing;
 mod local;
+mod log_lines;
 mod manual;
 mod missing_files;
 mod offload_args;
@@ -40,6 +43,7 @@ mod upload_filter;
 mod usage_error;
 mod verb;
 mod volumes;
+mod work;
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -58,9 +62,13 @@ pub use settings::{debug_requested, without_empty_variables};
 use verb::job::JobCommand;
 use verb::run::RunAccess;
 use verb::sweep::SweepCommand;
+use work::WorkCommand;
 
 /// Runs the command line of this process. Must be called before any thread or runtime exists.
 pub fn main() -> ExitCode {
+    if verb::completion::serve_request() {
+        return ExitCode::SUCCESS;
+    }
     let cli = match read_command_line() {
         Ok(cli) => cli,
         Err(e) => return usage_error::report(&e),
@@ -132,6 +140,7 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
     let globals = cli.globals;
     match cli.command {
         Command::Completion(args) => verb::completion::run(&args, out),
+        Command::Apply(args) => with_server(args.command()?, &globals, out),
         Command::Context(command) => verb::context::run(command, &globals, out),
         Command::Example(args) => verb::example::run(&args, out),
         Command::Explain(args) => match args.page(out) {
@@ -188,6 +197,14 @@ fn without_server(command: Command, out: &CliOutput) -> CliResult {
     if backend::is_remote_only() {
         return Err(settings::no_server(None));
     }
+    let as_job = match &command {
+        Command::Ls(args) if verb::run::has_any() => {
+            return run_to_completion(runtime()?, args.run(None, out));
+        }
+        Command::Work(work) => work.for_local_run().transpose()?,
+        _ => None,
+    };
+    let command = as_job.map_or(command, Command::Job);
     let access = required_access(&command);
     let job = job_of(&command);
     let unknown = job
@@ -237,7 +254,10 @@ fn may_use_raw_terminal(command: &Command) -> bool {
     }
     matches!(
         command,
-        Command::Sandbox { .. } | Command::Workload(Exec(_) | Console(_))
+        Command::Sandbox { .. }
+            | Command::Workload(Exec(_) | Console(_))
+            | Command::Work(WorkCommand::Exec { .. })
+            | Command::Ssh(_)
     )
 }
 
@@ -266,6 +286,8 @@ fn job_of(command: &Command) -> Option<String> {
     match command {
         Command::Job(_) | Command::Sweep(_) => command.about().subject,
         Command::Explain(args) => Some(args.job().to_owned()),
+        // `NAME.3` is a task of the job NAME.
+        Command::Work(command) => command.job()?.split('.').next().map(str::to_owned),
         _ => None,
     }
 }
@@ -316,7 +338,17 @@ fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
         (Some(limit), Command::Build(args)) => args.limit(limit),
         (Some(limit), Command::Deploy(args)) => args.time_limit = args.time_limit.or(Some(limit)),
         (Some(limit), Command::Stack(args)) => args.limit(limit),
+        (Some(limit), Command::Work(command)) => command.limit(limit),
         _ => {}
+    }
+}
+
+/// The kind of local run that a list leaves out when it comes from a server.
+fn listed_local_noun(command: &Command) -> Option<&'static str> {
+    match command {
+        Command::Ls(_) | Command::Job(JobCommand::Ls { .. }) => Some("job"),
+        Command::Sweep(SweepCommand::Ls { .. }) => Some("sweep"),
+        _ => None,
     }
 }
 
@@ -334,11 +366,9 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
     let error_context = command.about();
     let local_job =
         job_of(&command).filter(|job| verb::run::has_run(job, required_access(&command)));
-    let is_list = matches!(
-        command,
-        Command::Job(JobCommand::Ls { .. })
-            | Command::Sweep(SweepCommand::Ls { .. } | SweepCommand::Compare { .. })
-    );
+    let listed = listed_local_noun(&command);
+    let is_list =
+        listed.is_some() || matches!(command, Command::Sweep(SweepCommand::Compare { .. }));
     let has_local_data = || local_job.is_some() || is_list && verb::run::has_any();
     if target.is_implicit_dev() && has_local_data() && !context::is_listening_locally(&target.api) {
         if local_job.is_some() && !matches!(command, Command::Job(JobCommand::Retry(_))) {
@@ -349,11 +379,6 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
         }
         return without_server(command, out);
     }
-    let listed = match command {
-        Command::Job(JobCommand::Ls { .. }) => Some("job"),
-        Command::Sweep(SweepCommand::Ls { .. }) => Some("sweep"),
-        _ => None,
-    };
     let is_local_retry = is_retry_of_run(&command);
     let mut is_local = false;
     let result = run_to_completion(runtime()?, async {
@@ -362,7 +387,10 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
         if !may_use_raw_terminal(&command) {
             server = server.retrying_across_reboots(globals);
         }
-        let result = execute(command, &server, out).await;
+        let result = match command {
+            Command::Ssh(args) => Box::pin(verb::ssh::run(*args, &server, out, globals)).await,
+            command => execute(command, &server, out).await,
+        };
         if let (Err(e), Some(job), false) = (&result, &local_job, target.explicit) {
             is_local = e.reason() == Some(Reason::NotFound) && !server.has_job(job).await;
         }
@@ -417,6 +445,8 @@ async fn execute(command: Command, server: &Server, out: &CliOutput) -> CliResul
 
 async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> CliResult {
     match command {
+        Command::Ls(args) => Box::pin(args.run(Some(server), out)).await,
+        Command::Work(command) => Box::pin(command.run(server, out)).await,
         Command::Job(command) => verb::job::run(command, server, out).await,
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
@@ -455,6 +485,8 @@ async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> C
         Command::Logout => verb::login::log_out(server, out).await,
         Command::Whoami => verb::login::whoami(server, out).await,
         Command::Run(_)
+        | Command::Apply(_)
+        | Command::Ssh(_)
         | Command::Login(_)
         | Command::Example(_)
         | Command::Doctor(_)

@@ -39,7 +39,7 @@ pub struct WatchArgs {
 
 impl ListArgs {
     /// Adds the label filters to a request.
-    pub fn apply_filters<R>(&self, mut request: ApiRequest<(), R>) -> ApiRequest<(), R> {
+    pub fn apply_filters<B, R>(&self, mut request: ApiRequest<B, R>) -> ApiRequest<B, R> {
         for label in &self.labels {
             request = request.query("label", label);
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use clap::{Command, CommandFactory};
+use clap::Command;
 use clap_mangen::Man;
 
 use crate::cli::Cli;
@@ -13,7 +13,7 @@ use crate::cli::Cli;
 /// # Errors
 /// Fails if a page cannot be written.
 pub fn manual(daemon: Command, dir: &Path) -> io::Result<()> {
-    for (command, section) in [(Cli::command(), "1"), (daemon, "8")] {
+    for (command, section) in [(Cli::definition(), "1"), (daemon, "8")] {
         let mut command = command.disable_help_subcommand(true);
         command.build();
         write_pages(&command, section, dir)?;

@@ -118,6 +118,12 @@ impl Target {
 }
 
 impl Globals {
+    /// Records which settings came from flags, which override variables.
+    pub fn note_sources(&mut self, matches: &clap::ArgMatches) {
+        let is_flag = |id| matches.value_source(id) == Some(clap::parser::ValueSource::CommandLine);
+        self.is_context_first = is_flag("context") && !is_flag("api");
+    }
+
     /// The `--timeout` given on the command line. Excludes `PRISM_TIMEOUT`, which applies to all
     /// commands and only limits single requests.
     pub fn explicit_timeout(&self) -> Option<prism_types::Millis> {

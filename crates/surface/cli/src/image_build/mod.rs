@@ -15,7 +15,7 @@ use crate::exit::Failure;
 use crate::project::upload;
 use crate::server::Server;
 pub use context::{ContextFiles, ContextFilter, read_text};
-pub use progress::{claim_signal, outcome, read_log, resume_signals, termination_after_build};
+pub use progress::{claim_signal, outcome, read_log_from, resume_signals, termination_after_build};
 
 /// The location of a Dockerfile.
 #[derive(Clone, Debug, Default)]

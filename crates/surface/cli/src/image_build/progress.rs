@@ -75,7 +75,7 @@ pub(super) async fn run(
             note(&expand_tabs(&event.to_string()));
             Ok(())
         };
-        let build = read_log(&id, true, server, print).await;
+        let build = read_log_from(&id, &mut Some(0), true, server, print).await;
         outcome(build.map_err(|e| {
             e.after_change()
                 .next(format!("prismctl build logs {id} --follow"))
@@ -110,25 +110,26 @@ pub(super) async fn run(
 }
 
 /// Passes each entry of a build's log to `print`. With `follow`, waits for the build to finish.
-pub async fn read_log(
+/// Advances `offset`, which is `None` at the end of a finished build's log.
+pub async fn read_log_from(
     build: &str,
+    offset: &mut Option<u64>,
     follow: bool,
     server: &Server,
     mut print: impl FnMut(&BuildEvent) -> Result<(), Failure>,
 ) -> Result<BuildView, Failure> {
-    let (mut id, mut offset) = (build.to_owned(), 0_u64);
+    let mut id = build.to_owned();
     loop {
-        let mut request = routes::BuildLogs.at(&id).query("offset", offset);
+        let mut request = routes::BuildLogs.at(&id).maybe("offset", *offset);
         if follow {
             request = request.waiting(LONG_POLL);
         }
         let log = server.call(request).await?;
         log.events.iter().try_for_each(&mut print)?;
+        *offset = log.next;
         match log.next {
             // A name can move to a newer build.
-            Some(next) if follow || !log.events.is_empty() => {
-                (id, offset) = (log.build.id.to_string(), next)
-            }
+            Some(_) if follow || !log.events.is_empty() => id = log.build.id.to_string(),
             _ => return Ok(log.build),
         }
     }

@@ -161,6 +161,19 @@ impl CliOutput {
         }
     }
 
+    /// Like [`CliOutput::print_remote`], but can print on standard error.
+    ///
+    /// # Errors
+    /// See [`CliOutput::print`].
+    pub fn print_remote_to(&self, is_stderr: bool, bytes: &[u8]) -> Result<(), Failure> {
+        if !is_stderr {
+            return self.print_remote(bytes);
+        }
+        let escape = || text::escape_lines(&String::from_utf8_lossy(bytes));
+        let escaped = std::io::stderr().is_terminal().then(escape);
+        Ok(crate::stdio::stderr().write_all(escaped.as_ref().map_or(bytes, String::as_bytes))?)
+    }
+
     /// Forwards output of the user's own program to the matching standard stream. Writes on a
     /// blocking thread, so that signals are still handled while the reader stalls.
     ///

@@ -1,15 +1,18 @@
 //! `build`: builds an image, and lists, follows and cancels builds.
 
+pub(crate) mod logs;
+
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use prism_api::{BuildBody, BuildEvent, BuildView, routes};
+use prism_api::{BuildBody, BuildView, routes};
 use prism_types::{Bytes, MilliCpu, Millis};
 use serde_json::json;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::image_build::{self, DockerfileSource, ImageBuild};
 use crate::listing::{self, WatchArgs};
+use crate::log_lines::LineArgs;
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now};
 use crate::verb::sandbox::{pair, variable};
@@ -114,6 +117,8 @@ enum BuildSubcommand {
         /// Keep printing until the build finishes; the exit code reports the outcome
         #[arg(short, long)]
         follow: bool,
+        #[command(flatten)]
+        lines: LineArgs,
     },
     /// Cancel a build
     Cancel(BuildSelector),
@@ -164,15 +169,12 @@ pub async fn run(mut args: BuildArgs, server: &Server, out: &CliOutput) -> CliRe
             let (build, response) = server.fetch(routes::BuildCancel.at(select.build)).await?;
             out.doc(&response, || details(build))?;
         }
-        Some(BuildSubcommand::Logs { select, follow }) => {
-            let print = |event: &BuildEvent| match out.format {
-                Format::Json | Format::Ndjson => out.print(&format!("{}\n", json!(event))),
-                _ => out.print_remote(format!("{event}\n").as_bytes()),
-            };
-            let build = image_build::read_log(&select.build, follow, server, print).await?;
-            if follow {
-                image_build::outcome(build)?;
-            }
+        Some(BuildSubcommand::Logs {
+            select,
+            follow,
+            lines,
+        }) => {
+            return logs::run(&select.build, follow, &lines, server, out).await;
         }
     }
     Ok(Exit::Ok)
@@ -196,6 +198,11 @@ async fn start(args: BuildArgs, server: &Server, out: &CliOutput) -> Result<(), 
     };
     args.steps.apply(&mut build);
     let built = build.run(server).await?;
+    print_image(&built, out)
+}
+
+/// Prints the pinned image of a completed build.
+pub(crate) fn print_image(built: &BuildView, out: &CliOutput) -> Result<(), Failure> {
     if built.superseded {
         out.note(&format!(
             "warning: a newer build finished first and keeps the name {}",
@@ -203,7 +210,7 @@ async fn start(args: BuildArgs, server: &Server, out: &CliOutput) -> Result<(), 
         ));
     }
     match out.format {
-        Format::Table => out.print(&format!("{}\n", image_build::reference(&built)?)),
+        Format::Table => out.print(&format!("{}\n", image_build::reference(built)?)),
         _ => out.doc(&json!(built), Table::fields),
     }
 }

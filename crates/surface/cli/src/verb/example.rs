@@ -120,13 +120,17 @@ fn to_json(example: &Example) -> Value {
     let Example {
         name, about, run, ..
     } = example;
-    json!({"name": name, "about": about, "command": example.command, "run": format!("{name}/{run}")})
+    json!({"name": name, "kind": example.kind, "about": about, "command": example.command, "run": format!("{name}/{run}")})
 }
 
 fn table() -> Table {
-    let mut t = Table::new([("name", Column::Whole), ("about", Column::Cut)]);
+    let mut t = Table::new([
+        ("name", Column::Whole),
+        ("kind", Column::Whole),
+        ("about", Column::Cut),
+    ]);
     for example in ALL {
-        t.row([example.name, example.about]);
+        t.row([example.name, example.kind.as_str(), example.about]);
     }
     t
 }

@@ -1,12 +1,12 @@
 //! `info`: show a summary of the cluster.
 
 use clap::Args;
-use prism_api::{AgentCounts, ClusterInfo, routes};
+use prism_api::{AgentCounts, ClusterInfo, Overview, WorkType, routes};
 use prism_types::{ConditionKey, Resources};
 
 use crate::exit::{CliResult, Exit};
 use crate::listing::{WatchArgs, print_or_watch};
-use crate::output::{CliOutput, Table, human};
+use crate::output::{CliOutput, Format, Table, human};
 use crate::server::Server;
 
 /// Maximum number of unresponsive nodes to list.
@@ -30,7 +30,14 @@ pub struct InfoArgs {
 pub async fn run(args: &InfoArgs, server: &Server, out: &CliOutput) -> CliResult {
     print_or_watch(out, args.watch, async || {
         let (info, response) = server.fetch(routes::ClusterGet).await?;
-        Ok(out.format_doc(&response, || fields(&info, server.address())))
+        // Only a leader has the overview, and the rest is useful without it.
+        let overview = match info.leader.is_some() && out.format == Format::Table {
+            true => server.client().call(routes::OverviewGet).await.ok(),
+            false => None,
+        };
+        Ok(out.format_doc(&response, || {
+            fields(&info, overview.as_ref(), server.address())
+        }))
     })
     .await?;
     Ok(Exit::Ok)
@@ -53,7 +60,7 @@ fn task_counts(info: &ClusterInfo) -> String {
     text
 }
 
-fn fields(info: &ClusterInfo, address: &str) -> Table {
+fn fields(info: &ClusterInfo, overview: Option<&Overview>, address: &str) -> Table {
     let mut t = Table::fields();
     let n = &info.nodes;
     let mut nodes = vec![format!("{} healthy", n.healthy)];
@@ -112,12 +119,26 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
         if name == "nodes" {
             add_missing_nodes(&mut t, info);
         } else if name == "sandboxes" {
+            let shown = [WorkType::Job, WorkType::Sandbox, WorkType::Agent];
+            overview.inspect(|it| add_other_work(&mut t, it, &shown));
             agents(&mut t, info.agents.as_ref());
         }
     }
     add_retention_and_cautions(&mut t, info);
     add_conditions(&mut t, info);
     t
+}
+
+/// Adds a row for each kind of work that exists and is not `shown` elsewhere.
+pub(super) fn add_other_work(table: &mut Table, overview: &Overview, shown: &[WorkType]) {
+    for (kind, count) in overview.other_work(shown) {
+        let total = human::count(count.total);
+        let text = match count.active {
+            Some(active) => format!("{} active of {total}", human::count(active)),
+            None => total,
+        };
+        table.row([kind.plural(), text.as_str()]);
+    }
 }
 
 /// Adds a row of agent counts, if there are agents.

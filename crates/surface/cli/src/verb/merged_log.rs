@@ -11,6 +11,7 @@ use prism_client::{ClientError, Lines};
 use prism_types::{Reason, TimeMs};
 
 use crate::exit::{Exit, Failure};
+use crate::log_lines::LineArgs;
 use crate::output::CliOutput;
 use crate::output::screen::TerminalFilter;
 use crate::server::Server;
@@ -20,25 +21,34 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// The limit without `--follow`.
 const RECONNECTS_MAX: u32 = 3;
 
-#[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Args, Clone, Debug, Default)]
 pub(crate) struct LogFilterArgs {
+    #[command(flatten)]
+    pub(crate) lines: LineArgs,
     /// Print lines from this time on: an age such as 10m, a UTC date, or a time such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
     /// Print lines before this time, given as for --since
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Print only lines that match this regular expression; start it with (?i) to ignore case
-    #[arg(long, value_name = "PATTERN")]
-    grep: Option<String>,
     /// Start each line with its time, in UTC
     #[arg(short = 't', long)]
     timestamps: bool,
 }
 
 impl LogFilterArgs {
+    /// The first flag that needs the time of each line.
+    pub(crate) fn time_flag(&self) -> Option<&'static str> {
+        let since = self.since.as_ref().map(|_| "--since");
+        let until = self.until.as_ref().map(|_| "--until");
+        since
+            .or(until)
+            .or(self.timestamps.then_some("--timestamps"))
+    }
+
+    /// Whether older servers, which cannot merge logs, can serve the request.
     pub(crate) fn is_unset(&self) -> bool {
-        *self == Self::default()
+        self.time_flag().is_none() && self.lines.grep.is_none()
     }
 }
 
@@ -58,7 +68,6 @@ impl MergedLog {
     pub(crate) async fn open(
         request: ApiRequest,
         filter: &LogFilterArgs,
-        tail: Option<u32>,
         follow: bool,
         server: &Server,
     ) -> Result<Option<Self>, Failure> {
@@ -68,11 +77,12 @@ impl MergedLog {
                 .unwrap_or_default()
                 .as_millis() as u64,
         );
+        let tail = filter.lines.tail;
         let [since, until] = [&filter.since, &filter.until]
             .map(|text| text.as_deref().map(|text| log_time(text, now)));
         let request = request
             .maybe("until", until)
-            .maybe("grep", filter.grep.as_ref())
+            .maybe("grep", filter.lines.grep.as_ref())
             .flag("follow", follow);
         let first = request
             .clone()

@@ -30,9 +30,6 @@ pub struct LogsArgs {
     /// Keep printing, across restarts and waits, until the agent finishes
     #[arg(short, long)]
     pub follow: bool,
-    /// Start with the last N lines of standard output and standard error [default: all]
-    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
-    tail: Option<u32>,
     #[command(flatten)]
     filter: LogFilterArgs,
     /// Print the text that this step's latest attempt has streamed instead
@@ -40,23 +37,28 @@ pub struct LogsArgs {
     step: Option<String>,
 }
 
-pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+impl LogsArgs {
+    pub(crate) fn new(agent: &str, follow: bool, filter: &LogFilterArgs) -> Self {
+        Self {
+            agent: agent.to_owned(),
+            follow,
+            filter: filter.clone(),
+            step: None,
+        }
+    }
+}
+
+pub(crate) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let agent = get::view(&args.agent, server).await?;
     if let Some(step) = &args.step {
         return stream::print(&agent, step, args.follow, server, out).await;
     }
-    let mut logs = LogReader::new(args.tail, false, server, out);
+    let mut logs = LogReader::new(args.filter.lines.tail, false, server, out);
     let request =
         get::request(routes::AgentLogLines, &agent).flag("partial", args.filter.is_unset());
     if (args.follow || agent.fence > 0 && !agent.external)
-        && let Some(log) = MergedLog::open(
-            request.untyped(),
-            &args.filter,
-            args.tail,
-            args.follow,
-            server,
-        )
-        .await?
+        && let Some(log) =
+            MergedLog::open(request.untyped(), &args.filter, args.follow, server).await?
     {
         return Box::pin(print_merged(log, &agent, args.follow, logs)).await;
     }
@@ -97,12 +99,11 @@ async fn print_merged(
                 .with_exit(exit)),
         };
     }
-    notices.skips_output = true;
     tokio::select! {
         printed = &mut output => {
             printed?;
         }
-        ended = follow::until(AgentState::is_finished, agent, notices) => {
+        ended = follow::until(AgentState::is_finished, agent, notices.without_output()) => {
             ended?;
             output.await?;
         }
@@ -147,6 +148,12 @@ impl<'a> LogReader<'a> {
             skips_output: false,
             shown_warnings: Vec::new(),
         }
+    }
+
+    /// Prints only the agent's warnings.
+    pub(super) fn without_output(mut self) -> Self {
+        self.skips_output = true;
+        self
     }
 
     /// Reads the agent's node, and the rest from its previous node after a move.

@@ -6,7 +6,7 @@ mod budget;
 mod change;
 mod follow;
 mod get;
-mod logs;
+pub(crate) mod logs;
 mod message;
 mod program;
 mod release;
@@ -25,6 +25,7 @@ use crate::exit::{CliResult, Exit};
 use crate::listing::{self, ListArgs, WatchArgs};
 use crate::output::CliOutput;
 use crate::server::Server;
+pub(crate) use start::wait;
 
 /// The limit for lists that are always shown in full.
 const ALL_ITEMS: u32 = 1_000_000;

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::budget::BudgetArgs;
 use super::logs::LogReader;
 use super::program::ProgramArgs;
-use super::{advice, follow, show};
+use super::{advice, follow, get, show};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::json_arg;
 use crate::output::{CliOutput, Format};
@@ -74,11 +74,27 @@ pub(super) async fn run(args: &StartArgs, server: &Server, out: &CliOutput) -> C
     }
     out.note(&summary);
     let logs = LogReader::new(None, out.format != Format::Table, &spec.server, out);
-    let following = follow::until(AgentState::is_settled, &agent, logs);
+    until_settled(&agent, logs, limit).await
+}
+
+/// Waits for an agent and prints its result, without its output.
+pub(crate) async fn wait(
+    name: &str,
+    limit: TimeLimit,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
+    let logs = LogReader::new(None, false, server, out).without_output();
+    until_settled(&get::view(name, server).await?, logs, limit).await
+}
+
+async fn until_settled(agent: &AgentView, logs: LogReader<'_>, limit: TimeLimit) -> CliResult {
+    let out = logs.out;
+    let following = follow::until(AgentState::is_settled, agent, logs);
     let detached = format!(
         "agent {} continues; follow it with: {} --follow",
         agent.name,
-        advice::command("logs", &agent)
+        advice::command("logs", agent)
     );
     let limited = async { limit.run(Millis(u64::MAX), &detached, following).await? };
     let Some(last) = interruptible(limited).await? else {

@@ -25,7 +25,7 @@ impl FilterArgs {
 }
 
 /// Whether a job has `label`, given as `KEY=VALUE`.
-fn has_label(job: &Value, label: &str) -> bool {
+pub fn has_label(job: &Value, label: &str) -> bool {
     let pair = label.split_once('=');
     pair.is_some_and(|(key, value)| job["labels"][key] == value)
 }

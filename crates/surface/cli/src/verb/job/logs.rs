@@ -14,11 +14,12 @@ use prism_types::{Reason, TaskState};
 
 use super::resolve_id;
 use crate::exit::{CliResult, Exit, Failure};
+use crate::log_lines::LineArgs;
 use crate::output::CliOutput;
 use crate::server::Server;
 
 /// Print the output of one task or of all tasks.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 #[command(after_help = "\
 Examples:
   prismctl job logs digits --all > digits.txt
@@ -30,25 +31,30 @@ Examples:
 Control characters are escaped on a terminal. Piped output is unchanged.")]
 pub struct LogsArgs {
     /// Job ID or name; `NAME.3` selects task 3
-    pub(super) job: String,
+    pub job: String,
     /// Task index or name [default: the first task]
     #[arg(long, value_name = "N")]
-    task: Option<String>,
+    pub task: Option<String>,
     /// Attempt number, starting at 1 [default: the latest]
     #[arg(long, value_name = "N")]
-    attempt: Option<u32>,
+    pub attempt: Option<u32>,
     /// Print the output of every task, in index order
     #[arg(long, conflicts_with_all = ["task", "attempt"])]
-    all: bool,
+    pub all: bool,
     /// Write each task's output to a file in this directory: 0.out, 1.out and so on
     #[arg(long, value_name = "DIR", conflicts_with_all = ["task", "attempt"])]
-    out: Option<PathBuf>,
+    pub out: Option<PathBuf>,
     /// Print standard error instead of standard output
     #[arg(long)]
-    stderr: bool,
+    pub stderr: bool,
     /// Stream output until the task finishes, including retries
     #[arg(short, long)]
-    pub(super) follow: bool,
+    pub follow: bool,
+    #[command(flatten)]
+    pub lines: LineArgs,
+    /// Also print a single task's standard error, on standard error.
+    #[arg(skip)]
+    pub has_both_streams: bool,
 }
 
 /// Maximum number of consecutive reconnects without new data.
@@ -57,6 +63,10 @@ const RECONNECTS_MAX: u32 = 5;
 /// Prints or follows the requested logs.
 pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     if args.all || args.out.is_some() {
+        if args.follow && args.lines.tail.is_some() {
+            return Err(Failure::usage("--tail with --follow needs a single task")
+                .next("select one with --task"));
+        }
         return all::run(args, server, out).await;
     }
     let job = &*resolve_id(&args.job, server).await?;
@@ -65,7 +75,29 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult
         Some(text) => index_of(server, job, text).await?,
     };
     let open = async |q: &LogsQuery| Ok(server.client().job_logs(job, q).await?);
-    let copied = write_task_log(args, task, out, |data| out.print_remote(data), open).await?;
+    let output = write_task_log(args, task, out, |data| out.print_remote(data), open);
+    let errors = async {
+        if !args.has_both_streams {
+            return Ok(PrintedLog::default());
+        }
+        let args = LogsArgs {
+            stderr: true,
+            ..args.clone()
+        };
+        write_task_log(
+            &args,
+            task,
+            out,
+            |data| out.print_remote_to(true, data),
+            open,
+        )
+        .await
+    };
+    let (copied, errors) = match args.follow {
+        true => tokio::try_join!(output, errors)?,
+        false => (output.await?, errors.await?),
+    };
+    let copied = copied.with_dropped_from(&errors);
     // The notes are optional, so ignore their errors.
     let _ = hint_other_output((args, job), server, out, (task, copied.bytes)).await;
     let _ = note_outcome(args, (job, task), server, out).await;
@@ -183,12 +215,38 @@ async fn write_task_log(
     open: impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
 ) -> Result<PrintedLog, Failure> {
     let mut query = args.query(task);
-    let mut is_empty = true;
-    let mut first = async |bytes: &[u8]| {
-        is_empty &= bytes.is_empty();
-        write(bytes)
+    let mut filter = args.lines.filter()?;
+    if args.lines.tail.is_some() {
+        match open(&LogsQuery {
+            follow: false,
+            ..query
+        })
+        .await
+        {
+            Ok(log) => {
+                query.attempt = log.attempt();
+                query.offset = Some(args.lines.tail_offset(log).await?);
+            }
+            // The task has not started.
+            Err(e) if args.follow && e.reason() == Some(Reason::WrongState) => {}
+            Err(e) => return Err(e),
+        }
+    }
+    // An empty chunk would mark a new attempt.
+    let mut write = |data: Vec<u8>| {
+        if data.is_empty() {
+            Ok(())
+        } else {
+            write(&data)
+        }
     };
-    let mut copied = copy_to(out, &mut first, &mut query, &open).await?;
+    let mut copy_attempt = async |query: &mut LogsQuery| {
+        let mut write_selected = async |data: &[u8]| write(filter.push(data));
+        let copied = copy_to(out, &mut write_selected, query, &open).await?;
+        write(filter.finish()).map(|()| copied)
+    };
+    let mut copied = copy_attempt(&mut query).await?;
+    let is_empty = copied.bytes == 0 && query.offset == Some(0);
     if let Some(attempt) = args
         .attempt
         .filter(|_| is_empty && !args.all && args.out.is_none())
@@ -200,7 +258,7 @@ async fn write_task_log(
     while let (true, None, Some(last)) = (args.follow, args.attempt, copied.attempt) {
         // Wait for a retry. The server returns `WrongState` once the task has finished.
         (query.attempt, query.offset) = (Some(last + 1), Some(0));
-        match copy_to(out, &mut async |data: &[u8]| write(data), &mut query, &open).await {
+        match copy_attempt(&mut query).await {
             Ok(next) => copied = next.with_dropped_from(&copied),
             Err(e) if e.reason() == Some(Reason::WrongState) => break,
             Err(e) => return Err(e),
@@ -239,7 +297,7 @@ impl LogsArgs {
 }
 
 /// Resolves a task name or index. Names take precedence, because a name can be numeric.
-pub(super) async fn index_of(server: &Server, job: &str, text: &str) -> Result<u32, Failure> {
+pub async fn index_of(server: &Server, job: &str, text: &str) -> Result<u32, Failure> {
     let number = text.parse();
     let kind = server.client().call(routes::JobGet.at(job)).await?.kind;
     match (number, kind) {
@@ -274,8 +332,8 @@ async fn hint_other_output(
     out: &CliOutput,
     (task, bytes): (u32, u64),
 ) -> Result<(), Failure> {
-    let client = server.client();
-    if !args.stderr {
+    let (client, is_whole_log) = (server.client(), args.lines.tail.is_none());
+    if !args.stderr && !args.has_both_streams {
         let query = LogsQuery {
             task: Some(task),
             attempt: args.attempt,
@@ -285,10 +343,12 @@ async fn hint_other_output(
         let mut errors = client.job_logs(job, &query).await?;
         if errors.next().await?.is_some() {
             out.note(match bytes {
-                0 => "the task wrote only to standard error: add --stderr",
+                0 if is_whole_log => "the task wrote only to standard error: add --stderr",
                 _ => "the task also wrote to standard error: add --stderr",
             });
-        } else if let (0, None, Some(attempt @ 2..)) = (bytes, args.attempt, errors.attempt()) {
+        } else if let (true, 0, None, Some(attempt @ 2..)) =
+            (is_whole_log, bytes, args.attempt, errors.attempt())
+        {
             out.note(&format!(
                 "attempt {attempt} has printed nothing; for the previous one, use --attempt {}",
                 attempt - 1
@@ -332,25 +392,7 @@ impl PrintedLog {
     }
 }
 
-/// Prints a log stream to its end, resuming from the current offset if the connection breaks.
-///
-/// # Errors
-/// Fails if the request fails or the output cannot be written.
-pub async fn copy(
-    out: &CliOutput,
-    query: &mut LogsQuery,
-    open: impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
-) -> Result<PrintedLog, Failure> {
-    copy_to(
-        out,
-        &mut async |data: &[u8]| out.print_remote(data),
-        query,
-        &open,
-    )
-    .await
-}
-
-/// Like [`copy`], but passes the output to `write`.
+/// Passes a log stream to `write` until its end, resuming from the current offset if the connection breaks.
 ///
 /// # Errors
 /// If the request or `write` fails.

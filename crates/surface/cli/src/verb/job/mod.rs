@@ -27,7 +27,7 @@ use crate::listing::{ListArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed};
 
-pub(crate) use logs::{MixedAttempts, copy, copy_to, follow_output};
+pub(crate) use logs::{LogsArgs, MixedAttempts, copy_to, follow_output, index_of};
 pub use missing_results::MissingResults;
 pub use prism_local::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 pub use remove::{RemoveArgs, remove, remove_local};
@@ -38,7 +38,7 @@ pub use submit::{
     unschedulable_warning, warn_unschedulable,
 };
 pub use wait::outcome_unknown;
-pub use wait::{JobFollower, POLL_MIN, best, exact, exit_status, interruptible, scalar};
+pub use wait::{JobFollower, POLL_MIN, WaitArgs, best, exact, exit_status, interruptible, scalar};
 
 /// Note shown when a user submits work with `--timeout`.
 pub const TIMEOUT_NOTE: &str =

@@ -42,7 +42,7 @@ pub struct WaitArgs {
     pub jobs: Vec<String>,
     /// Wait for all jobs in this group; jobs that already finished count towards the exit code
     #[arg(long, value_name = "NAME")]
-    pub(super) group: Option<String>,
+    pub group: Option<String>,
     /// Stop waiting after this time, such as 10m
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub time_limit: Option<Millis>,

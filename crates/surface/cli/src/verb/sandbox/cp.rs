@@ -48,8 +48,6 @@ pub struct CopyPaths {
 
 /// Number of chunks buffered between the disk and the connection.
 const BUFFERED_CHUNKS: usize = 4;
-/// The kinds of work that have files.
-const KINDS: [&str; 6] = ["sandbox", "workload", "stack", "agent", "job", "sweep"];
 
 /// Splits `[KIND/]NAME:PATH` at the colon. Returns `None` for local paths such as `./box:path` and `/x:y`.
 fn parse_remote(text: &Path) -> Option<(&str, String)> {
@@ -61,7 +59,7 @@ fn parse_remote(text: &Path) -> Option<(&str, String)> {
     };
     let is_name = match sandbox.split_once('/') {
         // `logs/10:30.txt` is local, and so is any path that exists.
-        Some((kind, _)) => KINDS.contains(&kind) && !text.exists(),
+        Some((kind, _)) => prism_api::WorkType::named(kind).is_some() && !text.exists(),
         None => !sandbox.is_empty() && !sandbox.contains('.'),
     };
     is_name.then_some((sandbox, path))

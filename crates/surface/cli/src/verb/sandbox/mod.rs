@@ -10,6 +10,7 @@ mod execs;
 mod fork;
 mod forward;
 mod full_disk;
+pub(crate) mod logs;
 pub mod node_storage;
 mod pause;
 pub mod reach;
@@ -27,12 +28,10 @@ pub(super) use exec_input::read_ahead;
 pub(super) use terminal::RawMode;
 
 use clap::Subcommand;
-use prism_api::{ApiRequest, Op, SandboxView, Stream, TimeoutBody, routes};
-use prism_client::LogsQuery;
+use prism_api::{ApiRequest, Op, SandboxView, TimeoutBody, routes};
 use prism_types::{InstanceState, TimeMs};
 use serde_json::Value;
 
-use super::job::copy;
 use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
@@ -141,19 +140,7 @@ pub enum SandboxCommand {
         at_least: bool,
     },
     /// Print the output of a command in a sandbox
-    Logs {
-        /// Sandbox ID or name
-        sandbox: String,
-        /// Command ID [default: the latest command]
-        #[arg(long, value_name = "ID")]
-        exec: Option<String>,
-        /// Print standard error instead of standard output
-        #[arg(long)]
-        stderr: bool,
-        /// Stream output until the command finishes
-        #[arg(short, long)]
-        follow: bool,
-    },
+    Logs(logs::SandboxLogsArgs),
     /// Print the variables that point the E2B SDKs at this server, including your token
     Env,
     /// Stop sandboxes and delete their files
@@ -180,10 +167,10 @@ impl SandboxCommand {
         match self {
             Self::Create(_) => (None, true),
             Self::Ls { .. } | Self::Cp(_) | Self::Env => (None, false),
-            Self::Usage { sandbox }
-            | Self::Get { sandbox }
-            | Self::Execs { sandbox, .. }
-            | Self::Logs { sandbox, .. } => (Some(sandbox.clone()), false),
+            Self::Usage { sandbox } | Self::Get { sandbox } | Self::Execs { sandbox, .. } => {
+                (Some(sandbox.clone()), false)
+            }
+            Self::Logs(args) => (Some(args.sandbox.clone()), false),
             Self::Snapshot(args) => (args.sandbox.clone(), !args.ls && args.sandbox.is_some()),
             Self::Start { sandbox } | Self::Extend { sandbox, .. } => (Some(sandbox.clone()), true),
             Self::Attach { which, .. } | Self::Kill { which, .. } => {
@@ -259,14 +246,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
             lifetime,
             at_least,
         } => extend(&sandbox, lifetime, at_least, server, out).await?,
-        SandboxCommand::Logs {
-            sandbox,
-            exec,
-            stderr,
-            follow,
-        } => {
-            return logs(&sandbox, exec.as_deref(), (stderr, follow), server, out).await;
-        }
+        SandboxCommand::Logs(args) => return args.run(server, out).await,
         SandboxCommand::Rm { sandboxes } => {
             let remove = async |sandbox: &str| remove(sandbox, server, out).await;
             bulk::for_each_name(&sandboxes, ("removed", "prismctl sandbox ls"), out, remove)
@@ -282,39 +262,6 @@ async fn remove(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), F
     impact.print(out);
     out.note(&format!("removed sandbox {sandbox}"));
     Ok(())
-}
-
-async fn logs(
-    sandbox: &str,
-    exec: Option<&str>,
-    (stderr, follow): (bool, bool),
-    server: &Server,
-    out: &CliOutput,
-) -> CliResult {
-    let stream = if stderr {
-        Stream::Stderr
-    } else {
-        Stream::Stdout
-    };
-    let full_id = match exec {
-        Some(exec) => execs::ExecSelector::resolve_id(sandbox, exec, server).await,
-        None => None,
-    };
-    let exec = full_id.as_deref().or(exec);
-    let mut query = LogsQuery {
-        stream: Some(stream),
-        offset: Some(0),
-        follow,
-        ..LogsQuery::default()
-    };
-    let copied = copy(out, &mut query, async |q| {
-        Ok(server
-            .client()
-            .logs(routes::SandboxLogs.at(sandbox).maybe("exec", exec), q)
-            .await?)
-    })
-    .await?;
-    Ok(copied.exit())
 }
 
 /// Sets a new lifetime and prints the sandbox.

@@ -34,9 +34,6 @@ pub(super) struct StackLogsArgs {
     /// Same as --follow; with a .yaml, .yml or .json file, same as --file
     #[arg(short = 'f', action = ArgAction::Count)]
     follow_or_file: u8,
-    /// Start with the last N lines of each replica's standard output and standard error [default: all]
-    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
-    tail: Option<u32>,
     #[command(flatten)]
     filter: LogFilterArgs,
     #[command(flatten)]
@@ -67,6 +64,33 @@ pub(super) async fn run(
     out: &CliOutput,
 ) -> CliResult {
     let (stack, wanted) = find(&outer.merged(args.project), &args.names, server).await?;
+    print(&stack, wanted, args.follow, &args.filter, server, out).await
+}
+
+/// Prints the log of `STACK` or `STACK/SERVICE`.
+pub(crate) async fn run_for(
+    name: &str,
+    follow: bool,
+    filter: &LogFilterArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
+    let (stack, wanted) = match name.split_once('/') {
+        Some((stack, service)) => (stack, vec![service.to_owned()]),
+        None => (name, Vec::new()),
+    };
+    let stack = server.call(routes::StackGet.at(stack)).await?;
+    print(&stack, &wanted, follow, filter, server, out).await
+}
+
+async fn print(
+    stack: &StackView,
+    wanted: &[String],
+    follow: bool,
+    filter: &LogFilterArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
     let known: Vec<_> = stack
         .services
         .iter()
@@ -83,9 +107,7 @@ pub(super) async fn run(
     let request = wanted
         .iter()
         .fold(request, |request, name| request.query("service", name));
-    if let Some(log) =
-        MergedLog::open(request, &args.filter, args.tail, args.follow, server).await?
-    {
+    if let Some(log) = MergedLog::open(request, filter, follow, server).await? {
         return Box::pin(log.print(server, out)).await;
     }
     // Older servers and workers cannot merge logs.
@@ -94,10 +116,10 @@ pub(super) async fn run(
         .iter()
         .filter(|service| wanted.is_empty() || wanted.contains(&service.name))
         .collect();
-    if args.follow {
+    if follow {
         let followers = services
             .iter()
-            .map(|service| print_service(service, true, args.tail, server, out));
+            .map(|service| print_service(service, true, filter, server, out));
         FuturesUnordered::from_iter(followers)
             .try_collect::<Vec<_>>()
             .await?;
@@ -105,7 +127,7 @@ pub(super) async fn run(
     }
     let (mut exit, mut failed) = (Exit::Ok, 0);
     for service in &services {
-        match print_service(service, false, args.tail, server, out).await {
+        match print_service(service, false, filter, server, out).await {
             Ok(Exit::Ok) => {}
             Ok(other) => exit = other,
             Err(e) if is_unavailable(&e) && failed + 1 < services.len() => {

@@ -11,7 +11,7 @@ mod exec;
 mod git;
 mod lifecycle;
 mod local_work;
-mod logs;
+pub(crate) mod logs;
 mod one_off;
 mod origin;
 mod project;

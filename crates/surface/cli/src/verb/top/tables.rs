@@ -46,14 +46,7 @@ pub(super) fn summary(overview: &Overview, window: &str) -> Table {
         WorkType::Sandbox,
         WorkType::Agent,
     ];
-    for (kind, count) in overview.other_work(&shown) {
-        let total = human::count(count.total);
-        let text = match count.active {
-            Some(active) => format!("{} active of {total}", human::count(active)),
-            None => total,
-        };
-        table.row([kind.plural(), text.as_str()]);
-    }
+    crate::verb::info::add_other_work(&mut table, overview, &shown);
     crate::verb::info::agents(&mut table, overview.agents.as_ref());
     table
 }

@@ -47,7 +47,7 @@ pub(super) async fn run(
         polling: Semaphore::new(POLL_CONNECTIONS),
     };
     let mut streams = FuturesUnordered::new();
-    let (mut tail, mut has_warned) = (printer.args.tail, false);
+    let (mut tail, mut has_warned) = (printer.args.filter.lines.tail, false);
     let mut latest = Some((first, instances));
     while let Some((view, instances)) = latest {
         printer

@@ -17,6 +17,7 @@ use crate::output::screen::TerminalFilter;
 use crate::server::Server;
 use crate::verb::job::copy_to;
 use crate::verb::merged_log::{LogFilterArgs, MergedLog};
+use crate::verb::sandbox::reach::MemberArgs;
 
 pub(super) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
@@ -39,26 +40,31 @@ pub struct LogsArgs {
     /// Keep printing, across restarts and replacements, until the workload is removed
     #[arg(short, long)]
     pub follow: bool,
-    /// Start with the last N lines of each replica's standard output and standard error [default: all]
-    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
-    pub(super) tail: Option<u32>,
     #[command(flatten)]
-    filter: LogFilterArgs,
+    pub(super) filter: LogFilterArgs,
 }
 
-pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
+impl LogsArgs {
+    pub(crate) fn new(
+        name: &str,
+        member: MemberArgs,
+        follow: bool,
+        filter: &LogFilterArgs,
+    ) -> Self {
+        Self {
+            select: InstanceArgs::new(name, member),
+            follow,
+            filter: filter.clone(),
+        }
+    }
+}
+
+pub(crate) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     let select = &args.select;
     let request = routes::WorkloadLogLines
         .at(&select.workload)
         .maybe("instance", select.parameter());
-    if let Some(log) = MergedLog::open(
-        request.untyped(),
-        &args.filter,
-        args.tail,
-        args.follow,
-        server,
-    )
-    .await?
+    if let Some(log) = MergedLog::open(request.untyped(), &args.filter, args.follow, server).await?
     {
         let exit = Box::pin(log.print(server, out)).await?;
         if args.follow && args.filter.is_unset() {
@@ -74,19 +80,13 @@ pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Cl
 pub(crate) async fn print_service(
     service: &ServiceView,
     follow: bool,
-    tail: Option<u32>,
+    filter: &LogFilterArgs,
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
     let view = service.workload.clone();
-    let select = InstanceArgs::all(&view.name);
-    let instances = select.instances(&view, server).await?;
-    let args = LogsArgs {
-        select,
-        follow,
-        tail,
-        filter: LogFilterArgs::default(),
-    };
+    let args = LogsArgs::new(&view.name, MemberArgs::default(), follow, filter);
+    let instances = args.select.instances(&view, server).await?;
     print(&args, view, instances, Some(&service.name), server, out).await
 }
 
@@ -192,7 +192,8 @@ impl LogPrinter<'_> {
         let mut failed = 0;
         for instance in instances {
             for stream in STREAMS {
-                let mut cursor = LogCursor::new(instance, revision, stream, self.args.tail);
+                let mut cursor =
+                    LogCursor::new(instance, revision, stream, self.args.filter.lines.tail);
                 let result = self.print(&mut cursor, false).await;
                 self.flush(&mut cursor).await?;
                 let Err(e) = result else { continue };

@@ -7,6 +7,7 @@ use prism_types::{InstanceId, InstanceRole};
 
 use crate::exit::Failure;
 use crate::server::Server;
+use crate::verb::sandbox::reach::MemberArgs;
 
 /// A workload, or some of its instances.
 #[derive(Args, Debug)]
@@ -30,11 +31,11 @@ pub(crate) fn workload_name(text: &str) -> Result<String, &'static str> {
 }
 
 impl InstanceArgs {
-    pub(super) fn all(workload: &str) -> Self {
+    pub(super) fn new(workload: &str, member: MemberArgs) -> Self {
         Self {
             workload: workload.to_owned(),
-            slot: None,
-            instance: None,
+            slot: member.slot,
+            instance: member.instance,
         }
     }
 

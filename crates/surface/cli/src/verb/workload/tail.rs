@@ -1,6 +1,5 @@
 //! Finds the end of an instance's output. Logs are bounded, so the client reads them in full.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use prism_api::{Stream, routes};
@@ -9,6 +8,7 @@ use prism_types::{InstanceId, WorkloadId};
 
 use super::logs::STREAMS;
 use crate::exit::Failure;
+use crate::log_lines::LineArgs;
 use crate::output::CliOutput;
 use crate::server::Server;
 
@@ -17,49 +17,13 @@ const EXCERPT_WAIT: Duration = Duration::from_secs(15);
 const EXCERPT_BYTES: usize = 16 << 10;
 const EXCERPT_LINES: usize = 50;
 
-/// Tracks where the last lines of a stream start, without keeping their text.
-struct LineStarts {
-    count: usize,
-    starts: VecDeque<u64>,
-    end: u64,
-    is_mid_line: bool,
-}
-
-impl LineStarts {
-    fn new(count: usize, offset: u64) -> Self {
-        Self {
-            count,
-            starts: VecDeque::new(),
-            end: offset,
-            is_mid_line: false,
-        }
-    }
-
-    fn push(&mut self, data: &[u8]) {
-        for part in data.split_inclusive(|byte| *byte == b'\n') {
-            if !self.is_mid_line {
-                self.starts.push_back(self.end);
-            }
-            if self.starts.len() > self.count {
-                self.starts.pop_front();
-            }
-            self.end += part.len() as u64;
-            self.is_mid_line = !part.ends_with(b"\n");
-        }
-    }
-
-    fn first(&self) -> u64 {
-        self.starts.front().copied().unwrap_or(self.end)
-    }
-}
-
 /// The offset of the last `lines` lines.
-pub(crate) async fn offset(mut log: ByteStream, lines: u32) -> Result<u64, Failure> {
-    let mut starts = LineStarts::new(lines as usize, log.offset().unwrap_or(0));
-    while let Some(data) = log.next().await? {
-        starts.push(&data);
-    }
-    Ok(starts.first())
+pub(crate) async fn offset(log: ByteStream, lines: u32) -> Result<u64, Failure> {
+    let args = LineArgs {
+        tail: Some(lines),
+        grep: None,
+    };
+    args.tail_offset(log).await
 }
 
 /// Prints the end of both streams on standard error, or why they are unavailable.
@@ -115,28 +79,4 @@ async fn excerpt(
     let text = String::from_utf8_lossy(&end);
     let lines: Vec<&str> = text.lines().collect();
     Ok(lines[lines.len().saturating_sub(EXCERPT_LINES)..].join("\n  "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_tail_starts_at_the_same_line_for_every_chunk_size() {
-        for (text, count, expected) in [
-            ("a\nbb\nc\n", 2, 102),
-            ("a\nbb\nc", 1, 105),
-            ("a\n", 9, 100),
-            ("a\nb", 0, 103),
-            ("", 1, 100),
-        ] {
-            for size in 1..8 {
-                let mut starts = LineStarts::new(count, 100);
-                text.as_bytes()
-                    .chunks(size)
-                    .for_each(|data| starts.push(data));
-                assert_eq!(starts.first(), expected, "{text:?}");
-            }
-        }
-    }
 }

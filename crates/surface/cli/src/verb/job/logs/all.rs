@@ -73,31 +73,23 @@ impl Reader<'_> {
             } else {
                 Stream::Stdout
             };
-            return follow_output(
-                server,
-                (id, task),
-                stream,
-                out,
-                &mut LogsQuery::default(),
-                async |chunk: &[u8]| write(chunk),
-            )
-            .await;
+            let mut filter = args.lines.filter()?;
+            let write_selected = async |chunk: &[u8]| match filter.push(chunk) {
+                // An empty chunk marks a new attempt.
+                _ if chunk.is_empty() => write(&[]).map(|()| drop(filter.finish())),
+                selected if selected.is_empty() => Ok(()),
+                selected => write(&selected),
+            };
+            let query = &mut LogsQuery::default();
+            let copied =
+                follow_output(server, (id, task), stream, out, query, write_selected).await?;
+            return match filter.finish() {
+                rest if rest.is_empty() => Ok(copied),
+                rest => write(&rest).map(|()| copied),
+            };
         }
         let open = async |query: &LogsQuery| Ok(server.client().job_logs(id, query).await?);
-        write_task_log(
-            args,
-            task,
-            out,
-            |chunk| {
-                if chunk.is_empty() {
-                    Ok(())
-                } else {
-                    write(chunk)
-                }
-            },
-            open,
-        )
-        .await
+        write_task_log(args, task, out, write, open).await
     }
 
     /// Prints a note if the directory contains logs from another job.

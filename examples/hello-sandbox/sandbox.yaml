@@ -1,0 +1,3 @@
+sandbox: box
+resources: {memory: 256Mi}
+timeout: 1h

@@ -1,0 +1,3 @@
+FROM host
+WORKDIR /site
+RUN echo "hello from the web service" > index.html

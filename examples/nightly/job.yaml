@@ -1,0 +1,3 @@
+job: nightly
+schedule: {cron: "0 3 * * *"}
+command: date

@@ -1,0 +1,64 @@
+//! Tests the top-level commands that take any kind of work.
+
+use prism_e2e::TestEnv;
+
+use super::{on_one_node, script};
+
+#[test]
+fn every_example_kind_can_be_started_listed_and_read() {
+    on_one_node(
+        r#"for name in hello-job hello-sandbox nightly hello-stack hello-agent; do prismctl example $name; prismctl apply $name; done
+echo '--- {sweep: grid, space: {x: [1, 2]}, command: "echo beam {x}"}' | prismctl apply - --wait
+prismctl exec box -- echo inside; prismctl wait "$(prismctl schedule run nightly)"; prismctl wait hello
+agent=$(prismctl ls agents -o json | jq -r '.items[0].name'); prismctl agent wait "$agent"
+same "$(prismctl ls --all -o json | jq -r '[.items[].kind] | unique | join(" ")')" 'agent build job sandbox schedule stack sweep workload'
+says 'task 3 of' prismctl logs hello.3; says 'beam 2' prismctl sweep logs grid --task 1
+says inside prismctl logs box; says UTC prismctl schedule logs nightly; says . prismctl logs "$agent" --timestamps
+soon says 'hello from the web' prismctl logs hello-stack/visitor
+says RUN prismctl logs "$(prismctl ls build -o json | jq -r '.items[0].id')" --grep RUN --tail 1
+says hello prismctl exec hello-stack/web -- cat index.html
+fails 'stack/hello-stack/web' prismctl exec hello-stack -- true
+says '^stacks  *1' prismctl info"#,
+    );
+}
+
+#[test]
+fn an_ambiguous_name_lists_its_candidates() {
+    on_one_node(
+        r#"apply "command: 'echo service; exec $nap'"; prismctl sandbox create --name web
+fails 'workload/web (RUNNING), sandbox/web (RUNNING)' prismctl exec web -- touch ran
+ends 2 prismctl logs web; soon says service prismctl logs workload/web
+ends 1 prismctl exec sandbox/web -- test -e ran
+fails 'prismctl ls' prismctl logs nothing"#,
+    );
+}
+
+#[test]
+fn a_tasks_logs_have_both_streams_a_tail_and_a_pattern() {
+    on_one_node(
+        r#"prismctl job submit --name count -- 'seq 30; echo problem >&2'
+same "$(prismctl logs count --follow --grep '^2.$' 2> errors | wc -l)" 10; same "$(cat errors)" ''
+same "$(prismctl logs count --tail 1 2>&1 | xargs)" '30 problem'
+same "$(prismctl job logs count --tail 2 --grep 1 | xargs)" '19 21'
+fails '--since does not apply' prismctl logs count --since 1h"#,
+    );
+}
+
+#[test]
+fn bash_completes_names() {
+    on_one_node(
+        r#"prismctl sandbox create --name boxer; source <(prismctl completion bash)
+offers() { COMP_WORDS=(prismctl "$@"); COMP_CWORD=$#; COMP_TYPE=9; _clap_complete_prismctl prismctl "${!#}"; echo "${COMPREPLY[*]}"; }
+same "$(offers exec bo)" boxer; same "$(offers logs sandbox/b)" sandbox/boxer; same "$(offers sandbox rm b)" boxer
+same "$(offers cp bo)" boxer:; same "$(offers workload get bo)" ''; same "$(offers sweep lo)" logs"#,
+    );
+}
+
+#[test]
+fn ls_logs_and_wait_find_local_runs() {
+    TestEnv::new().bash(&script(
+        "[[ $(prismctl doctor) != *remote-only* ]] || skip_optional 'needs local runs'
+echo '--- {job: once, command: echo hello}' > job.yaml; prismctl run job.yaml
+says '^job  *once  *COMPLETED' prismctl ls; same $(prismctl logs once) hello; prismctl wait job/once",
+    ));
+}

@@ -127,6 +127,12 @@ fn add_profile_script() -> io::Result<()> {
     open_for_update(PROFILE_SCRIPT)?.write_all_at(script.as_bytes(), 0)
 }
 
+/// Whether this is a login command.
+pub(super) fn is_requested(program: &Program) -> bool {
+    let (user, argv) = split_user(&program.argv);
+    user.is_some() && Login::split(argv).0.is_some()
+}
+
 /// Converts a login command to an ordinary one. Returns `None` for any other command.
 pub(super) fn prepare(requested: &Program) -> SetupResult<Option<Program>> {
     let (user_spec, argv) = split_user(&requested.argv);

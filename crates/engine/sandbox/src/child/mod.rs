@@ -349,7 +349,10 @@ fn switch_root(
     if !files.is_empty() {
         program::enter_working_dir(None, files)?;
     }
-    program::enter_working_dir(launch.program.as_ref(), &[])?;
+    // A login command enters its directory later, once its account and home exist.
+    if !launch.program.as_ref().is_some_and(login::is_requested) {
+        program::enter_working_dir(launch.program.as_ref(), &[])?;
+    }
     process::die_with_parent();
     process::set_dumpable(false);
     Ok(rlimits)

@@ -25,8 +25,10 @@ head -c 5000000 /dev/urandom > f; ssh box.prism cat < f | cmp - f
 ends 7 ssh box.prism 'echo out; echo err >&2; exit 7' > out 2> err; same "$(cat out)/$(cat err)" out/err
 ends 143 ssh box.prism 'kill $$'
 same "$(LANG=xx_XX ssh -o SendEnv=LANG box.prism 'env | sort')" "$(sb exec box -- bash -c 'env | sort' 2> err)"
-same "$(ssh user@box.prism 'echo $USER')" user
-same "$(prismctl ssh user@sandbox/box -- echo '$USER')" user
+# A rootless node may have no user but root.
+user=$(sb exec -u user box -- printenv USER || echo root)
+same "$(ssh $user@box.prism 'echo $USER')" $user
+same "$(prismctl ssh $user@sandbox/box -- echo '$USER')" $user
 "#,
     );
 }
@@ -59,7 +61,7 @@ fn scp_sftp_and_rsync_copy_to_the_working_directory() {
     with_ssh(
         r#"
 mkdir -p tree/sub; head -c 1500000 /dev/urandom > 'tree/sub/a b'; : > tree/empty; chmod 750 tree/empty; touch -d @1000000000 tree/empty
-scp -rp tree box.prism:by-sftp; scp -O -rp tree box.prism:by-scp; rsync -a -e 'ssh -F .ssh/config' tree/ box.prism:by-rsync
+scp -rp tree box.prism:by-sftp; scp -O -rp tree box.prism:by-scp; rsync -rlpt -e 'ssh -F .ssh/config' tree/ box.prism:by-rsync
 for copy in by-sftp by-scp by-rsync; do
     scp -rp box.prism:/work/$copy .; diff -r tree $copy; same "$(stat -c '%a %Y' $copy/empty)" '750 1000000000'
 done

@@ -23,7 +23,7 @@ use crate::work::find_running;
 Examples:
   prismctl ssh box                  # open a shell
   prismctl ssh user@box -- 'ls | wc -l'
-  prismctl ssh --install            # then: ssh box.prism; rsync -a src box.prism:
+  prismctl ssh --install            # then: ssh box.prism; scp FILE box.prism:
 
 The image needs no SSH server. In host names, write KIND/NAME as KIND.NAME.prism,
 and select a replica or task as NAME.slot_1.prism or NAME.task_3.prism.")]

@@ -10,10 +10,10 @@ fn every_example_kind_can_be_started_listed_and_read() {
         r#"for name in hello-job hello-sandbox nightly hello-stack hello-agent; do prismctl example $name; prismctl apply $name; done
 echo '--- {sweep: grid, space: {x: [1, 2]}, command: "echo beam {x}"}' | prismctl apply - --wait
 prismctl exec box -- echo inside; prismctl wait "$(prismctl schedule run nightly)"; prismctl wait hello
-agent=$(prismctl ls agents -o json | jq -r '.items[0].name'); prismctl agent wait "$agent"
+ends 124 prismctl agent wait greeter --time-limit 1ms; soon prismctl agent approve greeter; says Hello prismctl agent wait greeter
 same "$(prismctl ls --all -o json | jq -r '[.items[].kind] | unique | join(" ")')" 'agent build job sandbox schedule stack sweep workload'
 says 'task 3 of' prismctl logs hello.3; says 'beam 2' prismctl sweep logs grid --task 1
-says inside prismctl logs box; says UTC prismctl schedule logs nightly; says . prismctl logs "$agent" --timestamps
+says inside prismctl logs box; says UTC prismctl schedule logs nightly; says Z prismctl logs greeter --timestamps
 soon says 'hello from the web' prismctl logs hello-stack/visitor
 says RUN prismctl logs "$(prismctl ls build -o json | jq -r '.items[0].id')" --grep RUN --tail 1
 says hello prismctl exec hello-stack/web -- cat index.html

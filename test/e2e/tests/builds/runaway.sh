@@ -6,7 +6,7 @@ fails Dockerfile:5 prismctl deploy web --build-memory 64Mi
 same "$(prismctl build ls -o json | jq -r '.items[0].reason')" out_of_memory
 
 dockerfile 'RUN head -c 128M /dev/urandom > /large'; fails Dockerfile:2 build --disk 16Mi; build_has reason disk_exceeded
-dockerfile "RUN $nap"; ends 124 build --time-limit 2s; soon build_has reason timeout; soon ends 1 naps
+dockerfile "RUN $nap"; fails "time limit of 2s" build --time-limit 2s; soon build_has reason timeout; soon ends 1 naps
 
 start_endless_build; kill -INT $client; ends 130 wait $client; soon build_has status CANCELLED; soon ends 1 naps
 start_endless_build; prismctl build cancel web; client_fails; build_has status CANCELLED; soon ends 1 naps

@@ -1,6 +1,6 @@
 dockerfile 'COPY version /' 'RUN cp /version /built'
 echo '--- {job: show, build: web, command: cat /built}' > job.yaml
-run_versions() { for version; do echo "$version" > web/version; says "^$version$" prismctl run job.yaml; done; }
+run_versions() { for version; do echo "$version" > web/version; says "COMPLETED .* $version$" prismctl run job.yaml; done; }
 [[ $(prismctl doctor) = *remote-only* ]] || run_versions local-one local-two
 start_server; run_versions one two
 

@@ -80,10 +80,7 @@ fn completion_scripts_are_printed_for_every_shell() {
     let place = TestEnv::new();
     for shell in ["bash", "zsh", "fish"] {
         let script = place.ctl(&["completion", shell]).expect(0).stdout;
-        assert!(
-            script.contains("sandbox") && script.contains("sweep"),
-            "{shell}"
-        );
+        assert!(script.contains("PRISM_COMPLETE"), "{shell}");
     }
 }
 

@@ -66,8 +66,10 @@ use work::WorkCommand;
 
 /// Runs the command line of this process. Must be called before any thread or runtime exists.
 pub fn main() -> ExitCode {
-    if verb::completion::serve_request() {
-        return ExitCode::SUCCESS;
+    match verb::completion::serve_request() {
+        Ok(false) => {}
+        Ok(true) => return ExitCode::SUCCESS,
+        Err(e) => return usage_error::report(&e),
     }
     let cli = match read_command_line() {
         Ok(cli) => cli,

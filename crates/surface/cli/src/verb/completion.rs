@@ -8,7 +8,6 @@ use std::ffi::OsString;
 use clap::Args;
 use clap_complete::env::Shells;
 use clap_complete::{CompleteEnv, Shell};
-use prism_api::WorkType;
 
 use crate::cli::Cli;
 use crate::exit::{CliResult, Exit, Failure};
@@ -45,14 +44,15 @@ pub fn run(args: &CompletionArgs, out: &CliOutput) -> CliResult {
     if args.shell == Shell::Zsh {
         script.extend(ZSH_AUTOLOAD.bytes());
     }
-    let kinds = Vec::from_iter(WorkType::ALL.iter().map(|kind| kind.as_str())).join(", ");
-    script.extend(format!("# Completes commands, flags, and the names of each {kinds}.\n").bytes());
     out.bytes(&script)?;
     Ok(Exit::Ok)
 }
 
 /// Prints the candidates and returns true if the script started this process. No thread may exist.
-pub fn serve_request() -> bool {
+///
+/// # Errors
+/// If the variable names no known shell, or the request is malformed.
+pub fn serve_request() -> Result<bool, clap::Error> {
     let args = Vec::from_iter(std::env::args_os());
     let typed: Vec<OsString> = args
         .iter()
@@ -63,5 +63,4 @@ pub fn serve_request() -> bool {
     CompleteEnv::with_factory(|| names::add_completers(Cli::definition(), &typed))
         .var(VARIABLE)
         .try_complete(&args, std::env::current_dir().ok().as_deref())
-        .unwrap_or(true)
 }

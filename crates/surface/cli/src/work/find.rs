@@ -126,7 +126,11 @@ impl<'a> WorkName<'a> {
             WorkType::Stack => workload(service_workload(self.name, server).await?),
             _ => {
                 let (job, task) = self.name.rsplit_once('.').unwrap_or((self.name, ""));
-                if !task.is_empty() && member.task.is_none() {
+                if !task.is_empty() {
+                    if member.task.is_some() {
+                        let why = format!("{name} already selects a task; remove --task");
+                        return Err(Failure::usage(why));
+                    }
                     member.task = Some(crate::verb::job::index_of(server, job, task).await?);
                 }
                 TargetName::Task {

@@ -87,7 +87,10 @@ impl WorkListArgs {
                     continue;
                 }
                 // Older servers lack some kinds.
-                Err(e) if self.kinds.is_empty() && e.reason() == Some(Reason::NotFound) => continue,
+                Err(e) if self.kinds.is_empty() && e.reason() == Some(Reason::NotFound) => {
+                    refusal.get_or_insert(e);
+                    continue;
+                }
                 page => page?,
             };
             has_page = true;
@@ -134,12 +137,17 @@ impl WorkListArgs {
             };
             if !self.list.watch.watch {
                 list.print_notes(out);
+                if let Some(server) = server.filter(|_| list.items.is_empty()) {
+                    server.check_namespace().await;
+                }
             }
             Ok(match out.format {
                 Format::Table if list.items.is_empty() && !self.list.watch.watch => {
-                    out.note(
-                        "there is no work; start some with `prismctl run`, `deploy` or `apply`",
-                    );
+                    out.note(if self.kinds.is_empty() && self.list.labels.is_empty() {
+                        "there is no work; start some with `prismctl run`, `deploy` or `apply`"
+                    } else {
+                        "no work matches"
+                    });
                     String::new()
                 }
                 Format::Ndjson => list

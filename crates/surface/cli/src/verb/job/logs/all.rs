@@ -76,7 +76,10 @@ impl Reader<'_> {
             let mut filter = args.lines.filter()?;
             let write_selected = async |chunk: &[u8]| match filter.push(chunk) {
                 // An empty chunk marks a new attempt.
-                _ if chunk.is_empty() => write(&[]).map(|()| drop(filter.finish())),
+                _ if chunk.is_empty() => match filter.finish() {
+                    rest if rest.is_empty() => write(&[]),
+                    rest => write(&rest).and_then(|()| write(&[])),
+                },
                 selected if selected.is_empty() => Ok(()),
                 selected => write(&selected),
             };

@@ -377,19 +377,9 @@ async fn write_off_thread(
 
 /// Maps a command's exit to a status, following shell conventions.
 fn status(exit: &ExitView) -> Exit {
-    let code = match (exit.code, exit.signal, exit.reason) {
-        (_, _, Some(prism_types::Reason::Timeout)) => 124,
-        // The command exited with 0 on SIGTERM, without finishing its work.
-        (Some(0), _, Some(prism_types::Reason::Cancelled)) => 143,
-        (Some(code), _, _) => u8::try_from(code & 0xff).unwrap_or(1),
-        (None, Some(signal), _) => u8::try_from(128 + (signal & 0x7f)).unwrap_or(1),
-        (None, None, Some(prism_types::Reason::StartFailed)) => 127,
-        (None, None, _) => 1,
-    };
-    if code == 0 {
-        Exit::Ok
-    } else {
-        Exit::Program(code)
+    match prism_client::exit_status(exit) {
+        0 => Exit::Ok,
+        code => Exit::Program(code),
     }
 }
 

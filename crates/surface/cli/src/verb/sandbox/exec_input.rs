@@ -25,8 +25,6 @@ const HANGUP_RESEND_DELAY: Duration = Duration::from_secs(1);
 const BUFFERED_CHUNKS: usize = 4;
 const CHUNK_BYTES: usize = 32 << 10;
 const CTRL_C: u8 = 3;
-/// Delay before resending input that a slow command could not accept.
-const INPUT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Forwards input and signals while output is streamed. Its forwarding loops return only on failure.
 pub(super) struct InputForwarder<'a> {
@@ -67,7 +65,11 @@ impl InputForwarder<'_> {
                 if self.tty && chunk.as_ref().is_some_and(|keys| keys.contains(&CTRL_C)) {
                     interrupted.set(true);
                 }
-                match self.feed(chunk.unwrap_or_default(), last).await {
+                match self
+                    .execs
+                    .feed(&self.exec, &chunk.unwrap_or_default(), last)
+                    .await
+                {
                     // On a terminal, the user can see which input arrived.
                     Err(e) if e.outcome() == Outcome::Unknown && !self.tty => {
                         is_lost.set(true);
@@ -95,20 +97,6 @@ impl InputForwarder<'_> {
         };
 
         Failure::new(exit, fault, format!("{why}; {state}")).next(self.target.list_commands())
-    }
-
-    /// Sends a chunk of input, retrying until the command has read enough to accept it.
-    async fn feed(&self, chunk: Bytes, last: bool) -> Result<(), ClientError> {
-        loop {
-            let chunk = chunk.clone();
-            match self.execs.input(&self.exec, chunk, last).await {
-                // Sending EOF is idempotent.
-                Err(e) if e.is_retryable() && (last || e.outcome() == Outcome::NotApplied) => {
-                    tokio::time::sleep(INPUT_RETRY_DELAY).await;
-                }
-                result => return result,
-            }
-        }
     }
 
     /// Sends a signal. Succeeds if the command has already exited.

@@ -10,6 +10,7 @@ mod version;
 mod writer;
 
 use procfile::Procfile;
+pub use site::SITE_INDEXES;
 pub use writer::start_script;
 
 /// The files that a build will receive, by relative path.
@@ -102,12 +103,24 @@ pub fn detect(
         ProjectType::Node => node::write(files, options, &mut recipe)?,
         ProjectType::Static => site::write(files, options, &mut recipe)?,
     }
-    for name in &procfile.others {
-        recipe.choose(format!(
-            "not started: the Procfile's `{name}` process, which needs its own workload"
-        ));
+    procfile.add_to(&mut recipe);
+    Ok(recipe)
+}
+
+/// Returns what a Procfile adds to a project that has its own Dockerfile.
+///
+/// # Errors
+/// Fails if the Procfile is unreadable.
+pub fn with_dockerfile(files: &dyn SourceFiles) -> Result<BuildRecipe, DetectError> {
+    let procfile = Procfile::parse(&files.text("Procfile")?.unwrap_or_default());
+    let mut recipe = BuildRecipe::default();
+    if procfile.web.is_some() {
+        recipe.choose(
+            "not used: the Procfile's `web` line, because the Dockerfile sets the command"
+                .to_owned(),
+        );
     }
-    recipe.release = procfile.release;
+    procfile.add_to(&mut recipe);
     Ok(recipe)
 }
 
@@ -148,7 +161,7 @@ fn recognise(
         }
         (Some(file), None) => Ok((ProjectType::Python, format!("found {file}"))),
         (None, Some(file)) => Ok((ProjectType::Node, format!("found {file}"))),
-        (None, None) => match first_present(files, site::INDEXES) {
+        (None, None) => match first_present(files, SITE_INDEXES) {
             Some(file) => Ok((ProjectType::Static, format!("found {file}"))),
             None => Err(DetectError("found nothing to deploy; add a workload.yaml, compose.yaml, Dockerfile, requirements.txt, pyproject.toml, package.json or index.html".to_owned())),
         },

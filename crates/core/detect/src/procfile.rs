@@ -1,11 +1,13 @@
 //! Parses a Procfile.
 
+use crate::BuildRecipe;
+
 #[derive(Default)]
 pub(crate) struct Procfile {
     pub(crate) web: Option<String>,
-    pub(crate) release: Option<String>,
+    release: Option<String>,
     /// The names of the remaining processes.
-    pub(crate) others: Vec<String>,
+    others: Vec<String>,
 }
 
 impl Procfile {
@@ -21,5 +23,15 @@ impl Procfile {
             }
         }
         procfile
+    }
+
+    /// Adds the processes other than `web`.
+    pub(crate) fn add_to(self, recipe: &mut BuildRecipe) {
+        for name in &self.others {
+            recipe.choose(format!(
+                "not started: the Procfile's `{name}` process, which needs its own workload"
+            ));
+        }
+        recipe.release = self.release;
     }
 }

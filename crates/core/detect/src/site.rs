@@ -2,7 +2,8 @@
 
 use crate::{BuildRecipe, DetectError, DetectOptions, SourceFiles, first_present, python};
 
-pub(crate) const INDEXES: &[&str] = &[
+/// The files that mark a static site, in order of preference.
+pub const SITE_INDEXES: &[&str] = &[
     "index.html",
     "public/index.html",
     "dist/index.html",
@@ -16,7 +17,7 @@ pub(crate) fn write(
     options: DetectOptions<'_>,
     recipe: &mut BuildRecipe,
 ) -> Result<(), DetectError> {
-    let directory = first_present(files, INDEXES)
+    let directory = first_present(files, SITE_INDEXES)
         .and_then(|index| index.split_once('/'))
         .map_or(".", |(directory, _)| directory);
     write_server(options.base, recipe)?;

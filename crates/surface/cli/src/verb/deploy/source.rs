@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use prism_api::{WorkloadView, routes};
-use prism_detect::{DetectOptions, ProjectType};
+use prism_detect::{DetectOptions, ProjectType, SITE_INDEXES, SourceFiles};
 use prism_types::{Fault, Name, Reason};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -107,6 +107,20 @@ fn apply_command(file: &Path) -> String {
     format!("prismctl apply {}", quoted(&file.to_string_lossy()))
 }
 
+/// Advice for a directory that holds a spec of another kind, or a site in ignored files.
+fn detection_hint(directory: &Path, context: &ContextFiles) -> Option<String> {
+    let specs = ["job.yaml", "sweep.yaml", "agent.yaml"].map(|file| directory.join(file));
+    if let Some(file) = specs.iter().find(|file| file.is_file()) {
+        return Some(apply_command(file));
+    }
+    let is_ignored = |file: &&&str| directory.join(file).is_file() && !context.has(file);
+    let index = SITE_INDEXES.iter().find(is_ignored)?;
+    let site = index.split('/').next()?;
+    Some(format!(
+        "{index} is ignored; to serve it, add !{site} to .dockerignore and pass --builder static"
+    ))
+}
+
 /// Whether `--builder`, now or in an earlier deploy, overrides the directory's spec file.
 pub(super) async fn has_chosen_builder(
     args: &DeployArgs,
@@ -161,10 +175,12 @@ fn prepare(
         }
         note("using Dockerfile");
         let context = build.scan(ContextFilter::Deploy)?;
+        let recipe = prism_detect::with_dockerfile(&context).map_err(|e| Failure::invalid(e.0))?;
+        recipe.choices.iter().for_each(|choice| note(choice));
         return Ok(SourceBuild {
             build,
             context,
-            release: None,
+            release: recipe.release,
         });
     }
     let context = ContextFiles::scan(&args.dir, None, ContextFilter::Generated)?;
@@ -178,14 +194,8 @@ fn prepare(
         base: settings.choice("image"),
         command: settings.command(),
     };
-    let recipe = prism_detect::detect(&context, options).map_err(|error| {
-        let specs = ["job.yaml", "sweep.yaml", "agent.yaml"].map(|file| args.dir.join(file));
-        let next = specs
-            .iter()
-            .find(|file| file.is_file())
-            .map(|file| apply_command(file));
-        Failure::invalid(error.0).or_next(next)
-    })?;
+    let recipe = prism_detect::detect(&context, options)
+        .map_err(|error| Failure::invalid(error.0).or_next(detection_hint(&args.dir, &context)))?;
     for choice in &recipe.choices {
         note(choice);
     }

@@ -24,6 +24,7 @@ fn a_command_has_the_streams_status_and_environment_of_exec() {
 head -c 5000000 /dev/urandom > f; ssh box.prism cat < f | cmp - f
 ends 7 ssh box.prism 'echo out; echo err >&2; exit 7' > out 2> err; same "$(cat out)/$(cat err)" out/err
 ends 143 ssh box.prism 'kill $$'
+ssh box.prism 'sleep 60 &' 2> err; grep background err
 same "$(LANG=xx_XX ssh -o SendEnv=LANG box.prism 'env | sort')" "$(sb exec box -- bash -c 'env | sort' 2> err)"
 # A rootless node may have no user but root.
 user=$(sb exec -u user box -- printenv USER || echo root)

@@ -52,6 +52,14 @@ fn run_works_on_docker() {
 }
 
 #[test]
+fn exec_after_a_detached_update_runs_the_new_revision() {
+    run(r#"for version in 1 2; do
+    VERSION=$version stack up -d --build; same "$(stack exec web sh -c 'echo $VERSION')" $version
+    says 'shop-web is RUNNING' prismctl wait shop
+done"#);
+}
+
+#[test]
 fn up_changes_only_the_named_service() {
     run(
         r#"fails 'no service wbe' stack up wbe; fails 'not running' stack up --no-deps web

@@ -28,7 +28,7 @@ pub const fn row(kind: WorkType) -> KindRow {
         WorkType::Workload => (
             &["workload", "apply"],
             Some("workload"),
-            &["cp", "forward"],
+            &["wait", "cp", "forward"],
             &[],
         ),
         WorkType::Stack => (&["stack", "up", "--file"], Some("services"), &[], &[]),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prism_api::{ExecBody, ExitView, Stream};
-use prism_client::{ClientError, ExecOutput, ExecStream, Execs};
-use prism_types::{MessageMarker, Reason};
+use prism_client::{ClientError, ExecOutput, ExecStream, Execs, ViewNotes};
+use prism_types::{MessageMarker, Reason, RunNote};
 use russh::{ChannelMsg, ChannelReadHalf, Sig};
 
 use crate::connection::Connection;
@@ -97,10 +97,14 @@ async fn copy_output(mut events: ExecStream, output: &Output) -> Result<ExitView
 fn session_end(exit: &ExitView) -> SessionEnd {
     // The client has received all output, even if the node's log has not kept it.
     let causes = exit.message.iter().flat_map(|message| message.split("; "));
-    let causes = Vec::from_iter(causes.filter(|it| !MessageMarker::LogTruncated.ends(it)));
+    let is_cause = |text: &&str| exit.reason.is_some() && !MessageMarker::LogTruncated.ends(text);
+    let mut messages = Vec::from_iter(causes.filter(is_cause));
+    if exit.run_notes().has(RunNote::BackgroundOutput) {
+        messages.push("a background process is still running and its later output is discarded; redirect it, or end the command with `wait`");
+    }
     SessionEnd {
         status: prism_client::exit_status(exit),
-        message: (exit.reason.is_some() && !causes.is_empty()).then(|| causes.join("; ")),
+        message: (!messages.is_empty()).then(|| messages.join("; ")),
     }
 }
 

@@ -5,3 +5,6 @@ same "$url" "$first_url"; same "$(in_web 'echo $COLOUR')" green
 
 write_server three 'RUN exit 7'; fails Dockerfile:5 prismctl deploy web
 answers two; has revision 2
+
+write_server four; echo 'release: exit 9' > web/Procfile; echo Procfile > web/.dockerignore
+ends 1 prismctl deploy web; answers two; ends 1 prismctl wait workload/web

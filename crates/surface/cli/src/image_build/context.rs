@@ -249,7 +249,9 @@ impl SourceFiles for ContextFiles {
     }
 
     fn text(&self, path: &str) -> Result<Option<String>, DetectError> {
-        let text = self.has(path).then(|| read_text(&self.root.join(path)));
+        // The Procfile configures the deploy, so it counts even if it is not uploaded.
+        let is_read = self.has(path) || path == "Procfile" && self.root.join(path).is_file();
+        let text = is_read.then(|| read_text(&self.root.join(path)));
         text.transpose()
             .map_err(|e| DetectError(e.message().to_owned()))
     }

@@ -49,7 +49,7 @@ impl NameArgs {
 pub enum WorkCommand {
     /// Print or follow the output of work
     Logs(logs::WorkLogsArgs),
-    /// Wait for a job, sweep, agent or build to finish
+    /// Wait until work has finished, or a service is ready
     Wait(wait::WorkWaitArgs),
     /// Run a command in running work and exit with its status
     #[command(after_help = "\

@@ -1,37 +1,42 @@
-//! `wait`: waits for work that has an outcome.
+//! `wait`: waits until work has finished, or a service is ready.
 
 use clap::Args;
-use prism_api::{WorkType, routes};
-use prism_types::{Millis, parse_duration};
+use prism_api::{WorkType, WorkloadState, routes};
+use prism_types::{Millis, Reason, parse_duration};
+use serde_json::json;
 
 use super::NameArgs;
-use super::find::SearchScope;
-use crate::exit::{CliResult, Exit};
-use crate::output::CliOutput;
+use super::find::{SearchScope, service_workload};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 use crate::verb::job::{self, JobCommand};
+use crate::verb::workload::settle;
 use crate::verb::workload::wait::{LONG_POLL, TimeLimit};
 use crate::verb::{agent, build};
 
-const FINISHING: SearchScope = SearchScope {
+const AWAITED: SearchScope = SearchScope {
     kinds: &[
         WorkType::Job,
         WorkType::Sweep,
         WorkType::Agent,
         WorkType::Build,
+        WorkType::Workload,
+        WorkType::Stack,
     ],
     prefers_active: false,
 };
 
-/// Wait for a job, sweep, agent or build to finish.
+/// Wait until work has finished, or a service is ready.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl wait train
   prismctl wait agent/research --time-limit 2h
 
-Prints the result, and the exit code reports the outcome. An agent that is
-paused or parked counts as failed. Ctrl-C leaves the work running.")]
+The exit code reports the outcome of a job, sweep, agent or build, or of the
+latest update of a workload or stack. An agent that is paused or parked counts
+as failed. Ctrl-C leaves the work running.")]
 pub struct WorkWaitArgs {
     #[command(flatten)]
     pub(super) name: NameArgs,
@@ -55,7 +60,7 @@ impl WorkWaitArgs {
         let kind = limit.run(
             Millis(u64::MAX),
             "the server did not answer",
-            work.kind_in(FINISHING, server),
+            work.kind_in(AWAITED, server),
         );
         match kind.await?? {
             WorkType::Agent => agent::wait(work.name, limit, server, out).await,
@@ -72,7 +77,52 @@ impl WorkWaitArgs {
                 build::print_image(&view.await??, out)?;
                 Ok(Exit::Ok)
             }
+            WorkType::Workload => services(&[work.name.to_owned()], limit, server, out).await,
+            WorkType::Stack => {
+                services(&workloads_of(work.name, server).await?, limit, server, out).await
+            }
             _ => job::run(self.for_job(work.name), server, out).await,
         }
     }
+}
+
+/// The workloads of `STACK` or `STACK/SERVICE`.
+async fn workloads_of(name: &str, server: &Server) -> Result<Vec<String>, Failure> {
+    if name.contains('/') {
+        return Ok(vec![service_workload(name, server).await?]);
+    }
+    let stack = server.call(routes::StackGet.at(name)).await?;
+    let lasting = stack
+        .services
+        .into_iter()
+        .filter(|it| it.one_off != Some(true) && it.status != WorkloadState::Deleting);
+    Ok(lasting.map(|it| it.workload.name).collect())
+}
+
+async fn services(
+    names: &[String],
+    limit: TimeLimit,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
+    let mut views = Vec::new();
+    for name in names {
+        let view = settle::ready(name, limit, server, out).await?;
+        if view.stopped {
+            return Err(Failure::internal(format!("workload {name} is stopped"))
+                .with_reason(Reason::WrongState, "")
+                .next(format!("prismctl workload start {name}")));
+        }
+        if out.format == Format::Table {
+            out.print(&format!(
+                "workload {name} is {}: {}/{} ready\n",
+                view.status, view.ready, view.replicas
+            ))?;
+        }
+        views.push(view);
+    }
+    if out.format != Format::Table {
+        out.doc(&json!({"items": views}), Table::fields)?;
+    }
+    Ok(Exit::Ok)
 }

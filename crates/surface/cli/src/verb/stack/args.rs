@@ -58,6 +58,9 @@ With service names, changes only those services and their dependencies.")]
         /// Wait for a suitable node instead of failing if no current node can run the stack
         #[arg(long)]
         queue: bool,
+        /// Wait until the services are ready, even with --detach
+        #[arg(long = "wait")]
+        always_wait: bool,
         #[command(flatten)]
         loss: DataLossArgs,
     },
@@ -80,6 +83,7 @@ With service names, changes only those services and their dependencies.")]
     /// List stacks
     Ls(ListArgs),
     /// Show a stack and the status of each service
+    #[command(visible_alias = "ps")]
     Get {
         #[command(flatten)]
         stack: StackSelector,
@@ -127,6 +131,12 @@ pub(super) struct SelectArgs {
     /// Leave the dependencies of the named services as they are
     #[arg(long, requires = "services")]
     no_deps: bool,
+    /// Build the images first; always on
+    #[arg(long = "build")]
+    _build: bool,
+    /// Remove the services that left the file; always on without service names
+    #[arg(long = "remove-orphans", conflicts_with = "services")]
+    _remove_orphans: bool,
 }
 
 impl SelectArgs {

@@ -32,6 +32,7 @@ pub(crate) async fn up(
         },
         select: SelectArgs::default(),
         queue: false,
+        always_wait: true,
         loss,
     };
     if super::run(StackArgs { project, command }, Some(server), out).await? != Exit::Ok {

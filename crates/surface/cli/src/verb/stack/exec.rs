@@ -12,6 +12,7 @@ use crate::output::CliOutput;
 use crate::server::Server;
 use crate::verb::sandbox::{ExecOptions, reach, variable};
 use crate::verb::token::duration_text;
+use crate::verb::workload::settle;
 
 #[derive(Args, Debug)]
 pub(super) struct ServiceCommand {
@@ -91,10 +92,13 @@ impl StackExecArgs {
             return Err(Failure::usage("give a command after the service's name"));
         }
         let stack = origin::own_stack(&outer.merged(self.project), server, out).await?;
+        let name = service_order::find(&stack, &service)?.workload.name.clone();
+        let slot = self.index.map(|index| index - 1);
+        let instance = settle::new_replica(&name, slot, server, out).await?;
         let target = TargetName::Workload {
-            name: service_order::find(&stack, &service)?.workload.name.clone(),
-            slot: self.index.map(|index| index - 1),
-            instance: None,
+            name,
+            slot,
+            instance,
         };
         reach::exec(&target, options, server, out).await
     }

@@ -53,10 +53,12 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
         StackCommand::Up {
             select,
             project,
-            wait,
+            mut wait,
             queue,
+            always_wait,
             loss,
         } => {
+            wait.detach &= !always_wait;
             let project = select.within(outer.merged(project));
             change::up(&project, wait, queue, loss, server()?, out).await?;
         }

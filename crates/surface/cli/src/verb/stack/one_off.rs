@@ -42,6 +42,9 @@ pub(super) struct StackRunArgs {
     /// Remove the container and its anonymous volumes afterwards; always on
     #[arg(long = "rm")]
     _remove: bool,
+    /// Build the images first; always on
+    #[arg(long = "build")]
+    _build: bool,
     #[command(flatten)]
     command: ServiceCommand,
     #[command(flatten)]
@@ -181,9 +184,6 @@ impl OneOffContainer<'_> {
                     .await?);
             }
             if let Some(failure) = view.rollout.failure.clone() {
-                if failure.instance.is_some() {
-                    out.note("the container did not start; `stack run` needs /bin/sh in the image");
-                }
                 let (goal, verdict) = (WaitGoal::new(&view, true), Verdict::Failed(failure));
                 rollout::conclude(&mut view, &goal, verdict, true, limit, server, out).await?;
             }

@@ -20,6 +20,7 @@ pub(super) mod plan;
 pub(super) mod remove;
 pub(super) mod rollout;
 pub(crate) mod select;
+pub(crate) mod settle;
 mod show;
 mod snapshot;
 pub(super) mod tail;

@@ -212,9 +212,13 @@ impl<'a> StageEvaluator<'a> {
     }
 
     fn workdir(&mut self, arguments: &str) -> Result<Option<StepAction>> {
-        let path = self.expand(arguments)?;
-        let path = self.absolute(&path)?;
-        self.config.workdir.clone_from(&path);
+        let written = self.expand(arguments)?;
+        let path = self.absolute(&written)?;
+        // Docker records an absolute path as written.
+        self.config.workdir = match written.starts_with('/') {
+            true => written,
+            false => path.clone(),
+        };
         if path == "/" {
             return Ok(None);
         }

@@ -8,7 +8,7 @@ use crate::{ImageConfig, PlanOptions};
 #[test]
 fn settings_are_written_and_read_in_oci_form() {
     let config = build(
-        "ENV PATH=/bin\nUSER app\nWORKDIR /a\nEXPOSE 80-81 53/UDP\nVOLUME [\"/v\"]\n\
+        "ENV PATH=/bin\nUSER app\nWORKDIR /a/\nEXPOSE 80-81 53/UDP\nVOLUME [\"/v\"]\n\
         LABEL \"a b\"=\nSTOPSIGNAL SIGQUIT\nENTRYPOINT [\"e\"]\nCMD c\n\
         HEALTHCHECK --interval=1s --retries=2 CMD h",
     )
@@ -17,7 +17,7 @@ fn settings_are_written_and_read_in_oci_form() {
     let expected = json!({
         "Env": ["PATH=/bin"],
         "User": "app",
-        "WorkingDir": "/a",
+        "WorkingDir": "/a/",
         "ExposedPorts": {"53/udp": {}, "80/tcp": {}, "81/tcp": {}},
         "Volumes": {"/v": {}},
         "Labels": {"a b": ""},

@@ -113,9 +113,6 @@ impl FileCopier<'_> {
             return self.add_file(&found.name, found.node.clone());
         }
         let destination = self.destination.clone();
-        if found.name.is_empty() && self.changes.node(&destination)?.is_none() {
-            self.add(&destination, TreeNode::directory())?;
-        }
         self.changes.create_directory(&destination)?;
         found.visit(tree, exclude, &mut |name, node| {
             self.add(&join(&destination, name), node)
@@ -172,7 +169,8 @@ impl FileCopier<'_> {
                         .ok_or_else(|| invalid(ArchiveViolation::BadLinkTarget.at_entry(&name)))?
                 }
             };
-            self.add(&join(&destination, &name), node)?;
+            // As in Docker and Buildah, `--chown` and `--chmod` do not apply to members.
+            self.changes.add(&join(&destination, &name), node)?;
         }
         self.spools.push(archive.spool);
         Ok(true)

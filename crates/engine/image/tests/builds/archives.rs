@@ -61,7 +61,10 @@ fn members_keep_their_owners_and_hard_links() {
             .hardlink("a", "b")
             .end(),
     );
-    let root = build.copy(step);
+    let root = build.copy(CopyStep {
+        owner: Some("3:4".to_owned()),
+        ..step
+    });
     assert_eq!(build.listing(&root)[1], "to/a 644 1000:1000");
     let links =
         ["to/empty", "to/b"].map(|path| build.file(&root, path).metadata().unwrap().nlink());

@@ -107,6 +107,16 @@ fn owners_come_from_the_images_accounts() {
 }
 
 #[test]
+fn a_requested_mode_does_not_apply_to_a_new_destination() {
+    let build = TestBuild::new(&["d/a"]);
+    let root = build.copy(CopyStep {
+        mode: ModeChange::parse("700"),
+        ..copy(&["d"], "/new")
+    });
+    assert_eq!(build.listing(&root), ["new/ 755 0:0", "new/a 700 0:0"]);
+}
+
+#[test]
 fn a_heredoc_is_a_file_with_the_requested_mode() {
     let build = TestBuild::new(&[]);
     let inline = vec![InlineFile {

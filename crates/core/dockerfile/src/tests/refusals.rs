@@ -50,7 +50,7 @@ fn mistakes_are_refused_with_their_line() {
             ("ONBUILD FROM x", "ONBUILD"),
             ("FROM b AS A", "line 1"),
             ("FROM python:$V-slim", "python:-slim"),
-            ("FROM ${V:?choose one}", "choose one"),
+            ("FROM ${V:?choose-one}", "choose-one"),
         ],
     );
 }

@@ -79,7 +79,7 @@ fn a_member_below_a_link_stays_in_the_image() {
     let (build, step) = adding(&Tar::new().symlink("link", target).file("link/a", b"").end());
     assert!(
         build
-            .file(&build.copy(step), &format!("{target}/a"))
+            .file(&build.copy(step), &format!(".{target}/a"))
             .exists()
     );
     assert!(kit::names(outside.path()).is_empty());

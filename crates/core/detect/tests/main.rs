@@ -111,6 +111,11 @@ fn python_applications_are_found_in_the_usual_layouts() {
             "application = get_wsgi_application()",
             "shop.wsgi:application",
         ),
+        (
+            "app/main.py",
+            "def build() -> FastAPI:\n    api = FastAPI()\n    return api\napp = build()",
+            "--port $PORT app.main:app",
+        ),
         ("server.py", "import http.server", "python server.py"),
     ] {
         assert_in_order(
@@ -122,6 +127,36 @@ fn python_applications_are_found_in_the_usual_layouts() {
             &[expected],
         );
     }
+}
+
+#[test]
+fn a_wsgi_module_is_preferred_to_the_application_that_it_imports() {
+    for (source, expected) in [
+        ("from app import app\nimport views", " wsgi:app"),
+        ("from app import app as application", " wsgi:application"),
+    ] {
+        assert_in_order(&recipe(&[FLASK, ("wsgi.py", source)]), &[expected]);
+    }
+}
+
+#[test]
+fn django_is_rooted_at_its_manage_script_and_sees_included_requirements() {
+    let recipe = recipe(&[
+        ("requirements.txt", "-r needs/prod.txt"),
+        ("needs/prod.txt", "-r ../needs/base.txt\n-r prod.txt"),
+        ("needs/base.txt", "Django\nwhitenoise"),
+        ("site/manage.py", ""),
+        ("site/shop/wsgi.py", "application = get_wsgi_application()"),
+    ]);
+    assert_in_order(
+        &recipe,
+        &[
+            "install gunicorn\n",
+            "PYTHONPATH=/app/site",
+            "python site/manage.py collectstatic",
+            " shop.wsgi:application",
+        ],
+    );
 }
 
 #[test]

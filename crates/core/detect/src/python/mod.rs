@@ -50,15 +50,17 @@ pub(crate) fn write(
     );
     needed.extend(framework);
     packages.write(&needed, recipe);
-    if framework == Some("django") && packages.lists("whitenoise") {
-        recipe.line("RUN python manage.py collectstatic --noinput");
+    let root = server::import_root(files).map(|root| format!(" PYTHONPATH=/app/{root}"));
+    recipe.line(&format!(
+        "ENV PYTHONUNBUFFERED=1{}",
+        root.unwrap_or_default()
+    ));
+    if framework == Some("django")
+        && packages.lists("whitenoise")
+        && let Some(script) = server::manage_script(files)
+    {
+        recipe.line(&format!("RUN python {script} collectstatic --noinput"));
     }
-    let has_src = files.paths().iter().any(|path| path.starts_with("src/"));
-    recipe.line(if has_src {
-        "ENV PYTHONUNBUFFERED=1 PYTHONPATH=/app/src"
-    } else {
-        "ENV PYTHONUNBUFFERED=1"
-    });
     recipe.start(command, server::fixed_port(files, command).unwrap_or(PORT));
     Ok(())
 }

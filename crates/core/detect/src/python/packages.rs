@@ -20,12 +20,53 @@ const UV_SYNC: &str = r#"if [ -z "$UV_DEFAULT_INDEX" ]; then uv sync --locked --
 const RUN: &str =
     "RUN --mount=type=cache,id=python,target=/cache --mount=type=secret,id=netrc \\\n   ";
 
+/// Also ends a cycle of includes.
+const REQUIREMENT_FILES_MAX: usize = 32;
+
+/// Follows the `-r` lines of `requirements.txt`. Each is relative to its own file.
+fn included_lines(files: &dyn SourceFiles) -> Result<Vec<String>, DetectError> {
+    let (mut paths, mut lines) = (vec!["requirements.txt".to_owned()], Vec::new());
+    for index in 0..REQUIREMENT_FILES_MAX {
+        let Some(path) = paths.get(index).cloned() else {
+            break;
+        };
+        for line in files
+            .text(&path)?
+            .unwrap_or_default()
+            .lines()
+            .map(str::trim)
+        {
+            let included = line
+                .strip_prefix("--requirement")
+                .or(line.strip_prefix("-r"));
+            let Some(file) =
+                included.and_then(|it| it.trim_start_matches('=').split_whitespace().next())
+            else {
+                lines.push(line.to_owned());
+                continue;
+            };
+            let mut parts = Vec::from_iter(path.split('/'));
+            parts.pop();
+            for part in file.split('/').filter(|part| *part != ".") {
+                match part {
+                    ".." => drop(parts.pop()),
+                    _ => parts.push(part),
+                }
+            }
+            paths.push(parts.join("/"));
+        }
+    }
+    Ok(lines)
+}
+
 #[derive(Default)]
 pub(super) struct PythonPackages {
     pyproject: Table,
     /// The file that lists the dependencies.
     source: Option<&'static str>,
     requirements: Vec<String>,
+    /// The lines of the files that `requirements.txt` includes.
+    included: Vec<String>,
     uses_uv: bool,
     ignores_requirements: bool,
     has_uv_config: bool,
@@ -63,6 +104,7 @@ impl PythonPackages {
                 .map(str::trim)
                 .filter(|line| !line.is_empty() && !line.starts_with('#'));
             packages.requirements = lines.map(str::to_owned).collect();
+            packages.included = included_lines(files)?;
             Some("requirements.txt")
         } else if let Some(file) = first_present(files, &["poetry.lock", "pdm.lock", "Pipfile"]) {
             return Err(DetectError(format!(
@@ -92,6 +134,7 @@ impl PythonPackages {
         let mut names = self
             .requirements
             .iter()
+            .chain(&self.included)
             .filter_map(|line| line.split(ends_name).next());
         names.any(|name| name.eq_ignore_ascii_case(package))
     }

@@ -51,11 +51,36 @@ fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || c == '_')
 }
 
+/// The shallowest `manage.py` whose path needs no quoting.
+pub(super) fn manage_script(files: &dyn SourceFiles) -> Option<&str> {
+    let is_plain = |path: &&str| {
+        path.split('/')
+            .rev()
+            .skip(1)
+            .all(|it| is_identifier(&it.replace('-', "_")) && !SKIPPED_DIRECTORIES.contains(&it))
+    };
+    let scripts = files
+        .paths()
+        .into_iter()
+        .filter(|it| it.rsplit('/').next() == Some("manage.py"));
+    scripts
+        .filter(is_plain)
+        .min_by_key(|it| it.matches('/').count())
+}
+
+/// The subdirectory that the project's imports start from, if any.
+pub(super) fn import_root(files: &dyn SourceFiles) -> Option<&str> {
+    let of_django = manage_script(files).and_then(|it| it.strip_suffix("/manage.py"));
+    let has_src = || files.paths().iter().any(|path| path.starts_with("src/"));
+    of_django.or_else(|| has_src().then_some("src"))
+}
+
 /// Returns the name and source of the likeliest modules, best first.
 fn modules(files: &dyn SourceFiles) -> Vec<(String, String)> {
-    let mut ranked = Vec::new();
+    let (mut ranked, root) = (Vec::new(), import_root(files));
     for path in files.paths() {
-        let Some(stem) = path.trim_start_matches("src/").strip_suffix(".py") else {
+        let in_root = root.and_then(|root| path.strip_prefix(root)?.strip_prefix('/'));
+        let Some(stem) = in_root.unwrap_or(path).strip_suffix(".py") else {
             continue;
         };
         let parts = Vec::from_iter(stem.split('/'));
@@ -94,14 +119,46 @@ fn assigned<'a>(source: &'a str, call: &str) -> Option<&'a str> {
     names.min_by_key(|name| *name != "app")
 }
 
+/// The name under which a `wsgi.py` or `asgi.py` exports an application that it may only import.
+fn exported(source: &str) -> Option<&'static str> {
+    let binds = |name: &str, line: &str| match line.split_once(" import ") {
+        Some((from, names)) if from.starts_with("from ") => {
+            let names = names.split('#').next().unwrap_or_default().split(',');
+            names
+                .filter_map(|it| it.split_whitespace().last())
+                .any(|it| it == name)
+        }
+        _ => line
+            .split_once('=')
+            .is_some_and(|(left, _)| left.trim_end() == name),
+    };
+    ["application", "app"]
+        .into_iter()
+        .find(|name| source.lines().any(|line| binds(name, line)))
+}
+
+/// The top-level functions that call a framework's constructor, as `NAME(`.
+fn factories(source: &str) -> Vec<&str> {
+    let (mut found, mut function) = (Vec::new(), None);
+    for line in source.lines() {
+        if line.starts_with(|c: char| c.is_alphabetic()) {
+            let signature = line.strip_prefix("def ");
+            function = signature.and_then(|it| it.split_inclusive('(').next());
+        } else if FRAMEWORKS.iter().any(|(call, _)| line.contains(call)) {
+            found.extend(function.take());
+        }
+    }
+    found
+}
+
 pub(super) fn find(files: &dyn SourceFiles) -> Option<PythonServer> {
     let modules = modules(files);
-    let variable = |call: &str| {
+    let variable = |find: &dyn for<'a> Fn(&str, &'a str) -> Option<&'a str>| {
         modules
             .iter()
             .enumerate()
             .find_map(|(rank, (module, source))| {
-                Some((rank, format!("{module}:{}", assigned(source, call)?)))
+                Some((rank, format!("{module}:{}", find(module, source)?)))
             })
     };
     let used = modules
@@ -112,14 +169,25 @@ pub(super) fn find(files: &dyn SourceFiles) -> Option<PythonServer> {
                 .find(|(call, _)| source.contains(*call))
         })
         .map(|(_, framework)| framework);
-    let calls = FRAMEWORKS
+    let own_factories = modules.iter().flat_map(|(_, source)| factories(source));
+    let own_factories = own_factories
+        .chain(["create_app("])
+        .filter_map(|call| Some((call, used?)));
+    let constructed = FRAMEWORKS
         .into_iter()
         .chain([("get_wsgi_application(", "django")])
-        .chain(used.map(|framework| ("create_app(", framework)));
-    if let Some(((_, target), framework)) = calls
-        .filter_map(|(call, framework)| Some((variable(call)?, framework)))
-        .min()
-    {
+        .chain(own_factories)
+        .filter_map(|(call, framework)| {
+            Some((variable(&|_, source| assigned(source, call))?, framework))
+        });
+    // Such a module can add routes or middleware to the application that it imports.
+    let entry = used.and_then(|framework| {
+        let name = if framework == "flask" { "wsgi" } else { "asgi" };
+        let is_entry = |module: &str| module.rsplit('.').next() == Some(name);
+        let found = variable(&|module, source| exported(source).filter(|_| is_entry(module)));
+        Some((found?, framework))
+    });
+    if let Some(((_, target), framework)) = entry.or_else(|| constructed.min()) {
         return Some(PythonServer::new(framework, &target, false));
     }
     let factory = modules.iter().find(|(_, source)| {

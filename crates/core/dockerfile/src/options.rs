@@ -21,7 +21,8 @@ impl PlanOptions {
     /// The node's architecture, or this program's before a node is chosen.
     pub(crate) fn assumed_architecture(&self) -> &str {
         oci_architecture(match self.architecture.as_str() {
-            "" => std::env::consts::ARCH,
+            "" if cfg!(target_arch = "aarch64") => "aarch64",
+            "" => "x86_64",
             name => name,
         })
     }

@@ -200,7 +200,7 @@ pub enum CacheSharing {
     Shared,
     /// Use another directory.
     Private,
-    /// Wait for the other step.
+    /// Never share the directory. Nodes use another one instead of waiting.
     Locked,
 }
 

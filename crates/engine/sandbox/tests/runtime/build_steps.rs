@@ -88,8 +88,8 @@ fn names(dir: &Path) -> Vec<String> {
 fn mounts_leave_no_trace_in_a_build_layer() {
     let node = Node::new();
     let context = bind(vec![layer(&node, "context", "a")], ".", true);
-    let mounts = vec![context, cache(&node, "/root/.cache/pip", 0)];
-    let script = "cat /run/secrets/key /work/src/a; echo >>/etc/hosts; touch /root/.cache/pip/a /memory/a /dev/shm/a /made";
+    let mounts = vec![context, cache(&node, "/home/app/.cache/pip", 0)];
+    let script = "cat /run/secrets/key /work/src/a; echo >>/etc/hosts; touch /home/app/.cache/pip/a /memory/a /dev/shm/a /made";
     let mut launch = step(&node, 0, mounts, script);
     launch.volumes.push(Volume {
         path: layer(&node, "secret", "key").join("key"),

@@ -188,20 +188,22 @@ fn request(route: &Route, subject: &str) -> Request {
     request
 }
 
-/// Whether a route addresses one existing object that may be in another namespace.
-///
-/// Secrets, volumes and webhooks have no ID, so a name refers to the caller's own namespace. The
-/// project tests cover cross-namespace access to them. The same applies to stacks, agents, and
-/// applying or planning a workload.
-fn addresses_one_object(route: &Route) -> bool {
-    route.path_params().next().is_some()
-        && !route.path.contains("/templates/")
-        && !route.path.contains("/stacks/")
-        && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
-        && !matches!(
+/// Whether the route's objects have no ID, so that a name refers to the caller's own namespace. The
+/// tests of each feature cover cross-namespace access to them.
+fn is_named_per_namespace(route: &Route) -> bool {
+    let by_path = ["/templates/", "/stacks/", "/built-images/"];
+    by_path.iter().any(|part| route.path.contains(part))
+        || matches!(
             route.resource_type,
             Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Schedules | Noun::Agents
         )
+}
+
+/// Whether a route addresses one existing object that may be in another namespace.
+fn addresses_one_object(route: &Route) -> bool {
+    route.path_params().next().is_some()
+        && !is_named_per_namespace(route)
+        && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
 }
 
 /// Returns the error message with `subject` replaced by a placeholder.
@@ -254,17 +256,8 @@ async fn authorisation_matches_the_route_table_for_every_role_and_namespace() {
                         "{case}"
                     );
                     if response.status == 404
-                        && !route.path.contains("/templates/")
-                        && !route.path.contains("/stacks/")
                         && route.scope == RouteScope::Namespaced
-                        && !matches!(
-                            route.resource_type,
-                            Noun::Secrets
-                                | Noun::Webhooks
-                                | Noun::Schedules
-                                | Noun::Agents
-                                | Noun::Volumes
-                        )
+                        && !is_named_per_namespace(route)
                     {
                         let text = message(&response, &subject);
                         assert!(!text.contains("IT"), "{case}: {text}");

@@ -345,7 +345,8 @@ fn suggest(mut e: clap::Error, args: &[OsString]) -> clap::Error {
     let mut root = Cli::definition();
     root.build();
     let mut current = &root;
-    for word in args.iter().skip(1).filter_map(|a| a.to_str()) {
+    let words = args.iter().skip(1).filter_map(|a| a.to_str());
+    for word in words.take_while(|word| *word != unknown) {
         current = current.find_subcommand(word).unwrap_or(current);
     }
     let known: Vec<&str> = current

@@ -28,8 +28,8 @@ Examples:
   prismctl logs job/train --task 3
 
 The program's standard error goes to standard error. By default, a job shows its
-first task, a schedule its latest job, and a sandbox its latest command. --since,
---until and --timestamps apply to workloads, stacks and agents.")]
+first task, a schedule its latest job, and a sandbox its latest command.
+--since, --until and --timestamps apply to workloads, stacks and agents.")]
 pub struct WorkLogsArgs {
     #[command(flatten)]
     pub(super) name: NameArgs,

@@ -25,8 +25,8 @@ Examples:
   prismctl ssh user@box -- 'ls | wc -l'
   prismctl ssh --install            # then: ssh box.prism; scp FILE box.prism:
 
-The image needs no SSH server. In host names, write KIND/NAME as KIND.NAME.prism,
-and select a replica or task as NAME.slot_1.prism or NAME.task_3.prism.")]
+The image needs no SSH server. In host names, KIND/NAME is KIND.NAME.prism.
+Select a replica or task as NAME.slot_1.prism or NAME.task_3.prism.")]
 pub struct SshArgs {
     /// Sandbox, workload, agent or job; write KIND/NAME if the name is ambiguous
     #[arg(

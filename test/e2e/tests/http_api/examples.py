@@ -1,6 +1,7 @@
 """Sends the example of each request in the document, and prints the operations that refuse theirs."""
 
 import os
+import time
 
 import requests
 
@@ -33,6 +34,24 @@ def agent_url(path, operation):
     return url.format(name=name, id=approval) + (fence if takes_fence and operation != "AgentStart" else "")
 
 
+def entered_url(path):
+    """Starts the agent or task that an exec or channel needs, and a command in it."""
+    spec = {"command": ["sleep", "600"], "resources": {"cpu": "10m", "memory": "64Mi"}}
+    parent = api + ("/agents/entered" if "/agents/" in path else "/jobs/entered")
+    if not session.get(parent).ok:
+        if "/agents/" in path:
+            session.put(parent, json={"agent": "entered", **spec}).raise_for_status()
+        else:
+            session.post(api + "/jobs", json={"job": "entered", **spec}).raise_for_status()
+    for _ in range(600):
+        started = session.post(parent + "/exec", json={"argv": ["sleep", "600"], "tty": {"rows": 9, "columns": 9}})
+        if started.ok:
+            break
+        time.sleep(0.1)
+    started.raise_for_status()
+    return api + path.removeprefix("/api/v1").format(id="entered", name="entered", exec=started.json()["id"])
+
+
 # A node that is drained runs nothing.
 for path in sorted(paths, key=lambda path: "drain" in path):
     for method, operation in paths[path].items():
@@ -41,12 +60,15 @@ for path in sorted(paths, key=lambda path: "drain" in path):
             is_workload = "/workloads/" in path
             if is_workload:
                 session.get(api + "/workloads/clock?wait=1m")
-            if "{exec}" in path:
+            enters = operation["operationId"].startswith(("AgentExec", "AgentChannel", "TaskExec", "TaskChannel"))
+            if "{exec}" in path and not enters:
                 parent = "/workloads/clock" if is_workload else "/sandboxes/box"
                 terminal = {"argv": ["sleep", "600"], "tty": {"rows": 9, "columns": 9}}
                 names["exec"] = session.post(api + parent + "/exec", json=terminal).json()["id"]
             name = "clock" if is_workload else body["example"]["job"] if "/schedules/" in path else "it"
-            if operation["tags"] == ["agents"]:
+            if enters:
+                url = entered_url(path)
+            elif operation["tags"] == ["agents"]:
                 url = agent_url(path, operation["operationId"])
             else:
                 url = api + path.removeprefix("/api/v1").format(id=names.get(operation["tags"][0]), name=name, exec=names.get("exec"))

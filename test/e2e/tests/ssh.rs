@@ -39,9 +39,11 @@ fn a_terminal_follows_the_window_and_hangs_up_with_the_client() {
     with_ssh(
         r#"
 python3 - "$config" <<'END'
-import fcntl, os, pty, struct, sys, termios
+import fcntl, os, pty, signal, struct, sys, termios
 pid, terminal = pty.fork()
 if not pid:
+    # Under nohup, ssh would keep ignoring the signal.
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
     os.execvp("ssh", ["ssh", "-F", sys.argv[1], "-t", "box.prism",
         "trap 'stty size' WINCH; trap 'touch hung-up; exit' HUP; echo ready; for _ in $(seq 600); do sleep 0.1; done"])
 def expect(text, seen=b""):

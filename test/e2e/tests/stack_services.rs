@@ -60,6 +60,17 @@ done"#);
 }
 
 #[test]
+fn top_level_commands_reach_the_services_of_the_example() {
+    run(
+        r#"prismctl example hello-stack; prismctl apply hello-stack; says '^stack  *hello-stack' prismctl ls
+soon says 'hello from the web' prismctl logs hello-stack/visitor
+says hello prismctl exec hello-stack/web -- cat index.html
+fails stack/hello-stack/web prismctl exec hello-stack -- true
+stack down hello-stack"#,
+    );
+}
+
+#[test]
 fn up_changes_only_the_named_service() {
     run(
         r#"fails 'no service wbe' stack up wbe; fails 'not running' stack up --no-deps web

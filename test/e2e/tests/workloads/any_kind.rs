@@ -5,20 +5,18 @@ use prism_e2e::TestEnv;
 use super::{on_one_node, script};
 
 #[test]
-fn every_example_kind_can_be_started_listed_and_read() {
+fn work_of_each_kind_can_be_started_listed_and_read() {
     on_one_node(
-        r#"for name in hello-job hello-sandbox nightly hello-stack hello-agent; do prismctl example $name; prismctl apply $name; done
+        r#"for name in hello-job hello-sandbox nightly hello-agent; do prismctl example $name; prismctl apply $name; done
+prismctl example hello-build; prismctl build hello-build -t site; apply "command: $nap"
 echo '--- {sweep: grid, space: {x: [1, 2]}, command: "echo beam {x}"}' | prismctl apply - --wait
 prismctl exec box -- echo inside; prismctl wait "$(prismctl schedule run nightly)"; prismctl wait hello
 ends 124 prismctl agent wait greeter --time-limit 1ms; soon prismctl agent approve greeter; says Hello prismctl agent wait greeter
-same "$(prismctl ls --all -o json | jq -r '[.items[].kind] | unique | join(" ")')" 'agent build job sandbox schedule stack sweep workload'
+same "$(prismctl ls --all -o json | jq -r '[.items[].kind] | unique | join(" ")')" 'agent build job sandbox schedule sweep workload'
 says 'task 3 of' prismctl logs hello.3; says 'beam 2' prismctl sweep logs grid --task 1
 says inside prismctl logs box; says UTC prismctl schedule logs nightly; says Z prismctl logs greeter --timestamps
-soon says 'hello from the web' prismctl logs hello-stack/visitor
-says RUN prismctl logs "$(prismctl ls build -o json | jq -r '.items[0].id')" --grep RUN --tail 1
-says hello prismctl exec hello-stack/web -- cat index.html
-fails 'stack/hello-stack/web' prismctl exec hello-stack -- true
-says '^stacks  *1' prismctl info"#,
+says COPY prismctl logs site --grep COPY --tail 1; prismctl wait web
+says '^workloads  *1' prismctl info"#,
     );
 }
 

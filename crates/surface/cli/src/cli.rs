@@ -605,7 +605,8 @@ mod tests {
                 let noun = root
                     .find_subcommand(first)
                     .unwrap_or_else(|| panic!("prismctl {mention}"));
-                if let (true, Some(second)) = (noun.has_subcommands(), words.get(1)) {
+                // `build` also takes a directory.
+                if let (true, Some(second)) = (noun.is_subcommand_required_set(), words.get(1)) {
                     assert!(noun.find_subcommand(second).is_some(), "prismctl {mention}");
                 }
             }

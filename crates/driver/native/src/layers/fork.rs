@@ -94,7 +94,11 @@ fn has_writable_mapping(proc_dir: &Path) -> io::Result<bool> {
         ) {
             continue;
         }
-        for line in BufReader::new(File::open(process.path().join("maps"))?).lines() {
+        // A process that was already exiting is not frozen.
+        let Some(maps) = prism_fs::if_found(File::open(process.path().join("maps")))? else {
+            continue;
+        };
+        for line in BufReader::new(maps).lines() {
             let line = line?;
             let access = line.split(' ').nth(1).unwrap_or_default();
             if access.contains('w')

@@ -76,5 +76,6 @@ command:
 END
 prismctl apply agent.yaml; soon prismctl exec helper -- true; round_trip agent/helper
 prismctl exec helper -- sh -c ': > /tmp/go; sleep 1.5'
-soon says WAITING prismctl agent get helper; fails 'is idle' prismctl exec helper -- true"#);
+state() { prismctl agent get helper -o json | field state; }
+soon says '^WAITING$' state; fails 'is idle' prismctl exec helper -- true"#);
 }

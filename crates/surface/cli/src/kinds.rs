@@ -1,4 +1,4 @@
-//! What the CLI knows about each kind of work. Help, `apply`, `ls`, completion and the examples
+//! The CLI's table of the kinds of work. Help, `apply`, `ls`, completion and the examples
 //! are derived from it, so a new [`WorkType`] does not compile until it has a row here.
 
 use prism_api::WorkType;

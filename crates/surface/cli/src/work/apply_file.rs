@@ -10,7 +10,7 @@ use crate::exit::Failure;
 use crate::output::text::quoted;
 use crate::{kinds, spec_file};
 
-/// What a file defines.
+/// The kind of resource that a file defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileKind {
     Work(WorkType),

@@ -30,7 +30,7 @@ pub use legacy::with_candidate_causes;
 pub use output::LogsQuery;
 pub use requests::Paged;
 pub use stream::{ByteStream, EventStream, Lines};
-pub use target::{Target, TargetName};
+pub use target::{CurrentTarget, Target, TargetName};
 pub use tls::{TlsOptions, pin};
 pub use transport::Client;
 

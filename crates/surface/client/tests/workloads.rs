@@ -1,7 +1,9 @@
 //! Tests the workload calls.
 
+use std::cell::Cell;
+
 use prism_api::{ErrorBody, PlanAction, Role, ScaleBody, WorkloadView, image_pulling, routes};
-use prism_client::{Client, ClientError, ExecOutput};
+use prism_client::{Client, ClientError, CurrentTarget, ExecOutput, Target, TargetName};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -106,4 +108,22 @@ async fn an_unfinished_pull_is_reported_without_a_retry() {
     let apply = client.call(routes::WorkloadApply.at("web").any_json(&web("serve")));
     let (result, ()) = tokio::join!(apply, respond_once);
     assert!(result.unwrap_err().is_image_pulling());
+}
+
+#[tokio::test]
+async fn a_failed_call_is_not_repeated_on_the_same_instance() {
+    let (_server, client, _) = deploy().await;
+    let name = TargetName::Workload {
+        name: "web".to_owned(),
+        slot: Some(0),
+        instance: None,
+    };
+    let current = CurrentTarget::new(client.target(&name).await.unwrap());
+    let calls = Cell::new(0);
+    let get_missing = |target: Target| {
+        calls.set(calls.get() + 1);
+        async move { target.execs().get("missing", None).await }
+    };
+    assert!(current.open(get_missing, |_| true).await.is_err());
+    assert_eq!(calls.get(), 1);
 }

@@ -1,10 +1,10 @@
 //! The state that the channels of one connection share.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use prism_client::{Client, ClientError, Target};
+use prism_client::{ClientError, CurrentTarget, Target};
 use prism_types::Outcome;
 use russh::ChannelId;
 use tokio_util::sync::CancellationToken;
@@ -12,14 +12,9 @@ use tokio_util::task::TaskTracker;
 
 /// Interval between checks that the target still runs.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a new channel waits for a replacement instance.
-const REPLACEMENT_WAIT: Duration = Duration::from_secs(30);
-pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 pub(crate) struct Connection {
-    client: Client,
-    /// Receives new channels. Open ones stay with their instance.
-    current: Mutex<Target>,
+    current: CurrentTarget,
     /// Reports a failure for which there is no channel.
     pub warn: fn(&str),
     /// Cancelled when the client has gone. Each channel and listener has a child token.
@@ -30,20 +25,15 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub fn new(client: Client, target: Target, warn: fn(&str)) -> Self {
+    pub fn new(target: Target, warn: fn(&str)) -> Self {
         Self {
-            client,
-            current: Mutex::new(target),
+            current: CurrentTarget::new(target),
             warn,
             closed: CancellationToken::new(),
             open_channels: Mutex::default(),
             channels: TaskTracker::new(),
             listeners: TaskTracker::new(),
         }
-    }
-
-    fn target(&self) -> Target {
-        self.current.lock().clone()
     }
 
     /// Returns a token that is cancelled when the client closes the channel. The channel's task
@@ -67,28 +57,10 @@ impl Connection {
     where
         F: Future<Output = Result<T, ClientError>>,
     {
-        let (first, started) = (self.target(), Instant::now());
-        let mut result = open(first.clone()).await;
-        let mut is_restarting = false;
-        while matches!(&result, Err(error) if error.outcome() == Outcome::NotApplied)
-            && started.elapsed() < REPLACEMENT_WAIT
-            && !self.closed.is_cancelled()
-        {
-            match self.client.target(first.name()).await {
-                Ok(found) if is_restarting || !found.is_same_run(&first) => {
-                    *self.current.lock() = found.clone();
-                    result = open(found).await;
-                }
-                Err(error @ ClientError::Api { .. }) if error.is_retryable() => {
-                    is_restarting = true;
-                }
-                _ => break,
-            }
-            if result.is_err() {
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-        }
-        result
+        let may_repeat = |error: &ClientError| {
+            error.outcome() == Outcome::NotApplied && !self.closed.is_cancelled()
+        };
+        self.current.open(open, may_repeat).await
     }
 
     /// Returns once the work has ended for good, and all channels have delivered their output.
@@ -96,9 +68,7 @@ impl Connection {
         loop {
             tokio::time::sleep(STATUS_INTERVAL).await;
             if self.channels.is_empty()
-                && let Err(error @ ClientError::Api { .. }) =
-                    self.client.running_target(self.target().name()).await
-                && !error.is_retryable()
+                && let Err(error) = self.current.refresh().await
                 && self.channels.is_empty()
             {
                 return error;

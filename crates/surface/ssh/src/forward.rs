@@ -10,12 +10,14 @@ use russh::server::{ChannelOpenHandle, Handle, Msg};
 use russh::{Channel, ChannelOpenFailure};
 use tokio_util::sync::CancellationToken;
 
-use crate::connection::{Connection, RETRY_DELAY};
+use crate::connection::Connection;
 
 /// The names under which clients ask for the target itself.
 const LOOPBACK: [&str; 4] = ["localhost", "127.0.0.1", "::1", "0.0.0.0"];
 /// Time for the target to read what the client sent before it closed the channel.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Delay before a broken listener is reopened.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A host and port, as the client sent them.
 type Address = (String, u32);

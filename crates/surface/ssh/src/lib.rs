@@ -16,7 +16,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_client::{Client, ClientError, Target};
+use prism_client::{ClientError, Target};
 use russh::keys::ssh_key::private::Ed25519Keypair;
 use russh::server::Config;
 use russh::{MethodKind, SshId};
@@ -48,12 +48,11 @@ pub enum ServeError {
 /// receives the failures of port forwards.
 pub async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    client: Client,
     target: Target,
     warn: fn(&str),
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    let connection = Arc::new(Connection::new(client, target.clone(), warn));
+    let connection = Arc::new(Connection::new(target.clone(), warn));
     let handler = RequestHandler::new(connection.clone());
     let session = async {
         let (_, session) = russh::server::start_stream(config()?, stream, handler).await?;

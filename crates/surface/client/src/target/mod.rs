@@ -1,5 +1,6 @@
 //! One type for commands, files and ports in any kind of running work.
 
+mod current;
 pub(crate) mod resolve;
 
 use std::convert::Infallible;
@@ -9,6 +10,8 @@ use prism_api::{ApiRequest, TimeoutBody, routes};
 use prism_types::InstanceId;
 
 use crate::Client;
+
+pub use current::CurrentTarget;
 
 /// The lifetime that a sandbox has left at least while it is kept alive.
 const SESSION_LIFETIME: &str = "5m";

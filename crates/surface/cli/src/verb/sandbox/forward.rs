@@ -1,12 +1,11 @@
 //! Forwards TCP ports between this machine and running work, in either direction.
 
-use std::cell::RefCell;
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use futures::stream::{FuturesUnordered, StreamExt};
-use prism_client::{Channel, ClientError, Target, TargetName};
+use prism_client::{Channel, ClientError, CurrentTarget, Target, TargetName};
 use prism_types::{Endpoint, Fault};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -48,8 +47,6 @@ pub struct ForwardOptions {
 
 /// Interval between status checks, and the delay before retrying after a failure.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a new connection waits for a replacement instance.
-const REPLACEMENT_WAIT: Duration = Duration::from_secs(30);
 
 /// Parses `[FROM:]TO` into the listening port and the destination port.
 fn ports(text: &str) -> Result<(u16, u16), String> {
@@ -73,11 +70,9 @@ fn reverse_ports(text: &str) -> Result<(u16, u16), String> {
 }
 
 struct PortForwarder<'a> {
-    server: &'a Server,
     out: &'a CliOutput,
     name: &'a TargetName,
-    /// Receives new connections. Open ones stay with their instance.
-    current: RefCell<Target>,
+    current: CurrentTarget,
 }
 
 /// Runs `sandbox forward`.
@@ -101,13 +96,8 @@ pub async fn forward(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let current = RefCell::new(resolve(name, server).await?);
-    let forward = PortForwarder {
-        server,
-        out,
-        name,
-        current,
-    };
+    let current = CurrentTarget::new(resolve(name, server).await?);
+    let forward = PortForwarder { out, name, current };
     let mut remote_listeners = Vec::new();
     let result = tokio::select! {
         result = forward.forward_all(args, &mut remote_listeners) => result,
@@ -121,47 +111,15 @@ pub async fn forward(
 }
 
 impl PortForwarder<'_> {
-    fn target(&self) -> Target {
-        self.current.borrow().clone()
-    }
-
     async fn open(&self, to: Endpoint) -> Result<Channel, ClientError> {
-        self.target().channel(to).await
+        self.current.get().channel(to).await
     }
 
     /// Connects to the current instance, or waits for its replacement. No data has been sent yet,
     /// so trying again repeats nothing.
     async fn connect(&self, port: u16) -> Result<Channel, ClientError> {
-        let (first, started) = (self.target(), Instant::now());
-        let mut result = first.connect(port).await;
-        let mut is_restarting = false;
-        while result.is_err() && started.elapsed() < REPLACEMENT_WAIT {
-            match self.server.client().target(first.name()).await {
-                Ok(found) if is_restarting || !found.is_same_run(&first) => {
-                    self.current.replace(found.clone());
-                    result = found.connect(port).await;
-                }
-                Err(error) if error.is_retryable() => is_restarting = true,
-                _ => break,
-            }
-            if result.is_err() {
-                tokio::time::sleep(POLL_INTERVAL / 4).await;
-            }
-        }
-        result
-    }
-
-    /// Fails if the work has stopped. Tolerates a restart and a temporarily unreachable server.
-    async fn check_running(&self) -> Result<(), Failure> {
-        let target = self.target();
-        match self.server.client().running_target(target.name()).await {
-            Ok(found) => drop(self.current.replace(found)),
-            Err(e @ ClientError::Api { .. }) if !e.is_retryable() => {
-                return Err(lookup_failure(self.name, e));
-            }
-            Err(_) => {}
-        }
-        Ok(())
+        let connect = |target: Target| async move { target.connect(port).await };
+        self.current.open(connect, |_| true).await
     }
 
     async fn forward_all(
@@ -207,7 +165,8 @@ impl PortForwarder<'_> {
         let watch = async {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                self.check_running().await?;
+                let found = self.current.refresh().await;
+                found.map_err(|e| lookup_failure(self.name, e))?;
             }
         };
         tokio::select! {

@@ -48,7 +48,7 @@ pub(super) async fn run(name: &str, member: MemberArgs, server: &Server) -> Resu
             Err(_) => std::future::pending().await,
         }
     };
-    let served = prism_ssh::serve(stream, server.client().clone(), target, warn, terminated);
+    let served = prism_ssh::serve(stream, target, warn, terminated);
     served.await.map_err(|error| match error {
         ServeError::Target(error) => error.into(),
         ServeError::Protocol(why) => {

@@ -3,12 +3,13 @@
 mod attributes;
 mod requests;
 
-use std::io;
+use std::io::{self, ErrorKind};
 
 use bytes::Bytes;
 use prism_api::{ExecBody, Stream};
-use prism_client::{ExecOutput, ExecStream};
+use prism_client::{ExecOutput, ExecStream, FileSystem};
 use prism_types::Reason;
+use prism_types::posix_files::FileRef;
 use russh::ChannelReadHalf;
 use russh_sftp::protocol::Packet;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -22,6 +23,7 @@ use requests::SftpSession;
 /// The largest packet that OpenSSH sends or accepts.
 const PACKET_MAX: u32 = 256 << 10;
 const PATH_MAX: usize = 4096;
+const SHELL: &str = "/bin/sh";
 
 pub(crate) async fn run(
     connection: &Connection,
@@ -49,20 +51,18 @@ pub(crate) async fn run(
 async fn open(connection: &Connection, user: Option<String>) -> io::Result<SftpSession> {
     let pwd = ExecBody {
         user: user.clone(),
-        ..ExecBody::new(["/bin/sh", "-c", "pwd"].map(str::to_owned).into())
+        ..ExecBody::new([SHELL, "-c", "pwd"].map(str::to_owned).into())
     };
     let (target, stream) = command::start(connection, &pwd)
         .await
         .map_err(io::Error::other)?;
-    let (directory, files) = tokio::try_join!(
-        working_directory(stream),
-        target.file_system(user.as_deref())
-    )?;
+    let mut files = target.file_system(user.as_deref()).await?;
+    let directory = working_directory(stream, &mut files).await?;
     Ok(SftpSession { files, directory })
 }
 
 /// Reads the output of `pwd`. An image without a shell starts at `/`.
-async fn working_directory(mut pwd: ExecStream) -> io::Result<String> {
+async fn working_directory(mut pwd: ExecStream, files: &mut FileSystem) -> io::Result<String> {
     let mut printed = Vec::new();
     while let Some(event) = pwd.next().await.map_err(io::Error::other)? {
         match event {
@@ -74,7 +74,14 @@ async fn working_directory(mut pwd: ExecStream) -> io::Result<String> {
                 printed.extend_from_slice(&data);
             }
             ExecOutput::Exit(exit) if exit.reason == Some(Reason::StartFailed) => {
-                return Ok("/".to_owned());
+                // After any other failure, uploads would silently go to the wrong directory.
+                return match files.stat(FileRef::Path(SHELL.to_owned())).await {
+                    Err(error) if error.kind() == ErrorKind::NotFound => Ok("/".to_owned()),
+                    _ => Err(io::Error::other(format!(
+                        "cannot find the working directory: {}",
+                        exit.message.as_deref().unwrap_or("`pwd` did not start")
+                    ))),
+                };
             }
             _ => {}
         }
@@ -107,7 +114,7 @@ async fn serve(
 
 async fn read_packet(input: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Bytes>> {
     let length = match input.read_u32().await {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
         length => length?,
     };
     if length > PACKET_MAX {

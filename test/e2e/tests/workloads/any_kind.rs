@@ -60,3 +60,14 @@ echo '--- {job: once, command: echo hello}' > job.yaml; prismctl run job.yaml
 says '^job  *once  *COMPLETED' prismctl ls; same $(prismctl logs once) hello; prismctl wait job/once",
     ));
 }
+
+#[test]
+fn the_time_limit_of_wait_covers_a_server_that_does_not_answer() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    TestEnv::new().bash(&format!(
+        "for kind in workload stack agent; do
+    ends 124 env PRISM_TOKEN=unused prismctl --api http://{address} wait $kind/web --time-limit 50ms
+done"
+    ));
+}

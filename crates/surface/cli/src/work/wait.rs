@@ -57,12 +57,7 @@ impl WorkWaitArgs {
     pub(super) async fn run(self, server: &Server, out: &CliOutput) -> CliResult {
         server.client().enable_outage_wait();
         let (work, limit) = (self.name.name(), TimeLimit::start(self.time_limit));
-        let kind = limit.run(
-            Millis(u64::MAX),
-            "the server did not answer",
-            work.kind_in(AWAITED, server),
-        );
-        match kind.await?? {
+        match limit.look_up(work.kind_in(AWAITED, server)).await? {
             WorkType::Agent => agent::wait(work.name, limit, server, out).await,
             WorkType::Build => {
                 let finished = async {
@@ -79,7 +74,8 @@ impl WorkWaitArgs {
             }
             WorkType::Workload => services(&[work.name.to_owned()], limit, server, out).await,
             WorkType::Stack => {
-                services(&workloads_of(work.name, server).await?, limit, server, out).await
+                let names = limit.look_up(workloads_of(work.name, server)).await?;
+                services(&names, limit, server, out).await
             }
             _ => job::run(self.for_job(work.name), server, out).await,
         }
@@ -96,7 +92,15 @@ async fn workloads_of(name: &str, server: &Server) -> Result<Vec<String>, Failur
         .services
         .into_iter()
         .filter(|it| it.one_off != Some(true) && it.status != WorkloadState::Deleting);
-    Ok(lasting.map(|it| it.workload.name).collect())
+    let names = Vec::from_iter(lasting.map(|it| it.workload.name));
+    if names.is_empty() {
+        let why = format!(
+            "stack {name} is {} and has no service to wait for",
+            stack.status
+        );
+        return Err(Failure::internal(why).with_reason(Reason::WrongState, ""));
+    }
+    Ok(names)
 }
 
 async fn services(

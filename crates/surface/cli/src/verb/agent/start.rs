@@ -85,7 +85,8 @@ pub(crate) async fn wait(
     out: &CliOutput,
 ) -> CliResult {
     let logs = LogReader::new(None, false, server, out).without_output();
-    until_settled(&get::view(name, server).await?, logs, limit).await
+    let agent = limit.look_up(get::view(name, server)).await?;
+    until_settled(&agent, logs, limit).await
 }
 
 async fn until_settled(agent: &AgentView, logs: LogReader<'_>, limit: TimeLimit) -> CliResult {

@@ -20,7 +20,8 @@ pub(crate) async fn ready(
     server: &Server,
     out: &CliOutput,
 ) -> Result<WorkloadView, Failure> {
-    let mut view = server.call(routes::WorkloadGet.at(name)).await?;
+    let first = server.call(routes::WorkloadGet.at(name));
+    let mut view = limit.look_up(first).await?;
     let mut goal = WaitGoal::new(&view, false);
     if let Some(failure) = &view.rollout.failure {
         goal.revision = failure.revision;

@@ -57,6 +57,15 @@ impl TimeLimit {
         }
     }
 
+    /// Runs a request that only an explicit limit may interrupt.
+    pub(crate) async fn look_up<T>(
+        self,
+        request: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let state = "the server did not answer";
+        self.run(Millis(u64::MAX), state, request).await?
+    }
+
     /// Runs `work` until the limit. `state` describes the situation after a timeout.
     pub(crate) async fn run<T>(
         self,

@@ -34,6 +34,17 @@ same "$(prismctl ssh $user@sandbox/box -- echo '$USER')" $user
     );
 }
 
+/// OpenSSH closes the channel once its output is broken and its input has ended.
+#[test]
+fn closing_the_channel_stops_a_command_that_still_writes() {
+    with_ssh(
+        r#"
+{ timeout 60 ssh -F "$config" -n box.prism 'echo $$ > pid; exec yes' || test $? != 124; } | head -n 1 > got
+same "$(cat got)" y; soon inside 'test -s pid && ! kill -0 $(cat pid)'
+"#,
+    );
+}
+
 #[test]
 fn a_terminal_follows_the_window_and_hangs_up_with_the_client() {
     with_ssh(

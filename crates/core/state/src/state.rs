@@ -83,6 +83,8 @@ pub(crate) struct Index {
     pub access: crate::access::index::AccessIndex,
     pub cluster: crate::cluster::index::ClusterIndex,
     pub instances: crate::instances::index::InstanceIndex,
+    /// Namespaces without built images are omitted.
+    pub images: BTreeMap<Name, crate::images::quota::ImageUsage>,
     /// Agents that need a run and have no instance, in starting order.
     pub agent_backlog: BTreeMap<crate::StartQueue, BTreeSet<(TimeMs, prism_types::AgentId)>>,
     pub clock: LeaderClock,

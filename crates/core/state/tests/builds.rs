@@ -173,3 +173,17 @@ fn the_oldest_finished_build_is_removed_with_its_log() {
     assert!(w.state.build(Id(1)).is_some() && w.state.build(Id(2)).is_none());
     assert!(!w.store.contains_key(&key));
 }
+
+#[test]
+fn a_workloads_name_finds_its_build() {
+    let mut w = two_builds();
+    let new = NewBuild {
+        id: Id(3),
+        name: "app:workload".to_owned(),
+        node: node_id(0),
+        template: template(Resources::default()),
+    };
+    w.ok(BuildCommand::Create(Box::new(new)));
+    let found = w.state.find_build("app", &Visibility::everything());
+    assert_eq!(found.unwrap().id, Id(3));
+}

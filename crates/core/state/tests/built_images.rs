@@ -131,3 +131,90 @@ fn removing_a_node_loses_only_a_last_copy() {
     ));
     assert_eq!(impact(&w)[0].kind, DataKind::Image);
 }
+
+/// Creates token `n`, which then builds version `n` of `web`.
+fn publish_as(w: &mut World, n: u8, role: Role) -> TokenId {
+    let id = TokenId::new(1, n.into());
+    w.ok(AccessCommand::CreateToken {
+        id,
+        name: format!("t{n}"),
+        role,
+        scope: Box::default(),
+        by: None,
+        hash: [n; 32],
+        expires: None,
+        rights: Rights::NONE,
+    });
+    let origin = Origin {
+        actor: Actor::Token {
+            id,
+            name: "builder".into(),
+        },
+        op: "build_create".into(),
+        from: "127.0.0.1:1".into(),
+        request_id: "r".into(),
+    };
+    let proposal = Proposal {
+        command: publish(n.into()).into(),
+        key: None,
+        origin: Some(origin),
+    };
+    w.propose(&proposal).unwrap();
+    id
+}
+
+#[test]
+fn a_submitters_name_selects_no_image_for_others() {
+    let mut w = cluster();
+    let operator = publish_as(&mut w, 3, Role::Operator);
+    let submitter = publish_as(&mut w, 4, Role::Submitter);
+    let state = w.reloaded();
+    let resolve = |text: &str, id| state.resolve_built_image_for(&name("team"), text, Some(id));
+    assert!(resolve("web", submitter).unwrap().is_some());
+    for text in ["web", "docker.io/library/web:latest"] {
+        assert!(resolve(text, operator).is_err(), "{text}");
+    }
+    let pinned = image(4).reference("web");
+    assert!(resolve(&pinned, operator).unwrap().is_some());
+}
+
+#[test]
+fn an_operators_name_is_shared() {
+    let mut w = cluster();
+    let submitter = publish_as(&mut w, 3, Role::Submitter);
+    publish_as(&mut w, 4, Role::Operator);
+    let found = w
+        .state
+        .resolve_built_image_for(&name("team"), "web", Some(submitter));
+    assert_eq!(found.unwrap().unwrap().reference, image(4).reference("web"));
+}
+
+#[test]
+fn each_layer_uses_disk_quota_once_until_it_is_collected() {
+    let mut w = cluster();
+    let quota = Quota {
+        disk: Some(Bytes::mib(10)),
+        ..Quota::default()
+    };
+    w.ok(namespace("team", quota));
+    let layered = |version: u64| {
+        let mut command = publish(version);
+        if let ImageCommand::Publish(new) = &mut command {
+            new.image.blobs = vec![("base".to_owned(), 6 << 20), (version.to_string(), 2 << 20)];
+        }
+        command
+    };
+    let used = |w: &World| w.state.usage(&name("team")).resources.disk;
+    for version in [3, 4, 4] {
+        w.ok(layered(version));
+    }
+    assert_eq!(used(&w), Bytes::mib(10));
+    assert!(w.err(layered(5)).message.contains("disk quota"));
+    w.advance(HOUR);
+    w.ok(ImageCommand::Collect(
+        name("team"),
+        [image(3).digest].into(),
+    ));
+    assert_eq!(used(&w), Bytes::mib(8));
+    assert_eq!(w.reloaded().usage(&name("team")).resources.disk, used(&w));
+}

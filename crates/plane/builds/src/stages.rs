@@ -117,8 +117,9 @@ impl StageBuilder<'_> {
             .task
             .control()
             .read(|state| {
+                let owner = state.build(self.task.id).and_then(|it| it.owner.as_ref());
                 state
-                    .resolve_built_image(namespace, name)
+                    .resolve_built_image_for(namespace, name, owner.map(|it| it.token))
                     .map(|found| found.map(|it| it.reference))
             })
             .await?;

@@ -30,7 +30,14 @@ impl ServiceReader<'_> {
                 self.draft.pull_policy = PullPolicy::default();
                 image
             }
-            None => self.service.need("image")?.text()?,
+            None => {
+                let field = self.service.need("image")?;
+                let image = field.text()?;
+                if image == "host" {
+                    return Err(field.note("a service cannot run `host` directly; use `build` with a Dockerfile that starts with `FROM host`"));
+                }
+                image
+            }
         };
         self.set_value(named.as_ref().unwrap_or(self.service), image, |d| {
             &mut d.docker.image

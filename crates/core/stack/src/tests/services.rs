@@ -290,3 +290,9 @@ fn workload_fields_lead_back_to_compose_keys() {
     assert_eq!(keys["a"].behind("kind"), ["services.b.pid"]);
     assert_eq!(keys["b"].behind("privileged"), ["pid"]);
 }
+
+#[test]
+fn the_host_image_is_refused_at_its_key() {
+    let refusals = super::refused(&["a: {image: host}"], "");
+    assert_eq!(refusals, ["2 services.a.image"]);
+}

@@ -39,6 +39,14 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// The caller's token, unless the caller used a certificate.
+    pub fn token(&self) -> Option<TokenId> {
+        match &self.actor {
+            Actor::Token { id, .. } => Some(*id),
+            Actor::Certificate(_) => None,
+        }
+    }
+
     /// The display name of the caller's token or certificate.
     pub(crate) fn actor_name(&self) -> String {
         match &self.actor {

@@ -339,10 +339,13 @@ impl State {
             .get(namespace)
             .copied()
             .unwrap_or_default();
-        let snapshots = self
-            .namespace(namespace)
-            .map_or(0, |record| record.snapshots);
-        let stored = snapshots.saturating_add(self.agents.directory_bytes(namespace));
+        let record = self.namespace(namespace);
+        let is_limited = record.is_some_and(|it| it.quota.disk.is_some());
+        let images = self.index.images.get(namespace).filter(|_| is_limited);
+        let stored = record
+            .map_or(0, |it| it.snapshots)
+            .saturating_add(images.map_or(0, |it| it.bytes))
+            .saturating_add(self.agents.directory_bytes(namespace));
         usage.resources.disk.0 = usage.resources.disk.0.saturating_add(stored);
         usage
     }

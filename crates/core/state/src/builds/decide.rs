@@ -98,8 +98,8 @@ pub(super) fn finish(
     }
     match &report.result {
         Ok(publication) => {
-            record.superseded =
-                !crate::images::decide::publish(d, publication)? && publication.assigns_name;
+            let has_name = crate::images::decide::publish(d, publication, record.owner.as_ref())?;
+            record.superseded = !has_name && publication.assigns_name;
             record.image = Some(publication.image.reference(&record.name));
             record.bytes = Some(publication.image.size().0);
             let outcome = match record.superseded {

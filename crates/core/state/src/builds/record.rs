@@ -72,7 +72,8 @@ impl State {
         self.builds.values()
     }
 
-    /// Finds a build by ID, or the latest build of an image in the caller's namespace.
+    /// Finds a build by ID, or the latest build of an image in the caller's namespace. A
+    /// workload's name also finds the builds of its image.
     ///
     /// # Errors
     /// `not_found` if the caller can see no such build.
@@ -82,14 +83,15 @@ impl State {
         visibility: &Visibility,
     ) -> Result<&BuildRecord, Rejection> {
         let by_id = text.parse::<Id>().ok().and_then(|id| self.build(id));
-        let by_name = || {
+        let by_name = |text: &str| {
             let (name, namespace) = (built_image_name(text).ok()?, visibility.namespace());
             self.builds()
                 .filter(|it| it.name == name && it.namespace == namespace)
                 .max_by_key(|it| it.sequence)
         };
         by_id
-            .or_else(by_name)
+            .or_else(|| by_name(text))
+            .or_else(|| by_name(&format!("{text}:workload")))
             .filter(|it| visibility.can_access(&it.namespace))
             .ok_or_else(|| {
                 let message = format!("there is no build {text:?}; see `prismctl build ls`");

@@ -22,15 +22,19 @@ fn key(namespace: &Name, digest: &str) -> String {
 
 impl AreaChange for ImageChange {
     fn apply(&self, state: &mut State) {
-        match self {
-            Self::Put(it) => state.images.insert(
-                (it.namespace.clone(), it.image.digest.clone()),
-                (**it).clone(),
-            ),
+        let old = match self {
+            Self::Put(it) => {
+                state.add_image_usage(&it.namespace, &it.image);
+                let key = (it.namespace.clone(), it.image.digest.clone());
+                state.images.insert(key, (**it).clone())
+            }
             Self::Removed(namespace, digest) => {
                 state.images.remove(&(namespace.clone(), digest.clone()))
             }
         };
+        if let Some(old) = old {
+            state.remove_image_usage(&old.namespace, &old.image);
+        }
     }
 
     fn encode(&self, _: DataFormat) -> Vec<KeyValue> {

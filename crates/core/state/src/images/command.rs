@@ -43,7 +43,10 @@ pub enum ImageCommand {
 impl AreaCommand for ImageCommand {
     fn decide(&self, d: &mut ChangeBuilder<'_>) -> Result<Reply, Rejection> {
         match self {
-            Self::Publish(new) => _ = decide::publish(d, new)?,
+            Self::Publish(new) => {
+                let builder = d.actor.clone();
+                decide::publish(d, new, builder.as_ref())?;
+            }
             Self::Remove(namespace, text) => decide::remove(d, namespace, text)?,
             Self::ReportCopies(namespace, digest, copies) => {
                 decide::report_copies(d, namespace, digest, copies)

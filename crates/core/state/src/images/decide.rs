@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_types::{Millis, Name, NodeId, Reason, Rejection, built_image_name};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{ImageChange, ImagePublication, ImageRecord, State, Visibility};
+use crate::{ImageChange, ImagePublication, ImageRecord, OwnerRecord, State, Visibility};
 
 /// Names and unnamed images in one namespace.
 const IMAGES_MAX: usize = 5_000;
@@ -16,6 +16,7 @@ const UNNAMED_RETENTION: Millis = Millis(3_600_000);
 pub(crate) fn publish(
     d: &mut ChangeBuilder<'_>,
     new: &ImagePublication,
+    builder: Option<&OwnerRecord>,
 ) -> Result<bool, Rejection> {
     let (state, namespace) = (d.state, &new.namespace);
     state.require_format_4("built images")?;
@@ -30,12 +31,14 @@ pub(crate) fn publish(
     if same.is_none() || named.is_none() {
         check_limit(state, namespace)?;
     }
+    state.check_image_quota(namespace, &new.image)?;
     let kept_until = d.now.after(UNNAMED_RETENTION);
     let mut record = ImageRecord {
         namespace: namespace.clone(),
         image: new.image.clone(),
         built_as: name.clone(),
         names: same.map(|it| it.names.clone()).unwrap_or_default(),
+        private_names: same.map(|it| it.private_names.clone()).unwrap_or_default(),
         holders: same.map_or_else(|| new.holders.clone(), |it| &it.holders | &new.holders),
         created: same.map_or(d.now, |it| it.created),
         kept_until,
@@ -46,9 +49,17 @@ pub(crate) fn publish(
             .cloned()
         {
             old.names.remove(&name);
+            old.private_names.remove(&name);
             old.kept_until = kept_until;
             d.push(ImageChange::Put(Box::new(old)));
         }
+        // Rebuilding the very image that an operator named leaves the name shared.
+        let is_shared =
+            record.names.contains_key(&name) && !record.private_names.contains_key(&name);
+        match builder.filter(|it| !is_shared && !state.manages_images(it, namespace)) {
+            Some(builder) => record.private_names.insert(name.clone(), builder.clone()),
+            None => record.private_names.remove(&name),
+        };
         record.names.insert(name.clone(), new.sequence);
     }
     let has_name = record.names.contains_key(&name);
@@ -80,6 +91,9 @@ pub(super) fn remove(
         Ok(name) => _ = record.names.remove(&name),
         Err(_) => record.names.clear(),
     }
+    record
+        .private_names
+        .retain(|name, _| record.names.contains_key(name));
     if record.names.is_empty()
         && let Some(user) = d.state.image_user(&record)
     {

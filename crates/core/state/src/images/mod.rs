@@ -5,5 +5,7 @@ pub(crate) mod change;
 pub(crate) mod command;
 pub(crate) mod copies;
 pub(crate) mod decide;
+pub(crate) mod quota;
 pub(crate) mod record;
+mod trust;
 mod users;

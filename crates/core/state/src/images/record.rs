@@ -8,7 +8,7 @@ use prism_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::State;
+use crate::{OwnerRecord, State};
 
 /// A built image, stored under `images/NAMESPACE/DIGEST`. Since data format 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +21,9 @@ pub struct ImageRecord {
     pub built_as: String,
     /// Its current names, each with the sequence number of the build that set it.
     pub names: BTreeMap<String, u64>,
+    /// The names that apply only to their builder, who is not an operator.
+    #[serde(default)]
+    pub private_names: BTreeMap<String, OwnerRecord>,
     /// The nodes with a durable copy. May include nodes that have been removed.
     pub holders: BTreeSet<NodeId>,
     /// When it was first built.

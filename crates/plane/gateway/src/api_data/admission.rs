@@ -30,6 +30,8 @@ pub(crate) struct AdmissionRequest<'a> {
     pub volume_node: Option<NodeId>,
     pub resources: Resources,
     pub rights: prism_types::Rights,
+    /// The token whose image names apply.
+    pub caller: Option<prism_types::TokenId>,
 }
 
 /// Whether admission creates and grows volumes, or only checks that it could.
@@ -130,11 +132,15 @@ impl AdmissionRequest<'_> {
         let (namespace, ImageRef::Named(name)) = (self.namespace, self.image.clone()) else {
             return Ok(());
         };
+        let caller = self.caller;
         let find = |s: &State| {
             let is_loaded = s
                 .nodes()
                 .any(|node| prism_state::has_image(&node.record().facts.images, &name));
-            (s.resolve_built_image(namespace, &name), is_loaded)
+            (
+                s.resolve_built_image_for(namespace, &name, caller),
+                is_loaded,
+            )
         };
         let (built, is_loaded) = app.control.read(find).await;
         if let Some(built) = built.map_err(|e| field_error("image", e))? {

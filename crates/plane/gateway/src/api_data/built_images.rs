@@ -11,7 +11,7 @@ use prism_content::{ArchivePart, archive_parts};
 use prism_control::Control;
 use prism_spec::{ContentRange, InstanceSpec};
 use prism_state::{Command, ImageCommand, ImageRecord, State};
-use prism_types::{Noun, Reason, ResolvedImage, Verb, built_image_name};
+use prism_types::{Noun, Reason, ResolvedImage, TokenId, Verb, built_image_name};
 
 use crate::api_data::admission::field_error;
 use crate::app::App;
@@ -27,6 +27,7 @@ pub(crate) fn resolve(
     state: &State,
     spec: &InstanceSpec,
     name: &str,
+    caller: Option<TokenId>,
 ) -> ApiResult<Option<ResolvedImage>> {
     let record = state.built_image(&spec.namespace, name);
     if spec.kind.has_own_image_store() && record.is_some_and(|it| it.image.has_host_base) {
@@ -36,7 +37,7 @@ pub(crate) fn resolve(
         return Err(ApiError::invalid(message).detail("field", "image"));
     }
     state
-        .resolve_built_image(&spec.namespace, name)
+        .resolve_built_image_for(&spec.namespace, name, caller)
         .map_err(|e| field_error("image", e))
 }
 

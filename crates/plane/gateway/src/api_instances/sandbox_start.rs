@@ -75,6 +75,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
             volume_node: None,
             resources: spec.isolation.reserves(spec.resources),
             rights: app.control.read(|s| request.rights(s)).await,
+            caller: request.caller.as_ref().map(|it| it.token),
         };
         work.admit(app, request.query.optional_flag("fit")).await?;
     }

@@ -78,7 +78,8 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
     let (ms, entropy) = app.control.new_id_parts();
     let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
     if is_new_request(app, key.as_ref()).await {
-        admit_job(app, &effect, id, spec, rights, fit).await?;
+        let caller = origin.as_ref().and_then(prism_state::Origin::token);
+        admit_job(app, &effect, id, spec, rights, caller, fit).await?;
     }
     let spec = Arc::new(submission.spec);
     let command = Command::Job(JobCommand::Submit(Submission {
@@ -111,6 +112,7 @@ pub(crate) async fn admit_job(
     id: JobId,
     spec: &mut prism_spec::JobSpec,
     rights: prism_types::Rights,
+    caller: Option<prism_types::TokenId>,
     fit: Option<bool>,
 ) -> ApiResult<()> {
     let trees = contents::digests(&spec.project);
@@ -143,6 +145,7 @@ pub(crate) async fn admit_job(
         volume_node: None,
         resources: spec.isolation.reserves(spec.resources),
         rights,
+        caller,
     };
     match work.admit(app, fit).await {
         Err(rejection) => {

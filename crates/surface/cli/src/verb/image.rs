@@ -75,14 +75,7 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
             out.doc(&response, || table(&[image]))?;
         }
         ImageCommand::Rm { name } => {
-            let request = match find_built(server, "default", &name).await? {
-                Some(_) => routes::BuiltImageRemove.at(&name).untyped(),
-                None => routes::ImageRemove
-                    .at(&name)
-                    .extra_timeout(crate::project::upload::VERIFY_TIMEOUT)
-                    .untyped(),
-            };
-            server.request(request).await?;
+            let name = remove(name, server).await?;
             out.note(&format!("removed image {name}"));
         }
         ImageCommand::Ls(watch) => {
@@ -91,6 +84,26 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Returns the name that was removed. A workload's name stands for its built image, unless the
+/// caller can remove another image of that name.
+async fn remove(mut name: String, server: &Server) -> Result<String, Failure> {
+    if find_built(server, "default", &name).await?.is_none() {
+        let request = routes::ImageRemove
+            .at(&name)
+            .extra_timeout(crate::project::upload::VERIFY_TIMEOUT);
+        let Err(failure) = server.request(request).await else {
+            return Ok(name);
+        };
+        let is_absent = matches!(failure.reason(), Some(Reason::NotFound | Reason::Forbidden));
+        name.push_str(":workload");
+        if !is_absent || !matches!(find_built(server, "default", &name).await, Ok(Some(_))) {
+            return Err(failure);
+        }
+    }
+    server.request(routes::BuiltImageRemove.at(&name)).await?;
+    Ok(name)
 }
 
 /// Runs `work` while showing the nodes' progress in pulling an image.

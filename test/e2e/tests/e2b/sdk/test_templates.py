@@ -105,10 +105,12 @@ def test_a_process_survives_until_the_last_step() -> None:
             Template()
             .from_base_image()
             .run_cmd("echo before > /tmp/seen")
-            .run_cmd("echo daemon >> /tmp/seen; nohup sleep 600 >/dev/null 2>&1 & echo $! > pid")
+            .run_cmd("echo daemon | tee -a /tmp/seen; nohup sleep 600 >/dev/null 2>&1 & echo $! > pid")
             .run_cmd(f"kill -0 $(cat pid) && echo {word} >> /tmp/seen")
         )
-        Template.build(template, "daemon")
+        log: list[LogEntry] = []
+        Template.build(template, "daemon", on_build_logs=log.append)
+        assert [entry.message for entry in log].count("daemon") == 1
         assert output("daemon", "cat /tmp/seen") == ["before", "daemon", word]
 
 

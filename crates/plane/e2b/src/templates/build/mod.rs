@@ -1,5 +1,6 @@
 //! Handlers that request, start and report on builds.
 
+mod background;
 mod context;
 mod image;
 mod log;

@@ -2,6 +2,7 @@
 
 use prism_api::ExecBody;
 
+use super::background::starts_process;
 use super::plan::{CopyStep, Step};
 use super::workspace::TemplateWorkspace;
 use crate::error::{Error, Result};
@@ -23,7 +24,8 @@ impl StepRunner<'_> {
             Step::Run { command, user } => {
                 let body = self.with_settings(shell::command(command), user.as_deref());
                 let is_last = !later.iter().any(|it| matches!(it, Step::Run { .. }));
-                Box::pin(self.workspace.run(body, is_last)).await?;
+                let keeps_processes = !is_last && starts_process(command);
+                Box::pin(self.workspace.run(body, keeps_processes)).await?;
             }
             Step::Copy(copy) => self.copy(copy).await?,
             Step::Env(pairs) => self.set_env(pairs).await?,

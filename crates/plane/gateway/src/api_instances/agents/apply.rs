@@ -193,7 +193,8 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
     if let Some(image) = submitted.written_image() {
         let mut replica =
             WorkloadSpec::new(super::jobs::last_segment(&spec.name), 1, submitted.clone());
-        instance.set_resolved_image(workloads::image::resolve(app, &replica, image).await?);
+        let caller = request.caller.as_ref().map(|it| it.token);
+        instance.set_resolved_image(workloads::image::resolve(app, &replica, image, caller).await?);
         replica.instance = Arc::new(instance.clone());
         replica
             .check_resolved()
@@ -262,6 +263,7 @@ async fn admit(
         volume_node: None,
         resources: instance.charged(),
         rights: app.control.read(|s| request.rights(s)).await,
+        caller: None,
     };
     Ok(!work
         .run(app, request.query.optional_flag("fit"), mode)

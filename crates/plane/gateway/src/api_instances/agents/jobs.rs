@@ -69,7 +69,9 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
         .await?;
     // A step has no response headers, so its warnings only reach the log.
     let effect = crate::handler::effect::EffectTracker::default();
-    submit::admit_job(app, &effect, request.id, &mut spec, rights, None).await?;
+    let owner = |s: &State| s.owner(agent.id.0).map(|it| it.token);
+    let caller = request.token.or(app.control.read(owner).await);
+    submit::admit_job(app, &effect, request.id, &mut spec, rights, caller, None).await?;
     Ok(Submission {
         id: request.id,
         spec: Arc::new(spec),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use prism_content::Reference;
 use prism_spec::{ImageRef, StackService, WorkloadSpec};
 use prism_stack::{PullPolicy, Translation};
-use prism_state::{State, has_image};
-use prism_types::{FailureCause, ResolvedImage};
+use prism_state::{Origin, State, has_image};
+use prism_types::{FailureCause, ResolvedImage, TokenId};
 use tokio::sync::{OnceCell, Semaphore};
 
 use super::about_service;
@@ -54,6 +54,10 @@ pub(super) async fn resolve(task: &LoadTask, translation: &mut Translation) -> A
 }
 
 impl ImageResolver<'_> {
+    fn caller(&self) -> Option<TokenId> {
+        self.task.origin.as_ref().and_then(Origin::token)
+    }
+
     async fn pin(&self, service: &mut StackService, policy: PullPolicy) -> ApiResult<()> {
         let Some(name) = service.workload.instance.written_image() else {
             return Ok(());
@@ -76,7 +80,9 @@ impl ImageResolver<'_> {
             &self.task.app.control,
             spec.instance.kind.has_own_image_store(),
         );
-        let built = |s: &State| crate::api_data::built_images::resolve(s, &spec.instance, name);
+        let caller = self.caller();
+        let built =
+            |s: &State| crate::api_data::built_images::resolve(s, &spec.instance, name, caller);
         if let Some(image) = control.read(built).await? {
             return Ok(image);
         }
@@ -108,7 +114,7 @@ impl ImageResolver<'_> {
         let _permit = self.pulls.acquire().await;
         loop {
             self.task.report(format!("pulling image {name}"));
-            match image::resolve(&self.task.app, spec, name).await {
+            match image::resolve(&self.task.app, spec, name, self.caller()).await {
                 Err(error) if error.rejection.cause == Some(FailureCause::ImagePulling) => {
                     tokio::time::sleep(PULL_PAUSE).await
                 }

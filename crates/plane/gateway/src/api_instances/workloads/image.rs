@@ -7,7 +7,7 @@ use prism_control::DataNode;
 use prism_protocol::rpc;
 use prism_spec::{DockerSpec, InstanceSpec, WorkloadSpec};
 use prism_state::{Node, NodeRecord, State, has_image, instance_mismatch, unmet_constraint};
-use prism_types::{FailureCause, NodeId, NodeState, Reason, Rejection, ResolvedImage};
+use prism_types::{FailureCause, NodeId, NodeState, Reason, Rejection, ResolvedImage, TokenId};
 use tokio::sync::Mutex;
 
 use crate::app::App;
@@ -47,8 +47,9 @@ pub(crate) async fn resolve(
     app: &App,
     spec: &WorkloadSpec,
     name: &str,
+    caller: Option<TokenId>,
 ) -> ApiResult<ResolvedImage> {
-    let built = |s: &State| crate::api_data::built_images::resolve(s, &spec.instance, name);
+    let built = |s: &State| crate::api_data::built_images::resolve(s, &spec.instance, name, caller);
     if let Some(image) = app.control.read(built).await? {
         return Ok(image);
     }

@@ -186,11 +186,12 @@ impl PreparedApply {
         app.control
             .check_route_certificates(&instance.namespace, &self.spec.policy.routes)
             .await?;
+        let caller = request.caller.as_ref().map(|it| it.token);
         let image = match instance
             .written_image()
             .filter(|_| instance.resolved.image.is_none())
         {
-            Some(name) => Some(image::resolve(app, &self.spec, name).await?),
+            Some(name) => Some(image::resolve(app, &self.spec, name, caller).await?),
             None => None,
         };
         let instance = Arc::make_mut(&mut self.spec.instance);
@@ -299,6 +300,7 @@ impl PreparedApply {
             volume_node: self.volume_node,
             resources: instance.charged(),
             rights,
+            caller: None,
         }
     }
 

@@ -58,6 +58,7 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
         id,
         &mut spec,
         rights,
+        request.caller.as_ref().map(|it| it.token),
         request.query.optional_flag("fit"),
     )
     .await?;

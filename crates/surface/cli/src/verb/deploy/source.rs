@@ -243,8 +243,9 @@ pub(super) async fn deploy(
     } = prepare(&target.name, &settings, args)?;
     let has_default_base =
         matches!(build.dockerfile, DockerfileSource::Text(_)) && settings.choice("image").is_none();
-    // Report an invalid flag before the build.
-    settings.into_spec("unbuilt", &[], release.as_deref(), is_local)?;
+    // Report an invalid flag or a missing right before the build.
+    let draft = settings.into_spec("unbuilt", &[], release.as_deref(), is_local)?;
+    Box::pin(workload::deploy::check_rights(draft, server)).await?;
     let built = image_build::send(build.body()?, context, server)
         .await
         .map_err(|failure| match has_default_base {

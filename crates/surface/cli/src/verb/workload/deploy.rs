@@ -38,6 +38,12 @@ pub(crate) async fn file(
     roll_out(&file, time_limit, loss, &server, out).await
 }
 
+/// Fails if the caller lacks a right that `spec` needs. Its image need not exist.
+pub(crate) async fn check_rights(spec: WorkloadSpec, server: &Server) -> Result<(), Failure> {
+    let source = SpecSource::inline(&spec.to_request());
+    WorkloadFile { spec, source }.check_rights(server).await
+}
+
 /// Applies a spec that has no file.
 pub(crate) async fn generated(
     spec: WorkloadSpec,

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use prism_api::{ApiRequest, Untyped};
+use prism_api::{ApiRequest, Untyped, routes};
 use prism_client::ClientError;
 use prism_spec::{SpecError, Submission, WorkloadSpec, limits, parse_workload_draft};
-use prism_types::{FailureCause, Outcome};
+use prism_types::{FailureCause, Name, Outcome};
 
 use super::wait::TimeLimit;
 use crate::exit::Failure;
@@ -77,6 +77,9 @@ impl FileArgs {
         if self.revision_id.is_some() {
             file.spec.revision_id.clone_from(&self.revision_id);
         }
+        if inputs.local.build.is_some() {
+            Box::pin(file.check_rights(server)).await?;
+        }
         let server = upload_inputs(&mut inputs, server).await?;
         Arc::make_mut(&mut file.spec.instance).namespace = inputs.spec.namespace.clone();
         file.spec
@@ -91,17 +94,26 @@ pub(crate) async fn upload_inputs(
     inputs: &mut Submission,
     server: &Server,
 ) -> Result<Server, Failure> {
-    // `--namespace` overrides the file, which overrides the context.
-    let target = server.target();
-    if let Some(namespace) = &target.namespace
-        && target.namespace_is_explicit
-    {
-        inputs.spec.namespace = namespace.clone();
-    }
-    server.resolve_namespace(&mut inputs.spec.namespace).await?;
+    select_namespace(&mut inputs.spec.namespace, server).await?;
     let server = server.in_namespace(&inputs.spec.namespace);
     project::upload::inputs(&server, inputs).await?;
     Ok(server)
+}
+
+/// `--namespace` overrides the file, which overrides the context.
+async fn select_namespace(namespace: &mut Name, server: &Server) -> Result<(), Failure> {
+    let target = server.target();
+    if let Some(explicit) = &target.namespace
+        && target.namespace_is_explicit
+    {
+        *namespace = explicit.clone();
+    }
+    server.resolve_namespace(namespace).await
+}
+
+/// Whether the server refused a field of the spec, rather than the route.
+fn is_forbidden_field(error: &ClientError) -> bool {
+    matches!(error, ClientError::Api { status: 403, body } if body.details["field"].is_string())
 }
 
 pub(super) struct WorkloadFile {
@@ -110,6 +122,25 @@ pub(super) struct WorkloadFile {
 }
 
 impl WorkloadFile {
+    /// Fails before a build if the caller lacks a right that the spec needs. A plan checks rights
+    /// before the image. Its other errors are left to the apply, which has the real image.
+    pub(super) async fn check_rights(&self, server: &Server) -> Result<(), Failure> {
+        let mut namespace = self.spec.instance.namespace.clone();
+        select_namespace(&mut namespace, server).await?;
+        let server = server.in_namespace(&namespace);
+        let mut body = self.spec.to_request();
+        body["namespace"] = namespace.as_str().into();
+        // No registry is asked for a built image's reference.
+        body["image"] = format!("unbuilt+any@sha256:{:064}", 0).into();
+        let plan = routes::WorkloadPlan
+            .at(self.spec.name.as_str())
+            .any_json(&body);
+        match server.client().call(plan).await {
+            Err(error) if is_forbidden_field(&error) => Err(self.source.refusal(error)),
+            _ => Ok(()),
+        }
+    }
+
     fn read(path: &Path) -> Result<(Self, Submission), Failure> {
         let (mut source, path, directory) = SpecSource::read(path, "workload.yaml")?;
         let draft = source.parse(parse_workload_draft)?;
@@ -239,6 +270,19 @@ mod tests {
     #[test]
     fn a_file_with_two_contents_is_refused() {
         assert!(read("files: [index.html, {path: index.html, content: x}]").is_err());
+    }
+
+    #[test]
+    fn only_a_forbidden_field_prevents_a_build() {
+        let prevents = |status, details| {
+            let mut body = ErrorBody::new(&Rejection::new(Reason::Forbidden, "no"), "r1");
+            body.details = details;
+            let body = Box::new(body);
+            is_forbidden_field(&ClientError::Api { status, body })
+        };
+        assert!(prevents(403, json!({"field": "publish"})));
+        assert!(!prevents(403, json!({})));
+        assert!(!prevents(400, json!({"field": "image"})));
     }
 
     #[test]

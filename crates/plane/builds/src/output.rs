@@ -22,8 +22,6 @@ pub(crate) struct StepOutput<'a> {
     stream: Stream,
     offset: u64,
     lines: LineBuffer,
-    /// Whether a line reported an owner that the sandbox lacks.
-    pub has_unmapped_owner: bool,
 }
 
 impl<'a> StepOutput<'a> {
@@ -34,7 +32,6 @@ impl<'a> StepOutput<'a> {
             stream,
             offset: 0,
             lines: LineBuffer::default(),
-            has_unmapped_owner: false,
         }
     }
 
@@ -63,7 +60,6 @@ impl<'a> StepOutput<'a> {
         }
         self.offset = chunk.offset + chunk.data.len() as u64;
         for line in self.lines.push(&chunk.data) {
-            self.has_unmapped_owner |= reports_unmapped_owner(&line);
             task.report(BuildEventKind::Output, &line);
         }
         Ok(!chunk.data.is_empty())
@@ -98,12 +94,6 @@ impl<'a> StepOutput<'a> {
             );
         }
     }
-}
-
-/// `chown` fails with `EINVAL` for an ID that the user namespace does not map.
-fn reports_unmapped_owner(line: &str) -> bool {
-    let calls = ["chown", "chgrp", "ownership"];
-    line.contains("Invalid argument") && calls.iter().any(|call| line.contains(call))
 }
 
 /// An incomplete line.
@@ -149,17 +139,6 @@ mod tests {
         let mut buffer = LineBuffer::default();
         assert_eq!(buffer.push(b"a\n\n\xc3"), ["a", ""]);
         assert_eq!(buffer.push(b"\xa9\n"), ["é"]);
-    }
-
-    #[test]
-    fn only_an_invalid_owner_points_to_subordinate_ids() {
-        assert!(reports_unmapped_owner("chown: /app: Invalid argument"));
-        assert!(reports_unmapped_owner(
-            "tar: a: Cannot change ownership to uid 7, gid 7: Invalid argument"
-        ));
-        assert!(!reports_unmapped_owner(
-            "chown: /app: Operation not permitted"
-        ));
     }
 
     #[test]

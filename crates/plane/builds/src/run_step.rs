@@ -15,8 +15,6 @@ use crate::node::RETRY;
 use crate::output::StepOutput;
 use crate::task::BuildTask;
 
-const UNMAPPED_OWNER_HINT: &str = "; a change of owner failed, which needs an ID up to 65535 and, on a rootless node, subordinate IDs; run `prismctl doctor` on the node";
-
 /// `key` is the step's place in the node's cache.
 pub(crate) async fn run(
     task: &BuildTask,
@@ -42,16 +40,9 @@ pub(crate) async fn run(
         .await?;
     stdout.drain().await;
     stderr.drain().await;
-    let exit = task
-        .control()
+    task.control()
         .read(|state| check_exit(state, instance))
-        .await;
-    if let Err(mut error) = exit {
-        if stdout.has_unmapped_owner || stderr.has_unmapped_owner {
-            error.message.push_str(UNMAPPED_OWNER_HINT);
-        }
-        return Err(error);
-    }
+        .await?;
     let commit = || rpc::CommitBuildStep {
         build: task.id,
         step: key.to_owned(),

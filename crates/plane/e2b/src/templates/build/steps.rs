@@ -24,8 +24,10 @@ impl StepRunner<'_> {
             Step::Run { command, user } => {
                 let body = self.with_settings(shell::command(command), user.as_deref());
                 let is_last = !later.iter().any(|it| matches!(it, Step::Run { .. }));
-                let keeps_processes = !is_last && starts_process(command);
-                Box::pin(self.workspace.run(body, keeps_processes)).await?;
+                if !is_last && starts_process(command) {
+                    Box::pin(self.workspace.leave_builder()).await?;
+                }
+                Box::pin(self.workspace.run(body, is_last)).await?;
             }
             Step::Copy(copy) => self.copy(copy).await?,
             Step::Env(pairs) => self.set_env(pairs).await?,

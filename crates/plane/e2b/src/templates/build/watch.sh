@@ -1,6 +1,6 @@
 # shellcheck shell=sh
-# Usage: COMMAND...
-# Runs the command, and warns if it leaves a process running.
+# Usage: MARKER COMMAND...
+# Runs the command, and creates the marker file if it leaves a process running.
 
 # Counts the processes, without zombies and kernel threads.
 count_processes() {
@@ -16,8 +16,8 @@ count_processes() {
 
 # The template may export any variable, so the first count is kept as an argument.
 set -- "$(count_processes)" "$@"
-(shift && exec "$@") || exit
+(shift 2 && exec "$@") || exit
 # One count can miss a daemon that is forking.
 if [ "$(count_processes)" -gt "$1" ] || [ "$(count_processes)" -gt "$1" ]; then
-    echo "Stopping the processes that this step left. If a later step needs them, start this one with nohup."
+    : >"$2"
 fi

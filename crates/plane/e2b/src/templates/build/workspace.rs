@@ -12,6 +12,8 @@ use crate::templates::{Template, uploads};
 /// Holds an upload in the build's sandbox until it is copied to its destination.
 const SCRATCH: &str = "/tmp/.prism-template-copy";
 const WATCH: &str = include_str!("watch.sh");
+/// Exists in the image of a command that left a process running. Unlike an exit status, it is cached.
+const PROCESS_MARKER: &str = "/tmp/.prism-template-process";
 
 /// With a builder, changes go to its image and sandboxes only read them. Otherwise, every command
 /// runs in one sandbox.
@@ -73,26 +75,53 @@ impl<'a> TemplateWorkspace<'a> {
         running.wait(&|_| ()).await
     }
 
-    /// Runs a client's command once. The builder stops background processes, so a command that
-    /// `keeps_processes` and all later ones run in one sandbox.
-    pub(super) async fn run(&mut self, mut command: ExecBody, keeps_processes: bool) -> Result<()> {
-        if keeps_processes && self.builder.is_some() {
+    /// Runs all further commands in one sandbox, where processes survive between them.
+    pub(super) async fn leave_builder(&mut self) -> Result<()> {
+        if self.builder.is_some() {
             self.runner.log.note(
                 "The step may leave a process running, so it and the remaining steps run in one sandbox",
             );
             self.sandbox().await?;
             self.builder = None;
         }
-        if self.builder.is_some() {
-            let mut argv = shell::script(WATCH, &[]).argv;
-            argv.append(&mut command.argv);
-            command.argv = argv;
+        Ok(())
+    }
+
+    /// Runs a client's command. Its background processes must survive unless it `is_last`, and
+    /// the builder stops them, so such a command and all later ones move to one sandbox.
+    pub(super) async fn run(&mut self, command: ExecBody, is_last: bool) -> Result<()> {
+        let Some(previous) = self.builder.as_ref().map(|it| it.image.clone()) else {
+            return self.change(command, None).await;
+        };
+        // The last command is watched too, so that it stays cached when another is appended.
+        let mut watched = command.clone();
+        watched.argv = shell::script(WATCH, &[PROCESS_MARKER]).argv;
+        watched.argv.extend_from_slice(&command.argv);
+        self.change(watched, None).await?;
+        if is_last || !self.take_process_marker().await? {
+            return Ok(());
         }
+        self.runner.log.note(
+            "The step leaves a process running, so it runs again in one sandbox with the remaining steps",
+        );
+        self.runner.retire(self.sandbox.take()).await;
+        (self.builder, self.base.image) = (None, Some(previous));
         self.change(command, None).await
+    }
+
+    /// Removes the marker from the sandbox, and returns whether it existed.
+    async fn take_process_marker(&mut self) -> Result<bool> {
+        let script = r#"[ ! -e "$1" ] || { echo found; rm -f "$1"; }"#;
+        let mut command = shell::script(script, &[PROCESS_MARKER]);
+        (command.user, command.cwd) = (Some("root".to_owned()), Some("/".to_owned()));
+        Ok(!self.query(command).await?.is_empty())
     }
 
     /// Returns the ID of the sandbox to take the snapshot of.
     pub(super) async fn finish(&mut self) -> Result<String> {
+        if self.builder.is_some() {
+            self.take_process_marker().await?;
+        }
         self.sandbox().await
     }
 

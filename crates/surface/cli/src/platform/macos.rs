@@ -24,6 +24,7 @@ pub fn path_of(file: impl AsFd) -> Option<PathBuf> {
     Some(OsString::from_vec(rustix::fs::getpath(file).ok()?.into_bytes()).into())
 }
 
+/// Raises the soft limit on open files as far as macOS allows.
 pub fn raise_open_files() {
     let mut limit = getrlimit(Resource::Nofile);
     let wanted = limit.maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX);

@@ -128,6 +128,7 @@ fn python_sdk(session: &Session<'_>) -> Result<Outcome> {
         (RUFF, "format --no-cache --check"),
         (MYPY, types.as_str()),
         (AGENT_PYTHON, "-B -m unittest discover -s tests"),
+        (AGENT_PYTHON, "-B ../../test/scenarios/on_runner.py"),
     ];
     let sdk = session.repo.root.join("sdk/python");
     runs.iter().try_fold(Outcome::empty(), |sum, (tool, args)| {
@@ -135,11 +136,10 @@ fn python_sdk(session: &Session<'_>) -> Result<Outcome> {
     })
 }
 
-/// Lints, type-checks and unit-tests the JavaScript.
+/// Lints, type-checks and unit-tests the JavaScript and the TypeScript SDK.
 pub fn javascript(session: &Session<'_>) -> Result<Outcome> {
-    session.check(&mut Command::new(
-        session.repo.root.join("test/dashboard/lint"),
-    ))
+    let run = |script: &str| session.check(&mut Command::new(session.repo.root.join(script)));
+    Ok(run("test/dashboard/lint")?.and(run("sdk/typescript/tools/check")?))
 }
 
 /// Walks the dashboard in Chromium.

@@ -177,11 +177,13 @@ pub fn observability(session: &Session<'_>) -> Option<String> {
         .or_else(|| networks(session))
 }
 
-/// Requires Node.js and the packages of `test/dashboard`.
+/// Requires Node.js and the packages of `test/dashboard` and `sdk/typescript`.
 pub fn javascript(_: &Session<'_>) -> Option<String> {
     missing(&[
         "/opt/prism-test/node/bin/node",
         "/opt/prism-test/browser/node_modules/.bin/eslint",
+        "/opt/prism-test/typescript/build/node_modules/.bin/tsc",
+        "/opt/prism-test/typescript/lint/node_modules/.bin/eslint",
     ])
 }
 

@@ -8,7 +8,7 @@ use crate::repo::{Repo, TextFile};
 const LINES_MAX: usize = 800;
 
 /// Templates, style sheets and scripts.
-const WEB_SOURCES: &[&str] = &[".html", ".css", ".js", ".mjs"];
+const WEB_SOURCES: &[&str] = &[".html", ".css", ".js", ".mjs", ".ts"];
 
 /// Files temporarily allowed to exceed the limit, with their length. The list may only shrink.
 const LENGTH_EXCEPTIONS: &[(&str, usize)] = &[];

@@ -1,0 +1,5 @@
+agent: expenses
+image: node:22-slim
+command: [node, expenses.ts]
+files: [expenses.ts, package.json, node_modules/prism]
+rights: {}

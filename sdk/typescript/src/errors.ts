@@ -1,0 +1,111 @@
+// The errors of the SDK.
+
+/** The base class of the SDK's errors. */
+export class PrismError extends Error {
+  override name = "PrismError";
+}
+
+/** The program uses the SDK in a way that cannot work or cannot be replayed. */
+export class UsageError extends PrismError {
+  override name = "UsageError";
+}
+
+/** A value would not come back unchanged. `path` locates it, as in `result.items[2]`. */
+export class ValueError extends UsageError {
+  override name = "ValueError";
+  readonly path: string;
+
+  constructor(path: string, problem: string) {
+    super(`${path} ${problem}`);
+    this.path = path;
+  }
+}
+
+/** Prism refused a request and recorded nothing. `reason` is machine-readable, such as `mailbox_full`. */
+export class ApiError extends PrismError {
+  override name = "ApiError";
+  readonly reason: string;
+
+  constructor(reason: string, message: string) {
+    super(`${message} (${reason})`);
+    this.reason = reason;
+  }
+}
+
+/** The journal records an error for a step. Every replay throws it again. */
+export class StepFailed extends PrismError {
+  override name = "StepFailed";
+  readonly step: string;
+  readonly code: string;
+  /** The name of the error that failed the step, such as `RangeError`. */
+  readonly kind: string | undefined;
+
+  constructor(step: string, code: string, message: string, kind?: string) {
+    super(`step ${step} failed: ${message}`);
+    this.step = step;
+    this.code = code;
+    this.kind = kind;
+  }
+}
+
+/** A step or action reached its timeout. */
+export class StepTimeout extends StepFailed {
+  override name = "StepTimeout";
+
+  constructor(step: string, message: string) {
+    super(step, "timeout", message);
+  }
+}
+
+/** The program cancelled the step or its fiber. */
+export class StepCancelled extends StepFailed {
+  override name = "StepCancelled";
+
+  constructor(step: string, message = "the program cancelled it") {
+    super(step, "step_cancelled", message);
+  }
+}
+
+/** Throw this in a step to fail it without another attempt. The caller gets `StepFailed`. */
+export class PermanentError extends PrismError {
+  override name = "PermanentError";
+}
+
+/** The agent was cancelled. Only steps inside `cleanup` can still run. */
+export class Cancelled extends PrismError {
+  override name = "Cancelled";
+}
+
+/** Another process replaced this one, or the agent was parked. Only `run` rejects with it. */
+export class Stopped extends PrismError {
+  override name = "Stopped";
+}
+
+/** Returns the name of an error, or of its class if it has not set one. */
+export function kindOf(error: unknown): string {
+  if (!(error instanceof Error)) return "Error";
+  return error.name === "Error" ? error.constructor.name || error.name : error.name;
+}
+
+/** Returns an error's name and message, bounded and valid as UTF-8. */
+export function describe(error: unknown): string {
+  const { inspect } = process.getBuiltinModule("node:util");
+  const message = error instanceof Error ? error.message : typeof error === "string" ? error : inspect(error);
+  return `${kindOf(error)}: ${message}`.slice(0, 4096).toWellFormed();
+}
+
+/** Lists an error with its causes. */
+export function causes(error: unknown): unknown[] {
+  const found = new Set([error]);
+  for (const next of found) {
+    if (found.size > 100) break;
+    if (next instanceof Error && next.cause) found.add(next.cause);
+    if (next instanceof AggregateError) for (const inner of next.errors) found.add(inner);
+  }
+  return [...found];
+}
+
+/** Handles a rejection that needs no handling. */
+export function ignore(): undefined {
+  return undefined;
+}

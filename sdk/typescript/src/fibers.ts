@@ -1,0 +1,146 @@
+// Fibers, which group steps under a name for stashes, races and cleanup.
+
+import { actionCall } from "./action.ts";
+import type { Duration } from "./duration.ts";
+import { StepTimeout, UsageError, ignore } from "./errors.ts";
+import { type Pending, pending } from "./pending.ts";
+import { barrier, perform } from "./perform.ts";
+import { type Scope, currentScope } from "./scope.ts";
+import { decode, encode } from "./values.ts";
+import { sleep } from "./work.ts";
+
+/** A group of steps with a state that survives restarts. */
+export interface Fiber<State> {
+  /** The last stash, or else the initial state. */
+  readonly state: State;
+  /** Saves `state` and the directory, and drops the fiber's steps. It first awaits open work and cancels open waits. */
+  stash(state: State): Promise<void>;
+}
+
+/** Runs `body` with its steps under `name`. Cancelling the fiber cancels its open and future steps. */
+export function fiber<Result>(name: string, body: () => Result): Pending<Awaited<Result>>;
+/** Runs a `body` that stashes. It must continue from `state`, because its earlier steps would run again. */
+export function fiber<State, Result>(name: string, initial: State, body: (fiber: Fiber<State>) => Result): Pending<Awaited<Result>>;
+export function fiber(name: string, initial: unknown, stashing?: (fiber: Fiber<unknown>) => unknown): Pending<unknown> {
+  const parent = currentScope();
+  const scope = parent.child(parent.claim(name));
+  const handle = open(scope, stashing && decode(encode(initial, `${name}: state`)));
+  let settled = false;
+  const run = async () => {
+    try {
+      const result = await scope.enter(() => (stashing ? stashing(handle) : (initial as () => unknown)()));
+      // A stash drops the steps that would make a replay of the fiber end at the same point in a race.
+      if (scope.stash && !scope.isCancelled()) await perform(actionCall(scope, "sleep", { for: 0 }, { name: "fiber.end" }), ignore);
+      return result;
+    } finally {
+      settled = true;
+    }
+  };
+  return pending(run(), () => !settled && cancelFiber(scope));
+}
+
+function open(scope: Scope, initial: unknown): Fiber<unknown> {
+  const saved = scope.session.stashes.get(scope.path);
+  scope.stash = saved?.number ?? 0;
+  const handle = {
+    state: saved ? decode(saved.state) : initial,
+    stash: async (state: unknown) => {
+      handle.state = await stash(scope, state);
+    },
+  };
+  return handle;
+}
+
+async function stash(scope: Scope, state: unknown): Promise<unknown> {
+  const [caller, { session, path }] = [currentScope(), scope];
+  caller.checkCanSave("a stash");
+  if (caller.attempt !== scope.attempt) throw new UsageError(`a step cannot stash its fiber ${path}; stash after the step`);
+  const encoded = encode(state, `${path}: state`);
+  // A replay starts after the code that began these steps, so nothing would read their outcomes.
+  const unread = () => {
+    session.dispatcher.endTurn();
+    return [...session.dispatcher.waiters].filter(({ name, call }) => name.startsWith(`${path}/`) && call.scope.attempt === scope.attempt);
+  };
+  for (let active; (active = unread().find(({ call }) => call.kind !== "wait")); ) {
+    await active.settled.promise.catch(ignore);
+    await nextTurn(caller);
+  }
+  if (scope.stashing) throw new UsageError(`fiber ${path} is still stashing; await the stash before the next`);
+  for (const waiter of unread()) session.dispatcher.cancel(waiter, "its fiber stashed");
+  const saved = { number: scope.stash + 1, state: encoded };
+  scope.stashing = true;
+  try {
+    await barrier(caller, () => session.connection.send("stash", { fiber: path, ...saved }));
+  } finally {
+    scope.stashing = false;
+  }
+  scope.advance();
+  session.cancellations.forget(path);
+  for (const inner of session.stashes.keys()) if (inner.startsWith(`${path}/`)) session.stashes.delete(inner);
+  // The retry of an enclosing step enters this fiber again in the same process.
+  session.stashes.set(path, saved);
+  return decode(saved.state);
+}
+
+function nextTurn(scope: Scope): Promise<void> {
+  return barrier(scope, () => Promise.resolve());
+}
+
+function cancelFiber(scope: Scope): boolean {
+  if (scope.cancelled) return false;
+  const { dispatcher, cancellations } = scope.session;
+  scope.cancelled = true;
+  for (const waiter of [...dispatcher.waiters]) if (waiter.call.scope.isCancelled()) dispatcher.cancel(waiter);
+  // Inside a step, the next attempt must be able to use the fiber.
+  if (!scope.attempt) void cancellations.add(`${scope.path}/`);
+  dispatcher.wake();
+  return true;
+}
+
+/** Like `Promise.race`, but cancels the steps, actions and fibers that lose. */
+export function race<const Items extends readonly Promise<unknown>[]>(items: Items): Promise<Awaited<Items[number]>> {
+  if (items.length === 0) throw new UsageError("race needs at least one promise");
+  return Promise.race(items).finally(() => {
+    for (const item of items) (item as Partial<Pending<unknown>>).cancel?.();
+  });
+}
+
+/** Runs `body` in a fiber. After `limit`, cancels the fiber, waits for its cleanup and rejects with `StepTimeout`. */
+export function timeout<Result>(limit: Duration, body: () => Result): Pending<Awaited<Result>> {
+  return fiber("timeout", async (): Promise<Awaited<Result>> => {
+    const scope = currentScope();
+    const expiry = sleep(limit, { name: "limit" });
+    const work = fiber("work", body);
+    const finished = await Promise.race([work.then(() => true), expiry]).finally(() => expiry.cancel());
+    if (finished) return work;
+    work.cancel();
+    await cleanedUp(scope);
+    throw new StepTimeout(scope.path, `it did not finish within ${typeof limit === "number" ? `${limit} ms` : limit}`);
+  });
+}
+
+async function cleanedUp(scope: Scope): Promise<void> {
+  const [{ cleanups, dispatcher }, prefix] = [scope.session, `${scope.path}/`];
+  for (;;) {
+    // By the next turn, the cancellation has reached the next block or another step that it refuses.
+    await nextTurn(scope);
+    const blocks = [...cleanups].filter(({ path }) => path.startsWith(prefix));
+    if (blocks.length === 0 && ![...dispatcher.waiters].some(({ name }) => name.startsWith(prefix))) return;
+    await Promise.all(blocks.map(({ ended }) => ended));
+  }
+}
+
+/** Runs `body`, whose steps may run after the agent or the fiber was cancelled. An agent gets its `grace` for them. */
+export async function cleanup<Result>(body: () => Result): Promise<Awaited<Result>> {
+  const scope = currentScope().cleanupScope();
+  const { promise, resolve } = Promise.withResolvers<undefined>();
+  const block = { path: scope.path, ended: promise };
+  scope.session.cleanups.add(block);
+  try {
+    return await scope.enter(body);
+  } finally {
+    scope.session.cleanups.delete(block);
+    scope.session.dispatcher.wake();
+    resolve(undefined);
+  }
+}

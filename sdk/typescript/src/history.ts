@@ -1,0 +1,62 @@
+// The steps that the journal held when this process started, and how far the program has replayed them.
+
+import type { StartReply } from "./wire.ts";
+
+/** Yields the fibers and steps that contain a step. */
+export function* ancestors(name: string): Generator<string> {
+  for (let end = name.lastIndexOf("/"); end > 0; end = name.lastIndexOf("/", end - 1)) yield name.slice(0, end);
+}
+
+export class History {
+  readonly sequences = new Map<string, number>();
+  /** The steps that the program cancelled, and its cancelled fibers with a final slash. */
+  readonly cancelled = new Set<string>();
+  readonly open: Set<string>;
+  /** The labels of recorded patches and pins, which belong to no function. */
+  readonly markers = new Set<string>();
+  readonly last: number = 0;
+  /** The share of the usual time to wait for an earlier step. Halving it bounds the delay of a changed program. */
+  patience = 1;
+  readonly #reached = new Set<string>();
+  /** The finished steps that an unchanged program requests again, in order. */
+  readonly #expected: { name: string; sequence: number }[];
+  #next = 0;
+
+  constructor({ history = [], open_steps }: Pick<StartReply, "history" | "open_steps">) {
+    this.open = new Set(open_steps.map((step) => step.name));
+    for (const { name, sequence, cancelled } of history) {
+      this.sequences.set(name, sequence);
+      this.last = Math.max(this.last, sequence);
+      if (cancelled) this.cancelled.add(name);
+      const marker = /(?:^|\/)((?:patched|pin)\.[^/@#]*)[^/]*$/.exec(name)?.[1];
+      if (marker) this.markers.add(marker);
+    }
+    const isNested = (name: string) => [...ancestors(name)].some((outer) => this.has(outer));
+    this.#expected = history.filter((step) => !step.skippable && !step.cancelled && !isNested(step.name));
+  }
+
+  has(name: string): boolean {
+    return this.sequences.has(name) || this.open.has(name);
+  }
+
+  reach(name: string): void {
+    if (this.has(name)) this.#reached.add(name);
+  }
+
+  /** Whether the program has yet to request a step that finished before `sequence`. */
+  hasGap(sequence: number): boolean {
+    let step;
+    while ((step = this.#expected[this.#next]) && this.#reached.has(step.name)) this.#next++;
+    return step !== undefined && step.sequence < sequence;
+  }
+
+  skipGap(sequence: number): void {
+    this.patience /= 2;
+    while (this.hasGap(sequence)) this.#next++;
+  }
+
+  /** Whether an earlier process got further than this one. */
+  isAhead(): boolean {
+    return this.hasGap(Infinity) || [...this.open].some((name) => !this.#reached.has(name));
+  }
+}

@@ -1,0 +1,57 @@
+// Turns a call into the promise that the program gets.
+
+import { type Pending, pending } from "./pending.ts";
+import type { Scope } from "./scope.ts";
+import { segment } from "./scope.ts";
+import type { Json } from "./values.ts";
+import type { Call, Waiter } from "./waiter.ts";
+import { type StepView, resultOf } from "./wire.ts";
+
+const functions = new Set<string>();
+
+/** Registers a step function, by which Prism tells a renamed function from an added one. */
+export function define(label: string, fixed: boolean): void {
+  functions.add(segment(fixed ? label : `${label}:000000000000`));
+}
+
+/** Returns the field `defined` for a step that could repeat the effect of a function that it replaces. */
+export function defined({ session }: Scope, name: string): string[] | undefined {
+  const { history, started } = session;
+  return started.fence > 1 && !history.sequences.has(name) ? [...functions, ...history.markers] : undefined;
+}
+
+/** Starts a call. Inside a step, the call ends with the attempt. */
+export function begin(call: Call): Waiter {
+  const { attempt, session } = call.scope;
+  if (!call.scope.cleanup) attempt?.signal.throwIfAborted();
+  const waiter = session.dispatcher.add(call);
+  if (!attempt) return waiter;
+  const settled = waiter.settled.promise;
+  const stop = () => {
+    // Other actions continue, so that the next attempt finds them.
+    const stopped = session.dispatcher.withdraw(waiter, { keep: !call.renewable });
+    if (stopped && attempt.signal.aborted) waiter.settled.reject(attempt.signal.reason);
+  };
+  const forget = () => {
+    attempt.nested.delete(settled);
+    attempt.waits.delete(stop);
+  };
+  if (call.kind === "local") attempt.nested.add(settled);
+  else attempt.waits.add(stop);
+  settled.then(forget, forget);
+  return waiter;
+}
+
+export function outcomeOf<T>(waiter: Waiter, decode: (result: Json) => T): Promise<T> {
+  return waiter.settled.promise.then((step) => decode(resultOf(step as StepView)));
+}
+
+export function perform<T>(call: Call, decode: (result: Json) => T): Pending<T> {
+  const waiter = begin(call);
+  return pending(outcomeOf(waiter, decode), () => call.scope.session.dispatcher.cancel(waiter));
+}
+
+/** Runs `work` between two turns. */
+export async function barrier(scope: Scope, work: () => Promise<unknown>): Promise<void> {
+  await begin({ kind: "barrier", scope, run: () => work().then(() => undefined) }).settled.promise;
+}

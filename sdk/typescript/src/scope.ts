@@ -1,0 +1,123 @@
+// Names steps, so that a replay finds them in whatever order parallel work runs.
+//
+// A name is `FIBER/LABEL:DIGEST@STASH#REPEAT`. The digest covers the arguments, and only identical calls are
+// numbered. Journals outlive SDK versions, so this format must not change.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import type { Attempt } from "./attempt.ts";
+import { UsageError } from "./errors.ts";
+import type { Session } from "./session.ts";
+import { digest } from "./values.ts";
+
+const LABEL_BYTES_MAX = 80;
+const storage = new AsyncLocalStorage<Scope>();
+
+/** The fields of a `step` call that identify the step. */
+export interface StepIdentity {
+  name: string;
+  stash: number;
+  cleanup: boolean;
+}
+
+/** A prefix of step names: the root, a fiber or the inside of a step. */
+export class Scope {
+  readonly session: Session;
+  readonly path: string;
+  readonly parent: Scope | undefined;
+  /** The attempt that this code runs in. Such code need not take the same path again. */
+  attempt: Attempt | undefined;
+  /** The enclosing step with `writes: true`. */
+  writer: string | undefined;
+  cleanup: boolean;
+  /** Whether this is the handler of a read-only call. */
+  reading = false;
+  cancelled = false;
+  stashing = false;
+  stash = 0;
+  readonly #repeats = new Map<string, number>();
+  #cleanupScope: Scope | undefined;
+
+  constructor(session: Session, path = "", parent?: Scope) {
+    this.session = session;
+    this.path = path;
+    this.parent = parent;
+    this.attempt = parent?.attempt;
+    this.writer = parent?.writer;
+    this.cleanup = parent?.cleanup ?? false;
+  }
+
+  /** Makes this the current scope of `body` and of all that it starts. */
+  enter<T>(body: () => T): T {
+    return storage.run(this, body);
+  }
+
+  child(path: string): Scope {
+    return new Scope(this.session, path, this);
+  }
+
+  /** All cleanup blocks share one fiber, because a cancellation reaches parallel branches in no recorded order. */
+  cleanupScope(): Scope {
+    this.#cleanupScope ??= this.child(this.claim("cleanup"));
+    this.#cleanupScope.cleanup = true;
+    return this.#cleanupScope;
+  }
+
+  /** Whether the program cancelled this fiber, or one around it that no cleanup block shields it from. */
+  isCancelled(): boolean {
+    if (this.cancelled || !this.parent) return this.cancelled;
+    return this !== this.parent.#cleanupScope && this.parent.isCancelled();
+  }
+
+  /** Names the next call. The stash number keeps it apart from steps that survived a stash. */
+  claim(label: string, input = ""): string {
+    if (this.stashing) throw new UsageError(`fiber ${this.path} is still stashing; await the stash before ${label}`);
+    const key = `${label}\0${input}`;
+    const repeat = (this.#repeats.get(key) ?? 0) + 1;
+    this.#repeats.set(key, repeat);
+    const name = `${segment(label)}${this.stash ? `@${this.stash}` : ""}${repeat > 1 ? `#${repeat}` : ""}`;
+    return this.path ? `${this.path}/${name}` : name;
+  }
+
+  /** Identifies a step by the digest of its input. Prism parks the agent if a `fixed` name gets another input. */
+  identify(label: string, input: string, fixed?: string): StepIdentity {
+    return { name: this.claim(fixed ?? `${label}:${input.slice(0, 12)}`, input), stash: this.stash, cleanup: this.cleanup };
+  }
+
+  /** Forgets the calls that a stash has dropped. */
+  advance(): void {
+    this.stash++;
+    this.#repeats.clear();
+    this.#cleanupScope = undefined;
+  }
+
+  /** Refuses an operation that would wait forever for the step that contains it. */
+  checkCanSave(operation: string): void {
+    if (this.writer) throw new UsageError(`${operation} cannot save the directory inside step ${this.writer}; move it out`);
+  }
+}
+
+/** Escapes and shortens a label for use in a name. */
+export function segment(label: string): string {
+  const name = label.toWellFormed().replace(/[%/@#+\p{Cc}]/gu, encodeURIComponent);
+  const fits = name && label.isWellFormed() && Buffer.byteLength(name) <= LABEL_BYTES_MAX;
+  return fits ? name : `${name.slice(0, 16).toWellFormed()}:${digest(label).slice(0, 12)}`;
+}
+
+export function isInAgent(): boolean {
+  return storage.getStore() !== undefined;
+}
+
+/** Returns the scope of the calling code, which may be a read-only handler. */
+export function readingScope(): Scope {
+  const scope = storage.getStore();
+  if (!scope) throw new UsageError("this code is not running in an agent; call it from the function that you gave to `agent`");
+  return scope;
+}
+
+/** Returns the scope of the calling code. */
+export function currentScope(): Scope {
+  const scope = readingScope();
+  if (scope.reading) throw new UsageError("a read-only method cannot use steps, actions or fibers; make it an ordinary method");
+  return scope;
+}

@@ -1,0 +1,59 @@
+# One function for each test of sdks.rs. Agents import the TypeScript SDK from its packed file.
+node=/opt/prism-test/node
+[ -x $node/bin/node ] && [ -d /opt/prism-test/typescript/build ] || skip 'no Node.js tools; sudo scripts/setup-test-host installs them'
+cp -r "$repo/test/scenarios" programs
+cp "$repo"/{examples/agents/typescript/expenses.ts,test/e2e/tests/agents/typescript/*.ts} programs
+"$repo/sdk/typescript/tools/install" programs &
+installing=$!
+# A volume is much faster than uploading Node.js as an environment.
+volumes=(--volume="shared=$PWD/outside" --volume="node=$node:ro")
+start_server "${volumes[@]}"; wait $installing
+
+# scenarios LANGUAGES [NAMES]
+scenarios() { PRISM_API=$(context api) PRISM_TOKEN=$(context token) python3 -B programs/on_server.py outside "$@"; }
+sample() { scenarios python,typescript race; }
+
+# write_typescript NAME
+write_typescript() {
+    echo "{agent: $1, command: [/node/bin/node, $1.ts], files: [$1.ts, package.json, node_modules/prism], python: none,
+        idle_after: 200ms, volumes: [{name: shared, at: /outside}, {name: node, at: /node}]}" > "programs/$1.yaml"
+}
+
+example() {
+    write_typescript expenses; agent deploy programs/expenses.yaml
+    says booked agent call expenses/ada claim '{"item": "a book", "amount": 30}'
+    if agent call expenses/ada claim '{"item": "a book"}'; then false; fi
+    agent send expenses/ada --subject claim '{"item": "a desk", "amount": 300}'
+    soon has expenses/ada '.approvals[0].prompt' 'Pay 300 to ada for a desk?'
+    same "$(agent call expenses/ada total)" 30
+    agent approve expenses/ada
+    soon says '^330$' agent call expenses/ada total
+    same "$(agent call expenses/bob total)" 0
+}
+
+daemon_restart() {
+    write_typescript patient; agent run programs/patient.yaml --detach
+    held_at step; crash s1; release step; serve s1 "${volumes[@]}"
+    soon agent send patient hello; completes patient
+    has patient '[.result, .usage.tokens]' '["hello",7]'; same "$(effects)" step
+}
+
+actions() {
+    write_typescript tour; agent run programs/tour.yaml
+    has tour '.result | del(.runs)' '{"command":[3,"out\n"],"job":"COMPLETED","timer":"timer","values":true,"steps":300,"child":null}'
+    has tour '.result.runs > 1' true; same "$(effects)" 'command values'
+    write_typescript stuck; agent run programs/stuck.yaml --detach
+    settles stuck FAILED; says 'can never settle' get stuck .message
+}
+
+external() {
+    remote() { PRISM_API=$(context api) PRISM_TOKEN=$token $node/bin/node programs/remote.ts; }
+    echo '{agent: remote, external: true}' > remote.yaml; agent run remote.yaml --detach
+    token=$(agent token remote --for program)
+    remote > first.out & local first=$!
+    soon step_has remote wait .state WAITING
+    remote > second.out & local second=$!
+    wait $first; same "$(< first.out)" Stopped
+    agent send remote hello; wait $second
+    same "$(< second.out)" hello; has remote .result hello; same "$(effects)" step
+}

@@ -37,6 +37,7 @@ impl BareQemu {
                 false => Accelerator::Kvm,
             },
             cpus: 1,
+            nested_virtualization: false,
             memory_mib: MEMORY_MIB,
             boot: Boot::Kernel {
                 kernel: BootCache::new(shell.home().join("bare")).kernel(kernel)?,

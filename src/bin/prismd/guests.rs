@@ -9,10 +9,11 @@ use prism_types::Name;
 
 use crate::{help, offers};
 
-pub(crate) const FILE_KEYS: [&str; 7] = [
+pub(crate) const FILE_KEYS: [&str; 8] = [
     "vm_driver",
     "microvm_driver",
     "allow_emulation",
+    "allow_nested_virtualization",
     "microvm_kernel",
     "microvm_modules",
     "libvirt_uri",
@@ -43,6 +44,16 @@ pub(crate) struct GuestArgs {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = BoolishValueParser::new(), help_heading = help::GUESTS)]
     allow_emulation: Option<bool>,
+    /// Let microVMs run their own VMs, which exposes more of the host's KVM to them [default: false]
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_ALLOW_NESTED_VIRTUALIZATION",
+        value_name = "BOOL"
+    )]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = BoolishValueParser::new(), help_heading = help::GUESTS)]
+    allow_nested_virtualization: Option<bool>,
     /// Boot microVMs with this Linux kernel [default: the distribution's, in /boot]
     #[arg(long, global = true, env = "PRISM_MICROVM_KERNEL", value_name = "FILE")]
     #[arg(help_heading = help::GUESTS)]
@@ -79,6 +90,10 @@ pub(crate) fn read(flags: GuestArgs, file: GuestArgs) -> Result<GuestSettings, S
         allow_emulation: flags
             .allow_emulation
             .or(file.allow_emulation)
+            .unwrap_or(false),
+        allow_nested_virtualization: flags
+            .allow_nested_virtualization
+            .or(file.allow_nested_virtualization)
             .unwrap_or(false),
         kernel: checked_path("--microvm-kernel", kernel, "file", Path::is_file)?,
         modules: checked_path("--microvm-modules", modules, "directory", Path::is_dir)?,

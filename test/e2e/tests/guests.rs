@@ -1,8 +1,10 @@
 //! Tests VMs and microVMs, emulated where KVM is missing. Needs root and the guests of `test/guests/build.sh`.
 
+mod agents;
 mod e2b;
 mod forks;
 mod jobs;
+mod nesting;
 mod pauses;
 mod sandboxes;
 mod setup;

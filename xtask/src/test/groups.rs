@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::catalog::Suite;
 use super::report::Outcome;
 use super::session::{RunAs, Session};
-use super::{checks, host, machines, readme, remote_only};
+use super::{checks, host, kvm, machines, readme, remote_only};
 
 /// A named part of the tests.
 pub struct Group {
@@ -68,7 +68,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "javascript",
-        about: "eslint, tsc and unit tests on the JavaScript code",
+        about: "eslint, tsc and unit tests on JavaScript and TypeScript",
         phase: GroupPhase::Lint,
         long_only: false,
         skip_reason: host::javascript,
@@ -293,6 +293,14 @@ pub const GROUPS: &[Group] = &[
         long_only: false,
         skip_reason: host::guests,
         work: GroupWork::Tests(Suite::Guests, RunAs::Caller),
+    },
+    Group {
+        name: "kvm",
+        about: "microVMs on KVM inside an emulated VM: QEMU, and other monitors if supplied",
+        phase: GroupPhase::Emulated,
+        long_only: true,
+        skip_reason: kvm::unavailable,
+        work: GroupWork::Check(kvm::run),
     },
     Group {
         name: "machines",

@@ -135,7 +135,11 @@ pub fn unavailable() -> Option<String> {
 }
 
 /// Runs a check script and counts each `ok ...` or `FAILED ...` line as one result.
-fn run_checks(session: &Session<'_>, label: &str, command: &mut Command) -> Result<Outcome> {
+pub(super) fn run_checks(
+    session: &Session<'_>,
+    label: &str,
+    command: &mut Command,
+) -> Result<Outcome> {
     let result = session
         .slots
         .run(|| session.run_within(command, VM_TIMEOUT))?;

@@ -6,6 +6,7 @@ mod checks;
 mod disk_space;
 mod groups;
 mod host;
+mod kvm;
 pub mod machines;
 mod options;
 mod readme;

@@ -30,7 +30,7 @@ fn common() -> Value {
         "timeout": "5m", "grace": "30s", "file_times": [1], "volumes": ["/data:/data:ro"], "concurrency": 3, "priority": 5, "max_failures": 1, "after": ["b"],
         "labels": {"team": "blue"}, "network": ["a.example:443"], "publish": [8080], "secrets": ["key"], "devices": ["scope"],
         "services": ["web"], "inputs": ["a.csv"], "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
-        "overflow": {"clusters": ["b"], "after": "1m"}, "export_secrets": true,
+        "overflow": {"clusters": ["b"], "after": "1m", "prefer": "latency"}, "export_secrets": true,
         "constraints": {"disk": "ssd", "zone": ["a", "b"], "rack": {"not": "r1"}}, "preempt": true,
     })
 }
@@ -126,7 +126,7 @@ fn the_sandbox_schema_matches_the_parser() {
         "image_settings": true, "entrypoint": ["e"], "user": "app", "workdir": "/srv",
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
-        "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true,
+        "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true, "monitor": "qemu",
         "pause": {"on_timeout": true, "discard_memory": true, "wake": true, "retention": "1h"}, "annotations": {"a": "b"},
     });
     let parsed = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
@@ -211,13 +211,14 @@ fn the_workload_schema_matches_the_parser() {
         "scale": {"min": 0, "max": 2, "requests": 10, "idle": "1m"}, "update": {"drain": "5s"},
     });
     let settings = json!({
+        "cluster": "b", "export_secrets": true,
         "workload": "web", "image": "web:1", "hostname": "a", "domainname": "b", "extra_hosts": ["db=192.0.2.1"],
         "dns": ["192.0.2.2"], "dns_search": ["a.example"], "read_only": true, "shm_size": "64Mi",
         "tmpfs": ["/run", {"at": "/tmp", "size": "1Mi"}], "ulimits": {"nofile": {"soft": 64, "hard": 128}},
         "cap_add": ["CHOWN"], "cap_drop": ["ALL"], "no_new_privileges": true, "tty": true, "stdin_open": true,
         "log_bytes": "1Mi", "health": {"tcp": 80, "start_interval": "1s"},
     });
-    let microvm = json!({"name": "a", "kind": "microvm", "image": "a", "monitor": "qemu"});
+    let microvm = json!({"name": "a", "kind": "microvm", "image": "a", "monitor": "qemu", "pools": ["burst"]});
     let vm = json!({
         "name": "a", "kind": "vm", "image": format!("file:///a@sha256:{}", "0".repeat(64)),
         "vcpus": 2, "memory_mb": 512, "pool": "fast", "disks": [{"name": "data", "size_gb": 1}],

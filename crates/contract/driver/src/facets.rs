@@ -163,7 +163,7 @@ pub trait SnapshotFacet: Send + Sync {
     }
 }
 
-/// Freezes runs. A paused run keeps its memory, counts as running, and stays paused across daemon
+/// Freezes runs. A paused run keeps its reservation, counts as running, and stays paused across daemon
 /// restarts. [`crate::Driver::stop`] must work on it.
 pub trait PauseFacet: Send + Sync {
     /// Returns once the run is frozen. Idempotent; `NotFound` if the instance is not running.
@@ -204,6 +204,16 @@ pub trait AgentFacet: Send + Sync {
     /// The writable layer of the run's root, unless it is in memory. A caller may create it and
     /// then prepare the run with [`crate::DiskSource::Existing`].
     fn upper_layer(&self, id: InstanceId) -> Option<PathBuf>;
+
+    /// Whether a finished command left a process running, or `None` if the node's `/proc` shows that.
+    fn has_background_process(&self, _id: InstanceId) -> Option<bool> {
+        None
+    }
+
+    /// Makes the run see what the node has changed in its working directory; `NotFound` as for `freeze`.
+    fn refresh_workdir(&self, _id: InstanceId) -> DriverResult<()> {
+        Ok(())
+    }
 }
 
 /// Attaches to serial consoles.

@@ -1,7 +1,7 @@
 //! Node RPCs for sandbox channels and snapshots. Add new calls to [`crate::rpc`] instead.
 
 use bytes::Bytes as Blob;
-use prism_spec::{ImageRef, IsolationSpec};
+use prism_spec::{ImageRef, IsolationSpec, MonitorChoice};
 use prism_types::{DiskSnapshot, Endpoint, Id, InstanceId, Millis, Name, NodeId, Resources};
 use serde::{Deserialize, Serialize};
 
@@ -86,6 +86,10 @@ pub struct SnapshotOrigin {
     /// Set if the snapshot includes the memory.
     #[serde(default, with = "prism_types::named::only")]
     pub memory: Option<SavedMemory>,
+    /// The monitor that the source sandbox asked for.
+    #[serde(default, with = "prism_types::named::only")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monitor: Option<MonitorChoice>,
 }
 
 /// The conditions under which a snapshot's processes can continue.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_types::{Labels, Millis, Name, Resources};
 use serde::{Deserialize, Serialize};
 
-use crate::{ImageRef, IsolationSpec};
+use crate::{ImageRef, IsolationSpec, MonitorChoice};
 
 /// An isolated Linux environment that runs until it is deleted or expires.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,6 +38,10 @@ pub struct SandboxSpec {
     /// Boots a microVM from the snapshot's disk and ignores its memory.
     #[serde(default, with = "prism_types::named::only")]
     pub cold_boot: bool,
+    /// The monitor of a microVM. `None` selects the node's best.
+    #[serde(default, with = "prism_types::named::only")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monitor: Option<MonitorChoice>,
     /// When the sandbox pauses and resumes without being asked to.
     #[serde(default, with = "prism_types::named::only")]
     pub pause: PausePolicy,

@@ -255,7 +255,11 @@ fn offload(attached: &crate::Attachments, body: &mut Map<String, Value>) {
     body.extend(instance::without_nulls(json!({
         "pools": non_default(&rules.pools),
         "cluster": rules.cluster,
-        "overflow": overflow.map(|rule| json!({"clusters": rule.clusters, "after": duration(rule.after)})),
+        "overflow": overflow.map(|rule| instance::without_nulls(json!({
+            "clusters": rule.clusters,
+            "after": duration(rule.after),
+            "prefer": rule.by_latency.then_some("latency"),
+        }))),
         "rerun_after": rules.rerun_after.map(duration),
         "export_secrets": non_default(&rules.export_secrets),
         "verify": attached.verify.then_some(2),
@@ -353,6 +357,7 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
             "isolation": non_default(&spec.isolation),
             "annotations": non_default(&spec.annotations),
             "cold_boot": non_default(&spec.cold_boot),
+            "monitor": spec.monitor,
             "pause": non_default(&spec.pause).map(|pause| json!({
                 "on_timeout": pause.on_timeout,
                 "wake": pause.wake,

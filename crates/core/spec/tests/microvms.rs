@@ -52,9 +52,10 @@ fn firecracker_is_refused_with_shared_directories() {
 
 #[test]
 fn a_sandbox_keeps_its_isolation_as_an_instance_and_as_a_request() {
-    let sandbox =
-        parse_sandbox_wire(br#"{"isolation": "microvm", "snapshot": "a", "cold_boot": true}"#)
-            .unwrap();
+    let sandbox = parse_sandbox_wire(
+        br#"{"isolation": "microvm", "snapshot": "a", "cold_boot": true, "monitor": "qemu"}"#,
+    )
+    .unwrap();
     let spec = InstanceSpec::from(&sandbox);
     assert_eq!(
         (spec.required_kind(), spec.reserves().memory),
@@ -67,7 +68,9 @@ fn a_sandbox_keeps_its_isolation_as_an_instance_and_as_a_request() {
 #[test]
 fn an_ordinary_sandbox_sends_nothing_that_older_servers_refuse() {
     let body = sandbox_to_wire(&parse_sandbox_wire(b"{}").unwrap());
-    assert_eq!((body.get("isolation"), body.get("cold_boot")), (None, None));
+    for field in ["isolation", "cold_boot", "monitor"] {
+        assert_eq!(body.get(field), None, "{field}");
+    }
 }
 
 #[test]
@@ -114,4 +117,17 @@ fn a_sandbox_refuses_no_isolation_and_a_cold_boot_without_a_snapshot() {
 #[test]
 fn the_main_program_cannot_be_process_1() {
     assert_eq!(workload("init: false").unwrap_err().field, "init");
+}
+
+#[test]
+fn a_sandbox_refuses_a_monitor_that_cannot_run_it() {
+    for fields in [
+        "monitor: qemu",
+        "isolation: microvm\nmonitor: bochs",
+        "isolation: microvm\nmonitor: firecracker",
+        "isolation: microvm\nmonitor: firecracker\nimage: a\nvolumes: [{name: b}]",
+    ] {
+        let error = parse_file("a.yaml", format!("sandbox: a\n{fields}").as_bytes()).unwrap_err();
+        assert_eq!(error.field, "monitor", "{fields}");
+    }
 }

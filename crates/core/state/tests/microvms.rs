@@ -178,3 +178,20 @@ fn a_job_from_before_the_requirement_cannot_be_retried() {
     w.ok(require(true));
     assert_eq!(w.err(JobCommand::Retry { id }).reason, Reason::Forbidden);
 }
+
+#[test]
+fn a_sandbox_fits_only_nodes_that_have_its_monitor() {
+    let mut node = cluster().state.node(node_id(1)).unwrap().record().clone();
+    let driver = node.offers.drivers.entry("microvm".to_owned()).or_default();
+    driver.monitors.insert("qemu".to_owned(), "7.2".to_owned());
+    let mismatch = |monitor: &str| {
+        let spec = SandboxSpec {
+            isolation: IsolationSpec::MicroVm,
+            monitor: monitor.parse().ok(),
+            ..sandbox_spec(None)
+        };
+        instance_mismatch(&node, &InstanceSpec::from(&spec)).map(|it| it.to_string())
+    };
+    assert_eq!(mismatch("qemu"), None);
+    assert!(mismatch("firecracker").unwrap().contains("firecracker"));
+}

@@ -3,13 +3,14 @@
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use prism_vm_protocol::guest::{SERIAL_PORT, VSOCK_ARGUMENT, VSOCK_PORT};
-use prism_vm_protocol::mux;
+use prism_vm_protocol::mux::{GuestMux, Session};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{Domain, SockAddr, Socket, Type};
 
@@ -27,29 +28,33 @@ pub fn serve() -> io::Result<Infallible> {
     }
 }
 
-fn serve_connection(agent: &Arc<Agent>, connection: OwnedFd) -> io::Result<()> {
-    mux::serve(connection, |stream, session| {
-        let agent = agent.clone();
-        // A failure closes the stream, which the host reports.
-        let _ = spawn(move || agent.serve(stream, &session));
-    })
+fn serve_stream(agent: &Arc<Agent>, stream: UnixStream, session: Session) {
+    let agent = agent.clone();
+    // A failure closes the stream, which the host reports.
+    let _ = spawn(move || agent.serve(stream, &session));
 }
 
 fn serve_vsock(agent: &Arc<Agent>) -> io::Result<Infallible> {
     let listener = Socket::new(Domain::VSOCK, Type::STREAM, None)?;
     listener.bind(&SockAddr::vsock(libc::VMADDR_CID_ANY, VSOCK_PORT))?;
     listener.listen(4)?;
+    let mut mux = GuestMux::default();
     loop {
-        let (connection, peer) = match listener.accept() {
-            Err(e) if matches!(e.raw_os_error(), Some(libc::EINTR | libc::ECONNRESET)) => continue,
-            accepted => accepted?,
-        };
-        // Any user in the guest can connect over the vsock loopback.
-        if matches!(peer.as_vsock_address(), Some((libc::VMADDR_CID_HOST, _))) {
-            // A connection from before a restore may not have been reset yet.
-            let agent = agent.clone();
-            spawn(move || drop(serve_connection(&agent, connection.into())))?;
+        match listener.accept() {
+            // Any user in the guest can connect over the vsock loopback.
+            Ok((connection, peer)) => {
+                if matches!(peer.as_vsock_address(), Some((libc::VMADDR_CID_HOST, _))) {
+                    mux.set_transport(connection)?;
+                }
+            }
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EINTR | libc::ECONNRESET)) => {}
+            Err(e) => return Err(e),
         }
+        // The newest connection wins, because one from before a save may never be reset. After an
+        // error, the host connects again.
+        let _ = mux.serve(Some(listener.as_fd()), |stream, session| {
+            serve_stream(agent, stream, session);
+        });
     }
 }
 
@@ -65,6 +70,8 @@ fn serve_serial(agent: &Arc<Agent>) -> io::Result<Infallible> {
             "port {SERIAL_PORT} is missing; use a kernel with virtio_console"
         ))
     })?;
+    let mut mux = GuestMux::default();
+    mux.set_transport(port.try_clone()?)?;
     loop {
         // The port reports a hangup until the host connects, so `poll` cannot block for that.
         let is_connected = || {
@@ -72,7 +79,7 @@ fn serve_serial(agent: &Arc<Agent>) -> io::Result<Infallible> {
             poll(&mut fds, Some(&Timespec::default())) == Ok(0)
         };
         if wait_until(PORT_TIMEOUT, is_connected) {
-            serve_connection(agent, port.try_clone()?.into())?;
+            mux.serve(None, |stream, session| serve_stream(agent, stream, session))?;
         }
     }
 }

@@ -29,6 +29,8 @@ pub(crate) struct GuestOptions {
     /// See [`MachineProfile::image`].
     pub(crate) image: String,
     pub(crate) restore: Option<SavedMemory>,
+    /// Whether the guest runs a durable agent.
+    pub(crate) is_agent: bool,
 }
 
 /// Prepares the guests of instances and tasks.
@@ -91,6 +93,7 @@ impl GuestFactory {
                 .map_or(GRACE, |program| grace_of(&program.env)),
             image: String::new(),
             restore: None,
+            is_agent: false,
         };
         let jail = self.prepare(launch, dir, &options)?;
         self.create_disk(dir, disk_size(launch))?;
@@ -105,14 +108,9 @@ impl GuestFactory {
         options: &GuestOptions,
     ) -> DriverResult<Launch> {
         let support = self.support().map_err(DriverError::Unsupported)?;
-        if let Some(device) = launch.devices.first() {
-            return Err(DriverError::Unsupported(format!(
-                "a microVM cannot use {}; remove `devices` and `gpu`",
-                device.display()
-            )));
-        }
-        let mounts = MountPlan::new(launch);
-        let (monitor, profile) = select_machine(&support, launch, &mounts, options)?;
+        check_launch(launch, options)?;
+        let mounts = MountPlan::new(launch, options.is_agent);
+        let (monitor, profile) = select_machine(&self.config, &support, launch, &mounts, options)?;
         let failed = failed_to("prepare the guest");
         let mut files = match &options.restore {
             Some(saved) => saved.files_for(&profile)?,
@@ -158,11 +156,9 @@ impl GuestFactory {
             outer.relations.clone_from(&inner.relations);
         }
         jail.limits.timeout = launch.limits.timeout;
-        if let (Scratch::Disk { dir, .. }, false) = (&launch.scratch, launch.is_instance()) {
-            jail.scratch = Scratch::Disk {
-                dir: dir.clone(),
-                bytes: disk_size(launch),
-            };
+        if let Some(dir) = jail_scratch(launch, dir, options) {
+            let bytes = disk_size(launch);
+            jail.scratch = Scratch::Disk { dir, bytes };
         }
         Ok(Launch {
             layers: layout.work_layers,
@@ -209,6 +205,26 @@ impl GuestFactory {
                 .transpose()?,
             memory: None,
         })
+    }
+}
+
+fn check_launch(launch: &Launch, options: &GuestOptions) -> DriverResult<()> {
+    match launch.devices.first() {
+        Some(device) => Err(DriverError::Unsupported(format!(
+            "a microVM cannot use {}; remove `devices` and `gpu`",
+            device.display()
+        ))),
+        None if options.is_agent => crate::agents::check_image(launch),
+        None => Ok(()),
+    }
+}
+
+/// Where the jail keeps its `/work`, if the worker reads that.
+fn jail_scratch(launch: &Launch, dir: &RunDir, options: &GuestOptions) -> Option<PathBuf> {
+    match &launch.scratch {
+        _ if options.is_agent => Some(crate::agents::scratch_dir(dir)),
+        Scratch::Disk { dir, .. } if !launch.is_instance() => Some(dir.clone()),
+        _ => None,
     }
 }
 

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod agents;
 pub mod boot;
 mod control;
 mod driver;
@@ -44,6 +45,8 @@ pub struct MicroVmConfig {
     pub enabled: bool,
     /// Whether QEMU may emulate the CPU if KVM is unavailable.
     pub allow_emulation: bool,
+    /// Whether guests see the CPU's `vmx` or `svm` feature.
+    pub allow_nested_virtualization: bool,
     /// The guests' kernel. The default is the distribution's.
     pub kernel: Option<PathBuf>,
     /// That kernel's modules.
@@ -61,6 +64,7 @@ impl MicroVmConfig {
             cache_dir,
             enabled: true,
             allow_emulation: false,
+            allow_nested_virtualization: false,
             kernel: None,
             modules: None,
             skip_reseed: false,
@@ -84,6 +88,7 @@ struct MicroVmHost {
     jails: InstanceJails,
     memory: MemoryStore,
     status: StatusTracker,
+    frozen_agents: agents::FrozenAgents,
 }
 
 impl MicroVmHost {
@@ -115,6 +120,7 @@ impl MicroVmDriver {
             )?,
             memory: MemoryStore::new(&config),
             status: StatusTracker::default(),
+            frozen_agents: agents::FrozenAgents::default(),
             factory: Arc::new(GuestFactory::new(config, runtime)),
             files,
         });

@@ -19,7 +19,7 @@ use crate::mounts::{GuestLayout, MountPlan};
 use crate::profile::{MACHINE_REVISION, MachineProfile};
 use crate::snapshot::BootFiles;
 use crate::support::{has_virtiofs, select_monitor};
-use crate::{MicroVmSupport, random_bytes};
+use crate::{MicroVmConfig, MicroVmSupport, random_bytes};
 
 const WRITABLE_DISK: u8 = 0;
 const ROOT_DISK: u8 = 1;
@@ -30,6 +30,7 @@ const LOCAL_MAC: u8 = 0x02;
 const BOOT_RESERVE_MIB: u64 = 32;
 
 pub(crate) fn select_machine<'a>(
+    config: &MicroVmConfig,
     support: &'a MicroVmSupport,
     launch: &Launch,
     mounts: &MountPlan<'_>,
@@ -54,6 +55,9 @@ pub(crate) fn select_machine<'a>(
         monitor: monitor.kind,
         version: monitor.version.clone(),
         emulated: monitor.emulated,
+        // A restored guest keeps the CPU that it booted with.
+        nested: config.allow_nested_virtualization
+            && options.restore.as_ref().is_none_or(|it| it.profile.nested),
         cpus,
         memory_mib: options.resources.memory.0 >> 20,
         network: launch.network.is_some() || launch.service.is_some(),
@@ -146,6 +150,7 @@ pub(crate) fn build_machine(
             false => Accelerator::Kvm,
         },
         cpus: profile.cpus,
+        nested_virtualization: profile.nested,
         memory_mib: profile.memory_mib,
         boot: Boot::Kernel {
             kernel: jail.mount(&files.kernel, "kernel", true),

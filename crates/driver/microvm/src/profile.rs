@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "profile.json";
 /// Increase this when a monitor's machine type or devices, or the guest protocol, change incompatibly.
-pub(crate) const MACHINE_REVISION: u32 = 1;
+pub(crate) const MACHINE_REVISION: u32 = 2;
+/// The first revision whose shim knows `ControlRequest::Suspend`.
+pub(crate) const SUSPEND_REVISION: u32 = 2;
 pub(crate) const COLD_BOOT_HINT: &str =
     "use --cold-boot (`cold_boot: true`) to start from its files only";
 
@@ -20,6 +22,9 @@ pub(crate) struct MachineProfile {
     pub(crate) monitor: MonitorKind,
     pub(crate) version: String,
     pub(crate) emulated: bool,
+    /// Whether the guest sees `vmx` or `svm`. Revision 1 did not record this.
+    #[serde(default)]
+    pub(crate) nested: bool,
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u64,
     pub(crate) network: bool,
@@ -48,7 +53,7 @@ impl MachineProfile {
         }
     }
 
-    fn facts(&self) -> [String; 8] {
+    fn facts(&self) -> [String; 9] {
         [
             self.shared
                 .clone()
@@ -61,6 +66,10 @@ impl MachineProfile {
                 "KVM"
             })
             .to_owned(),
+            format!(
+                "nested virtualisation {}",
+                if self.nested { "allowed" } else { "hidden" }
+            ),
             format!("a vCPU count of {}", self.cpus),
             format!("{} of memory", Bytes::mib(self.memory_mib)),
             format!(
@@ -69,6 +78,23 @@ impl MachineProfile {
             ),
             format!("the image {}", self.image),
         ]
+    }
+
+    /// Checks that this release can restore the memory of a guest that runs on this machine.
+    pub(crate) fn check_save(&self) -> DriverResult<()> {
+        if let Some(shared) = &self.shared {
+            return Err(DriverError::Unsupported(format!(
+                "cannot save this guest's memory, because {shared} uses virtiofs; use an OCI image without volumes, or save only the files"
+            )));
+        }
+        if self.revision != MACHINE_REVISION {
+            // `Unsupported` would make a fork copy only the files.
+            return Err(DriverError::Invalid(format!(
+                "cannot save this guest's memory, because another release started it with machine revision {}, not {MACHINE_REVISION}; stop and start the sandbox",
+                self.revision
+            )));
+        }
+        Ok(())
     }
 
     /// Checks that memory saved on this machine can continue on `target`.
@@ -92,12 +118,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_released_guest_is_readable_but_its_memory_is_refused() {
+        let text = r#"{"revision": 1, "monitor": "qemu", "version": "7.2", "emulated": false,
+            "cpus": 1, "memory_mib": 256, "network": false, "shared": null, "image": "a"}"#;
+        let released: MachineProfile = serde_json::from_str(text).unwrap();
+        let current = MachineProfile {
+            revision: MACHINE_REVISION,
+            ..released.clone()
+        };
+        assert_eq!(current.check_save(), Ok(()));
+        for refused in [released.check_save(), released.check_restore(&current)] {
+            assert!(
+                matches!(refused, Err(DriverError::Invalid(why)) if why.contains("revision 1"))
+            );
+        }
+    }
+
+    #[test]
     fn any_difference_refuses_a_restore_and_offers_a_cold_boot() {
         let saved = MachineProfile {
             revision: 1,
             monitor: MonitorKind::Qemu,
             version: "7.2".into(),
             emulated: false,
+            nested: false,
             cpus: 1,
             memory_mib: 256,
             network: false,
@@ -118,6 +162,7 @@ mod tests {
         refuses(|it| it.monitor = MonitorKind::Firecracker, "firecracker");
         refuses(|it| it.version = "8.0".into(), "8.0");
         refuses(|it| it.emulated = true, "emulated");
+        refuses(|it| it.nested = true, "nested");
         refuses(|it| it.cpus = 4, "4");
         refuses(|it| it.memory_mib = 512, "512Mi");
         refuses(|it| it.network = true, "network");

@@ -4,7 +4,6 @@ use std::io;
 use std::net::TcpStream;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,7 +52,7 @@ fn handle(shim: &Arc<Shim>, client: UnixStream) -> io::Result<()> {
     match outcome? {
         Outcome::Done | Outcome::State(_) => Ok(()),
         Outcome::Console => shim.console.attach(client),
-        Outcome::Agent => shim.agent.attach(&*shim.monitor, &client),
+        Outcome::Agent => shim.agent.attach(&*shim.monitor(), &client),
         Outcome::Connection(guest) => splice(client, guest),
     }
 }
@@ -62,26 +61,45 @@ fn execute(shim: &Arc<Shim>, client: &UnixStream, request: ControlRequest) -> io
     use ControlRequest as Request;
     let is_microvm = shim.config.guest.is_some();
     match request {
-        Request::State => return shim.monitor.state().map(Outcome::State),
+        Request::State => return machine_state(shim).map(Outcome::State),
         Request::Stop { grace_ms } => shim.send(Event::Stop(Duration::from_millis(grace_ms))),
         Request::Pause if is_microvm => shim.link.pause(shim)?,
-        Request::Pause => shim.monitor.pause()?,
+        Request::Pause => shim.monitor().pause()?,
         Request::Resume if is_microvm => shim.link.resume(shim)?,
-        Request::Resume => shim.monitor.resume()?,
-        Request::Save(directory) => save(shim, &directory)?,
+        Request::Resume => shim.monitor().resume()?,
+        Request::Save(directory) => {
+            check_saveable(shim)?;
+            std::fs::create_dir_all(&directory).map_err(|e| path_error("create", &directory, e))?;
+            shim.link.save(shim, &directory)?;
+        }
+        Request::Suspend if is_microvm => {
+            check_saveable(shim)?;
+            shim.link.suspend(shim)?;
+        }
         // The guest sends nothing until the client, after our response, has sent its request.
         Request::Guest if is_microvm => shim.link.mux()?.attach(client.try_clone()?)?,
-        Request::Guest => return Err(unsupported("this operation needs a microVM")),
+        Request::Guest | Request::Suspend => {
+            return Err(unsupported("this operation needs a microVM"));
+        }
         _ if is_microvm => return Err(unsupported("this operation needs a full VM")),
         Request::Agent => return Ok(Outcome::Agent),
         Request::Console => return Ok(Outcome::Console),
-        Request::Connect(port) => return shim.monitor.connect_port(port).map(Outcome::Connection),
+        Request::Connect(port) => {
+            return shim.monitor().connect_port(port).map(Outcome::Connection);
+        }
         Request::Forward(port) => full_vm::forward(shim.clone(), receive_listener(client)?, port)?,
     }
     Ok(Outcome::Done)
 }
 
-fn save(shim: &Shim, directory: &Path) -> io::Result<()> {
+fn machine_state(shim: &Shim) -> io::Result<MachineState> {
+    match shim.link.suspension.is_active() {
+        true => Ok(MachineState::Paused),
+        false => shim.monitor().state(),
+    }
+}
+
+fn check_saveable(shim: &Shim) -> io::Result<()> {
     if !shim.config.machine.shares.is_empty() {
         return Err(unsupported(
             "cannot save the memory of a guest that uses virtiofs",
@@ -92,14 +110,13 @@ fn save(shim: &Shim, directory: &Path) -> io::Result<()> {
             "cannot save the memory of a guest with a main program",
         ));
     }
-    if shim.monitor.state()? != MachineState::Paused {
+    if machine_state(shim)? != MachineState::Paused {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             "the guest must be paused to save its memory",
         ));
     }
-    std::fs::create_dir_all(directory).map_err(|e| path_error("create", directory, e))?;
-    shim.link.save(shim, directory)
+    Ok(())
 }
 
 pub fn receive_listener<L: From<OwnedFd>>(client: &UnixStream) -> io::Result<L> {

@@ -17,7 +17,7 @@ const POWER_BUTTON_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_FORWARDED_CONNECTIONS: usize = 128;
 
 pub fn run(shim: &Shim) -> io::Result<()> {
-    shim.monitor.start()?;
+    shim.monitor().start()?;
     shim.started.get_or_init(|| ());
     Ok(())
 }
@@ -27,8 +27,8 @@ pub fn shut_down(shim: &Arc<Shim>) -> io::Result<()> {
     shim.started.wait();
     loop {
         // An exiting monitor refuses both, and must not be killed while it flushes the disks.
-        let _ = shim.monitor.resume();
-        let _ = shim.monitor.press_power_button();
+        let _ = shim.monitor().resume();
+        let _ = shim.monitor().press_power_button();
         std::thread::sleep(POWER_BUTTON_INTERVAL);
     }
 }
@@ -39,7 +39,7 @@ pub fn forward(shim: Arc<Shim>, listener: TcpListener, port: u16) -> io::Result<
     let handle = move |client: TcpStream| {
         client.set_nodelay(true)?;
         rustix::net::sockopt::set_socket_keepalive(&client, true)?;
-        splice(client, shim.monitor.connect_port(port)?)
+        splice(client, shim.monitor().connect_port(port)?)
     };
     threads::spawn(move || threads::serve(listener.incoming(), MAX_FORWARDED_CONNECTIONS, handle))
         .map(drop)

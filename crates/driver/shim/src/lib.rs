@@ -7,6 +7,7 @@ mod control;
 mod full_vm;
 mod lifecycle;
 mod microvm;
+mod monitor_slot;
 mod processes;
 mod program;
 mod report;

@@ -19,7 +19,7 @@ use signal_hook::consts::SIGTERM;
 use signal_hook::iterator::Signals;
 
 use crate::console::Console;
-use crate::processes::Processes;
+use crate::monitor_slot::MonitorSlot;
 use crate::program::FORWARDED_SIGNALS;
 use crate::report::{Ending, RunProgress};
 use crate::shim::Shim;
@@ -76,8 +76,9 @@ fn run_guest(directory: &Path) -> io::Result<ExitReport> {
     };
     let (events, received) = sync_channel(MAX_EVENTS);
     let (monitor_input, console_input) = io::pipe()?;
+    let monitor = prism_vmm::create(config.monitor, monitor_config.clone())?;
     let shim = Arc::new(Shim {
-        monitor: prism_vmm::create(config.monitor, monitor_config.clone())?,
+        processes: MonitorSlot::new(monitor, monitor_config, monitor_input),
         config,
         console: Console::new(console_input),
         events,
@@ -85,20 +86,23 @@ fn run_guest(directory: &Path) -> io::Result<ExitReport> {
         link: Default::default(),
         agent: Default::default(),
     });
-    let processes = Processes::start(&shim, &monitor_config, monitor_input)?;
+    shim.processes.spawn(&shim)?;
+    shim.processes.watch(&shim);
     shim.spawn(|shim| match &shim.config.guest {
         Some(guest) => microvm::run(shim, guest),
         None => full_vm::run(shim),
-    })?;
-    control::start(shim.clone(), listener)?;
-    handle_signals(shim.clone(), signals, directory.join(GRACE_FILE))?;
+    })
+    .and_then(|()| control::start(shim.clone(), listener))
+    .and_then(|()| handle_signals(shim.clone(), signals, directory.join(GRACE_FILE)))
+    .inspect_err(|_| drop(shim.processes.kill()))?;
 
     let mut progress = RunProgress::default();
     let ending = supervise(&shim, &received, &mut progress)
         .unwrap_or_else(|e| Ending::Failed(e.to_string()));
     progress.started = shim.started.get().is_some();
-    let exit = processes.finish();
-    Ok(progress.report(&shim.config, ending, &exit, shim.monitor.shutdown_cause()))
+    let exit = shim.processes.kill();
+    shim.link.suspension.discard(&shim);
+    Ok(progress.report(&shim.config, ending, &exit, shim.monitor().shutdown_cause()))
 }
 
 fn handle_signals(shim: Arc<Shim>, mut signals: Signals, grace_file: PathBuf) -> io::Result<()> {
@@ -171,7 +175,7 @@ fn supervise(
     }
     progress.grace_exceeded = true;
     // Pausing flushes the monitor's caches, such as qcow2 metadata.
-    shim.spawn(|shim| shim.monitor.pause().map(|()| shim.send(Event::Flushed)))?;
+    shim.spawn(|shim| shim.monitor().pause().map(|()| shim.send(Event::Flushed)))?;
     receive(events, Some(Instant::now() + EXIT_DELAY));
     Ok(Ending::Killed)
 }

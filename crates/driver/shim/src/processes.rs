@@ -6,6 +6,7 @@ use std::os::unix::net::UnixListener;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use prism_types::ExitStatus;
@@ -34,6 +35,16 @@ pub struct MonitorExit {
     pub diagnostics: String,
 }
 
+impl MonitorExit {
+    pub fn unknown() -> Self {
+        Self {
+            status: ExitStatus::Unknown,
+            console: String::new(),
+            diagnostics: String::new(),
+        }
+    }
+}
+
 impl Processes {
     pub fn start(shim: &Arc<Shim>, config: &MonitorConfig, input: PipeReader) -> io::Result<Self> {
         let (diagnostics, stderr) = io::pipe()?;
@@ -47,10 +58,10 @@ impl Processes {
                 .stdout(Stdio::null())
                 .stderr(stderr.try_clone()?);
             let failure = Event::Failed("the virtiofs server exited".to_owned());
-            servers.push(OwnedChild::spawn(command, shim.clone(), failure)?);
+            servers.push(OwnedChild::spawn(command, shim.clone(), failure, true)?);
         }
         let (output, stdout) = io::pipe()?;
-        let mut command = shim.monitor.command()?;
+        let mut command = shim.monitor().command()?;
         command.stdin(input).stdout(stdout).stderr(stderr);
         // A microVM's log has only its program's output.
         let log = shim
@@ -61,11 +72,21 @@ impl Processes {
             .transpose()?;
         let shim = shim.clone();
         Ok(Self {
-            monitor: OwnedChild::spawn(command, shim.clone(), Event::MonitorExited)?,
+            monitor: OwnedChild::spawn(command, shim.clone(), Event::MonitorExited, false)?,
             servers,
             console: spawn(move || shim.console.relay(output, log))?,
             diagnostics: spawn(|| read_tail(diagnostics, DIAGNOSTICS_BYTES, |_| {}))?,
         })
+    }
+
+    /// Reports the monitor's exit, even if it has already happened.
+    pub fn watch(&self, shim: &Shim) {
+        self.monitor.is_watched.store(true, Ordering::SeqCst);
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+        let pid = Pid::from_child(&self.monitor.child);
+        if let Ok(Some(_)) = waitid(WaitId::Pid(pid), options) {
+            shim.send(Event::MonitorExited);
+        }
     }
 
     /// Kills the processes that are still running.
@@ -81,25 +102,40 @@ impl Processes {
 }
 
 /// A child that is killed when dropped.
-struct OwnedChild(Child);
+struct OwnedChild {
+    child: Child,
+    /// Whether an exit is reported.
+    is_watched: Arc<AtomicBool>,
+}
 
 impl OwnedChild {
-    fn spawn(mut command: Command, shim: Arc<Shim>, on_exit: Event) -> io::Result<Self> {
+    fn spawn(
+        mut command: Command,
+        shim: Arc<Shim>,
+        on_exit: Event,
+        watch: bool,
+    ) -> io::Result<Self> {
         // The shim's environment has the guest's secrets.
         let child = command.env_clear().spawn();
-        let child = Self(child.map_err(|e| path_error("run", command.get_program().as_ref(), e))?);
-        let pid = Pid::from_child(&child.0);
+        let child = Self {
+            child: child.map_err(|e| path_error("run", command.get_program().as_ref(), e))?,
+            is_watched: Arc::new(watch.into()),
+        };
+        let (pid, is_watched) = (Pid::from_child(&child.child), child.is_watched.clone());
         spawn(move || {
             // Leaves the zombie, so that `kill` cannot hit a reused PID.
             let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
             let _ = rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options));
-            shim.send(on_exit);
+            if is_watched.load(Ordering::SeqCst) {
+                shim.send(on_exit);
+            }
         })?;
         Ok(child)
     }
 
     fn kill(&mut self) -> Option<ExitStatus> {
-        let status = self.0.kill().and_then(|()| self.0.wait()).ok()?;
+        self.is_watched.store(false, Ordering::SeqCst);
+        let status = self.child.kill().and_then(|()| self.child.wait()).ok()?;
         status
             .code()
             .map(ExitStatus::Code)

@@ -11,11 +11,12 @@ use crate::console::Console;
 use crate::full_vm::AgentChannel;
 use crate::lifecycle::Event;
 use crate::microvm::GuestLink;
+use crate::monitor_slot::MonitorSlot;
 use crate::threads;
 
 pub struct Shim {
     pub config: ShimConfig,
-    pub monitor: Box<dyn Monitor>,
+    pub processes: MonitorSlot,
     pub console: Console,
     pub events: SyncSender<Event>,
     /// Set when the guest has started. Waiting needs no deadline: the shim exits if the start fails.
@@ -27,6 +28,11 @@ pub struct Shim {
 }
 
 impl Shim {
+    /// The current monitor, or the last one while the guest is suspended.
+    pub fn monitor(&self) -> Arc<dyn Monitor> {
+        self.processes.monitor()
+    }
+
     pub fn send(&self, event: Event) {
         // The receiver is gone only while the shim exits.
         let _ = self.events.send(event);

@@ -27,6 +27,7 @@ pub fn config(monitor_path: PathBuf) -> ShimConfig {
                 tsc_khz: probe::tsc_khz(),
             },
             cpus: 1,
+            nested_virtualization: false,
             memory_mib: 256,
             boot: Boot::Firmware {
                 uefi: None,
@@ -113,6 +114,19 @@ impl TestShim {
 
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    /// The resident memory of the shim and its monitor, in MiB.
+    pub fn resident_mib(&self) -> u64 {
+        let shim = self.child.id().to_string();
+        let listed = Command::new("ps")
+            .args(["-o", "rss=", "--pid", &shim, "--ppid", &shim])
+            .output();
+        let sizes = String::from_utf8(listed.unwrap().stdout).unwrap();
+        let kib = sizes
+            .split_whitespace()
+            .map(|it| it.parse::<u64>().unwrap());
+        kib.sum::<u64>() >> 10
     }
 
     pub fn report(&mut self) -> ExitReport {

@@ -42,6 +42,9 @@ pub struct Machine {
     pub accelerator: Accelerator,
     /// Number of vCPUs.
     pub cpus: u32,
+    /// Whether the vCPUs keep the host's `vmx` or `svm` feature.
+    #[serde(default)]
+    pub nested_virtualization: bool,
     /// Guest memory in MiB.
     pub memory_mib: u64,
     /// How the guest boots, which also selects the machine type.

@@ -139,7 +139,11 @@ fn vm_config(config: &MonitorConfig) -> io::Result<Value> {
         }));
     }
     let mut vm = json!({
-        "cpus": {"boot_vcpus": machine.cpus, "max_vcpus": machine.cpus, "nested": false},
+        "cpus": {
+            "boot_vcpus": machine.cpus,
+            "max_vcpus": machine.cpus,
+            "nested": machine.nested_virtualization,
+        },
         "memory": {"size": machine.memory_mib << 20, "shared": !shares.is_empty()},
         "payload": {
             "kernel": settings.kernel,

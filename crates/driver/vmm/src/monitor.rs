@@ -80,13 +80,9 @@ pub trait Monitor: Debug + Send + Sync {
     fn resume(&self) -> io::Result<()>;
 
     /// Writes a paused guest's memory and device state into an existing directory. The guest may
-    /// run briefly first, so copy its disks afterwards.
+    /// run briefly first, so copy its disks afterwards. Close the connection to the guest
+    /// beforehand, because Firecracker resets it.
     fn save(&self, directory: &Path) -> io::Result<()>;
-
-    /// Whether [`Monitor::save`] resets the connection to the guest.
-    fn save_disconnects_guest(&self) -> bool {
-        false
-    }
 
     /// Presses a full VM's power button.
     fn press_power_button(&self) -> io::Result<()> {

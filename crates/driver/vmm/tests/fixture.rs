@@ -1,6 +1,7 @@
 //! Runs a monitor or its stand-in as the shim does.
 
 use std::fs::{self, File};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -31,6 +32,7 @@ impl Fixture {
         let machine = Machine {
             accelerator: Accelerator::Kvm,
             cpus: 1,
+            nested_virtualization: false,
             memory_mib: 256,
             boot: Boot::Kernel {
                 kernel: path("kernel"),
@@ -99,11 +101,15 @@ pub struct MonitorProcess {
 }
 
 impl MonitorProcess {
-    pub fn connect(&self) -> Mux {
+    pub fn transport(&self) -> UnixStream {
         let stream = wait::until("the guest", TIMEOUT, || {
             Ok(self.monitor.connect_guest().ok())
         });
-        Mux::connect(stream.unwrap(), TIMEOUT).unwrap()
+        stream.unwrap()
+    }
+
+    pub fn connect(&self) -> Mux {
+        Mux::connect(self.transport(), TIMEOUT).unwrap()
     }
 
     pub fn console(&self) -> String {

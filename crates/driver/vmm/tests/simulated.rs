@@ -86,6 +86,31 @@ fn cloud_hypervisor_receives_the_machine() {
 }
 
 #[test]
+fn firecracker_hides_vmx_and_svm() {
+    let vm = accepted_config(Firecracker, |_| {});
+    let cleared = [0, 1].map(|index| {
+        let entry = &vm["/cpu-config"]["cpuid_modifiers"][index];
+        let change = &entry["modifiers"][0];
+        json!([entry["leaf"], change["register"], change["bitmap"]])
+    });
+    assert_eq!(
+        cleared,
+        [
+            json!(["0x1", "ecx", "0bxxxxxxxxxxxxxxxxxxxxxxxxxx0xxxxx"]),
+            json!(["0x80000001", "ecx", "0bxxxxxxxxxxxxxxxxxxxxxxxxxxxxx0xx"]),
+        ]
+    );
+}
+
+#[test]
+fn nested_virtualization_can_be_allowed() {
+    let [firecracker, cloud_hypervisor] =
+        KINDS.map(|kind| accepted_config(kind, |it| it.nested_virtualization = true));
+    assert_eq!(firecracker.get("/cpu-config"), None);
+    assert_eq!(cloud_hypervisor["cpus"]["nested"], true);
+}
+
+#[test]
 fn a_failed_start_reports_the_monitors_reason() {
     for mut fixture in KINDS.map(fixture) {
         fixture.config.machine.disks[1].path = fixture.path("lost-disk");

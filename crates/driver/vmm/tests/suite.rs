@@ -109,20 +109,20 @@ pub fn a_restored_guest_has_the_saved_memory(fixture: Fixture) {
 }
 
 pub fn a_guest_continues_after_successful_and_failed_saves(fixture: Fixture) {
-    let (process, mut mux) = boot(&fixture);
+    let (process, mux) = boot(&fixture);
     let valid = vec![fixture.new_directory(), fixture.new_directory()];
     for directories in [vec![fixture.path("missing")], valid] {
         process.monitor.pause().unwrap();
+        let stream = open(&mux);
+        mux.detach();
         for directory in directories {
             let saved = process.monitor.save(&directory);
             assert_eq!(saved.is_ok(), directory.exists(), "{saved:?}");
             assert_eq!(process.monitor.state().unwrap(), MachineState::Paused);
         }
         process.monitor.resume().unwrap();
-        if process.monitor.save_disconnects_guest() {
-            mux.close();
-            mux = process.connect();
-        }
+        mux.reattach(process.transport(), TIMEOUT).unwrap();
+        assert_eq!(call(stream, &Request::Ping), Ok(Reply::Done));
         assert!(is_set_up(&mux));
     }
 }

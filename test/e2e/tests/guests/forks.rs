@@ -89,3 +89,14 @@ fn each_fork_has_its_own_host_name() {
         r#"create_box; forks=$(sb fork box --count 2); same "$(distinct hostname box $forks)" 3"#,
     );
 }
+
+#[test]
+fn a_fork_leaves_running_commands_attached_to_the_original() {
+    with_busybox(
+        r#"create_box --monitor qemu; guest box 'mkfifo go'
+guest box 'echo started; read who < go; echo "$who"; exit 7' > said & command=$!
+soon grep -q started said; fork=$(sb fork box)
+guest $fork 'echo fork > go'; guest box 'echo original > go'
+status=0; wait $command || status=$?; same "$status $(xargs < said)" '7 started original'"#,
+    );
+}

@@ -11,6 +11,9 @@ use crate::{
     MonitorChoice, ProcessSpec, VmSpec, limits,
 };
 
+pub(super) const NO_VIRTIOFS: &str =
+    "Firecracker has no virtiofs, which `volumes` and `image: host` need; remove `monitor`";
+
 const BUILT_IN: &[&str] = &[
     ProcessSpec::KIND,
     ContainerSpec::KIND,
@@ -147,7 +150,7 @@ fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, Spe
     if monitor == Some(MonitorChoice::Firecracker) {
         let volumes = super::attachments::one_or_many(top, "volumes", |_| Ok(()))?;
         if !has_image || !volumes.is_empty() {
-            top.reject_fields(&["monitor"], "Firecracker has no virtiofs, which `volumes` and `image: host` need; remove `monitor`")?;
+            top.reject_fields(&["monitor"], NO_VIRTIOFS)?;
         }
     }
     Ok(KindSpec::MicroVm(MicroVmSpec {

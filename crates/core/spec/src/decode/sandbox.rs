@@ -7,6 +7,7 @@ use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::limits::ANNOTATION_BYTES_MAX;
 use crate::sandbox::{PausePolicy, SandboxSpec};
+use crate::{ImageRef, MonitorChoice};
 
 const FIELDS: &[&str] = &[
     "sandbox",
@@ -21,6 +22,7 @@ const FIELDS: &[&str] = &[
     "snapshot",
     "isolation",
     "cold_boot",
+    "monitor",
     "resources",
     "pids",
     "env",
@@ -66,6 +68,7 @@ pub(super) fn sandbox(
     let spec = SandboxSpec {
         isolation,
         cold_boot,
+        monitor: top.optional("monitor", |c| c.parse("the name of a monitor"))?,
         pause: top.optional("pause", pause_policy)?.unwrap_or_default(),
         name,
         namespace: common::namespace(top)?,
@@ -86,7 +89,22 @@ pub(super) fn sandbox(
     if isolation.is_guest() {
         common::check_guest(top, &spec.resources, &spec.attached)?;
     }
+    check_monitor(top, &spec)?;
     Ok(spec)
+}
+
+fn check_monitor(top: &Cursor<'_>, spec: &SandboxSpec) -> Result<(), SpecError> {
+    // A snapshot can supply both the isolation and the image.
+    let is_complete = spec.snapshot.is_none();
+    if is_complete && !spec.isolation.is_guest() {
+        top.reject_fields(&["monitor"], "needs `isolation: microvm`")?;
+    }
+    let uses_host = is_complete && spec.image == ImageRef::Host;
+    let has_volumes = !spec.attached.volumes.is_empty() || !spec.attached.paths.is_empty();
+    if spec.monitor == Some(MonitorChoice::Firecracker) && (uses_host || has_volumes) {
+        top.reject_fields(&["monitor"], super::kind::NO_VIRTIOFS)?;
+    }
+    Ok(())
 }
 
 fn annotations(top: &Cursor<'_>) -> Result<Labels, SpecError> {

@@ -4,8 +4,8 @@ use prism_types::{Detached, is_default};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ContainerOptions, InstanceSpec, KindSpec, MicroVmSpec, ProgramSpec, ResolvedInputs,
-    RestartPolicy, ServiceSpec,
+    ContainerOptions, InstanceSpec, KindSpec, MicroVmSpec, MonitorChoice, ProgramSpec,
+    ResolvedInputs, RestartPolicy, ServiceSpec,
 };
 use crate::{ImageRef, IsolationSpec, Project, SandboxSpec};
 
@@ -62,7 +62,7 @@ impl From<&SandboxSpec> for InstanceSpec {
             kind: match sandbox.isolation {
                 IsolationSpec::MicroVm => KindSpec::MicroVm(MicroVmSpec {
                     container,
-                    monitor: None,
+                    monitor: sandbox.monitor,
                     cold_boot: sandbox.cold_boot,
                 }),
                 IsolationSpec::Sandbox | IsolationSpec::None => KindSpec::Container(container),
@@ -87,6 +87,14 @@ impl InstanceSpec {
         }
     }
 
+    /// The monitor that a microVM asks for.
+    pub fn monitor(&self) -> Option<MonitorChoice> {
+        match &self.kind {
+            KindSpec::MicroVm(microvm) => microvm.monitor,
+            _ => None,
+        }
+    }
+
     /// The sandbox spec that this was converted from, or `None` if this is not a sandbox.
     pub fn to_sandbox(&self) -> Option<SandboxSpec> {
         let container = self.kind.container()?;
@@ -104,6 +112,7 @@ impl InstanceSpec {
             annotations: self.annotations.clone(),
             isolation: self.isolation(),
             cold_boot: matches!(&self.kind, KindSpec::MicroVm(microvm) if microvm.cold_boot),
+            monitor: self.monitor(),
             attached: Detached(self.attached.clone()),
         })
     }

@@ -379,6 +379,7 @@ pub fn sandbox_spec(label: Option<&str>) -> SandboxSpec {
     SandboxSpec {
         isolation: IsolationSpec::Sandbox,
         cold_boot: false,
+        monitor: None,
         pause: prism_spec::PausePolicy::default(),
         annotations: prism_types::Labels::new(),
         name: label.map(name),

@@ -22,7 +22,7 @@ use crate::MicroVmHost;
 use crate::boot::copy_sparse;
 use crate::control::{GuestControl, REQUEST_TIMEOUT};
 use crate::factory::disk_path;
-use crate::profile::{COLD_BOOT_HINT, MachineProfile};
+use crate::profile::{COLD_BOOT_HINT, MachineProfile, SUSPEND_REVISION};
 pub(crate) use memory::{BootFiles, MemoryStore, SavedMemory};
 
 const DISK: &str = "disk.ext4";
@@ -31,6 +31,8 @@ const SAVING: &str = "saving";
 /// Exists while a snapshot keeps the guest paused, so that the next daemon can resume it.
 const RESUME_MARKER: &str = "resume";
 const SAVE_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long a pause waits for the release of memory. The shim then finishes it alone.
+const SUSPEND_WAIT: Duration = Duration::from_secs(10);
 /// How long a guest can delay a pause by flushing its disk.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -65,6 +67,16 @@ fn flush_and_pause(control: &GuestControl) -> DriverResult<()> {
         drop(control.freeze(FLUSH_TIMEOUT));
     }
     control.command(&ControlRequest::Pause)
+}
+
+/// Moves a paused guest's memory to disk. The guest stays paused whether or not this succeeds.
+fn release_memory(control: &GuestControl) -> DriverResult<()> {
+    let profile = MachineProfile::read(control.dir.private())
+        .map_err(failed_to("read the guest's profile"))?;
+    if profile.revision < SUSPEND_REVISION {
+        return Ok(());
+    }
+    control.shim(SUSPEND_WAIT)?.call(&ControlRequest::Suspend)
 }
 
 fn staging_dir(dir: &RunDir) -> DriverResult<TempDir> {
@@ -108,13 +120,21 @@ impl PauseFacet for MicroVmHost {
         let _lock = control.lock()?;
         let _usually_missing = fs::remove_file(control.dir.private().join(RESUME_MARKER));
         flush_and_pause(&control)?;
-        self.jails.hold(id, true)
+        self.jails.hold(id, true)?;
+        match release_memory(&control) {
+            Ok(()) | Err(DriverError::Unsupported(_)) => {}
+            Err(e) => {
+                tracing::warn!(%id, error = %e, "a paused microVM has not released its memory")
+            }
+        }
+        Ok(())
     }
 
     fn resume(&self, id: InstanceId) -> DriverResult<()> {
         let control = self.control(id);
         let _lock = control.lock()?;
-        control.command(&ControlRequest::Resume)?;
+        // The shim may have to finish saving the guest, and then restore it.
+        control.shim(SAVE_TIMEOUT)?.call(&ControlRequest::Resume)?;
         self.jails.hold(id, false)
     }
 }
@@ -149,11 +169,7 @@ impl SnapshotFacet for MicroVmHost {
         let _lock = control.lock()?;
         let state = control.shim(REQUEST_TIMEOUT)?.state()?;
         let profile = MachineProfile::read(control.dir.private()).map_err(failed)?;
-        if let Some(shared) = &profile.shared {
-            return Err(DriverError::Unsupported(format!(
-                "cannot save this guest's memory, because {shared} uses virtiofs; use an OCI image without volumes, or save only the files"
-            )));
-        }
+        profile.check_save()?;
         let staging = staging_dir(&control.dir)?;
         if state != MachineState::Paused {
             File::create(control.dir.private().join(RESUME_MARKER)).map_err(failed)?;

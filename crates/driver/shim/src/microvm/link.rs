@@ -1,7 +1,6 @@
 //! The connection to a microVM's init, across pauses and saves. It keeps the guest's clock set.
 
 use std::io;
-use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,22 +12,31 @@ use prism_vm_protocol::mux::Mux;
 use prism_vm_protocol::shim::MachineState;
 
 use super::GUEST_TIMEOUT;
+use super::suspension::Suspension;
 use crate::shim::Shim;
 
 /// New streams wait this long for a paused guest, so that a snapshot does not fail them.
 const PAUSE_WAIT: Duration = Duration::from_secs(30);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// The time for one attempt to reattach, which delays a pause.
+const REATTACH_TIMEOUT: Duration = Duration::from_secs(30);
+const REATTACH_INTERVAL: Duration = Duration::from_millis(20);
 const CLOCK_TOLERANCE: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub struct GuestLink {
     state: Mutex<LinkState>,
     resumed: Condvar,
+    /// Whether the guest is paused, and so cannot reattach. Locked during each attempt. Requests
+    /// hold `state` while they wait for a reattachment, so this cannot be part of it.
+    on_hold: Mutex<bool>,
+    released: Condvar,
+    pub suspension: Suspension,
 }
 
 #[derive(Default)]
 struct LinkState {
-    session: Option<(Mux, Arc<UnixStream>)>,
+    session: Option<Mux>,
     /// When the guest's clock was set, unless the guest has been paused since.
     clock: Option<ClockReading>,
     paused: bool,
@@ -52,7 +60,31 @@ impl ClockReading {
 
 impl GuestLink {
     pub(super) fn connect(&self, shim: &Arc<Shim>) -> io::Result<Mux> {
-        self.state.lock().connect(shim)
+        let connect = || Ok(shim.monitor().connect_guest().ok());
+        let transport = prism_vmm::wait::until("the guest", GUEST_TIMEOUT, connect)?;
+        let mux = Mux::connect(transport, GUEST_TIMEOUT)?;
+        self.state.lock().session = Some(mux.clone());
+        let watched = mux.clone();
+        shim.spawn(move |shim| shim.link.keep_attached(shim, &watched))?;
+        Ok(mux)
+    }
+
+    /// Reattaches the session after each save or reset, until the guest breaks the protocol. Other
+    /// errors are retried: the guest may be waiting for disk space, and a dead monitor ends the run.
+    fn keep_attached(&self, shim: &Shim, mux: &Mux) -> io::Result<()> {
+        loop {
+            mux.wait().map_err(|e| {
+                io::Error::other(format!("the connection to the guest failed: {e}"))
+            })?;
+            let mut on_hold = self.on_hold.lock();
+            self.released.wait_while(&mut on_hold, |on_hold| *on_hold);
+            let transport = shim.monitor().connect_guest();
+            let attached = transport.and_then(|it| mux.reattach(it, REATTACH_TIMEOUT));
+            drop(on_hold);
+            if attached.is_err() {
+                std::thread::sleep(REATTACH_INTERVAL);
+            }
+        }
     }
 
     pub(super) fn identify(&self, identity: Identity) -> io::Result<()> {
@@ -80,32 +112,44 @@ impl GuestLink {
     }
 
     pub fn pause(&self, shim: &Shim) -> io::Result<()> {
-        let mut state = self.state.lock();
-        shim.monitor.pause()?;
-        (state.paused, state.clock) = (true, None);
+        if self.suspension.is_active() {
+            return Ok(());
+        }
+        let (mut state, mut on_hold) = (self.state.lock(), self.on_hold.lock());
+        shim.monitor().pause()?;
+        (state.paused, state.clock, *on_hold) = (true, None, true);
         Ok(())
     }
 
     pub fn resume(&self, shim: &Arc<Shim>) -> io::Result<()> {
         let mut state = self.state.lock();
-        shim.monitor.resume()?;
-        state.paused = false;
-        self.resumed.notify_all();
-        if state.session.is_none() {
-            state.connect(shim)?;
+        match self.suspension.is_active() {
+            true => self.suspension.restore(shim)?,
+            false => shim.monitor().resume()?,
         }
+        (state.paused, *self.on_hold.lock()) = (false, false);
+        self.released.notify_all();
+        self.resumed.notify_all();
         state.correct_clock()
     }
 
     pub fn save(&self, shim: &Shim, directory: &Path) -> io::Result<()> {
-        let mut state = self.state.lock();
-        if let Some((_, transport)) = state
-            .session
-            .take_if(|_| shim.monitor.save_disconnects_guest())
-        {
-            let _ = transport.shutdown(Shutdown::Both);
+        let state = self.state.lock();
+        if self.suspension.is_active() {
+            return self.suspension.link_into(shim, directory);
         }
-        shim.monitor.save(directory)
+        state.detach();
+        shim.monitor().save(directory)
+    }
+
+    pub fn suspend(&self, shim: &Shim) -> io::Result<()> {
+        let state = self.state.lock();
+        // A resume may have overtaken this request.
+        if !state.paused || self.suspension.is_active() {
+            return Ok(());
+        }
+        state.detach();
+        self.suspension.begin(shim)
     }
 
     /// Retries writes that found the host's disk full, and corrects the clock after the host slept.
@@ -117,10 +161,10 @@ impl GuestLink {
                 continue;
             }
             // Failures are retried, because a monitor that waits for a slow disk may still recover.
-            state.disk_full = shim.monitor.state().ok() == Some(MachineState::DiskFull);
+            state.disk_full = shim.monitor().state().ok() == Some(MachineState::DiskFull);
             if state.disk_full {
                 state.clock = None;
-                let _ = shim.monitor.resume();
+                let _ = shim.monitor().resume();
             } else if shim.started.get().is_some() {
                 let _ = state.correct_clock();
             }
@@ -129,28 +173,15 @@ impl GuestLink {
 }
 
 impl LinkState {
-    fn connect(&mut self, shim: &Arc<Shim>) -> io::Result<Mux> {
-        let connect = || Ok(shim.monitor.connect_guest().ok());
-        let transport = Arc::new(prism_vmm::wait::until("the guest", GUEST_TIMEOUT, connect)?);
-        let mux = Mux::connect(transport.try_clone()?, GUEST_TIMEOUT)?;
-        let (watched, current) = (mux.clone(), Arc::downgrade(&transport));
-        self.session = Some((mux.clone(), transport));
-        shim.spawn(move |shim| {
-            let error = watched.wait();
-            // A save that closes the session holds the lock until it has dropped the transport.
-            let _state = shim.link.state.lock();
-            match current.upgrade() {
-                Some(_) => Err(io::Error::other(format!(
-                    "the connection to the guest failed: {error}"
-                ))),
-                None => Ok(()),
-            }
-        })?;
-        Ok(mux)
+    /// Firecracker resets the connection at a save. Closing it first makes all monitors behave alike.
+    fn detach(&self) {
+        if let Some(mux) = &self.session {
+            mux.detach();
+        }
     }
 
     fn mux(&self) -> io::Result<Mux> {
-        let mux = self.session.as_ref().map(|(mux, _)| mux.clone());
+        let mux = self.session.clone();
         mux.ok_or_else(|| io::Error::other("the guest is not connected"))
     }
 

@@ -1,7 +1,9 @@
 //! The start and stop of a guest that runs Prism's init.
 
+mod agent_socket;
 mod copies;
 mod link;
+mod suspension;
 mod transfer;
 
 use std::fs::File;
@@ -29,7 +31,7 @@ const MAIN_ID: &str = "main";
 pub fn run(shim: &Arc<Shim>, guest: &GuestConfig) -> io::Result<()> {
     let mut reader = CopyReader::default();
     let mounts = reader.mounts(&guest.copied_mounts)?;
-    shim.monitor.start()?;
+    shim.monitor().start()?;
     let mux = shim.link.connect(shim)?;
     shim.spawn(|shim| shim.link.maintain(shim))?;
     if shim.config.restore.is_some() {
@@ -45,6 +47,9 @@ pub fn run(shim: &Arc<Shim>, guest: &GuestConfig) -> io::Result<()> {
         for copy in &guest.copy_in {
             transfer::copy_in(&mux, copy)?;
         }
+    }
+    if let Some(socket) = &guest.agent_socket {
+        agent_socket::forward(shim, socket.clone())?;
     }
     prism_sys::memory::trim_heap();
     match &guest.program {

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use super::{GUESTS, build_guest, qemu};
 use crate::fixture::{TestShim, config, read_report};
 
-fn microvm(main: Option<&str>) -> (TempDir, ShimConfig) {
+pub(super) fn microvm(main: Option<&str>) -> (TempDir, ShimConfig) {
     let modules = "virtio_mmio|virtio_blk|virtio_console|virtiofs|overlay|crc32c_generic";
     let dir = build_guest(&probe::helper().unwrap(), modules);
     let path = |name| dir.path().join(name);
@@ -59,7 +59,7 @@ fn shell(script: &str) -> Program {
     }
 }
 
-fn spawn_stub(shim: &TestShim, script: &str) -> Child {
+pub(super) fn spawn_stub(shim: &TestShim, script: &str) -> Child {
     shim.client().state().unwrap();
     let stub = stub_program(
         &probe::helper().unwrap(),
@@ -80,7 +80,7 @@ fn stub_report(shim: &TestShim) -> ExitReport {
     read_report(&shim.dir.path().join(exec_report_file("a/b"))).unwrap()
 }
 
-fn exec(shim: &TestShim, script: &str) -> String {
+pub(super) fn exec(shim: &TestShim, script: &str) -> String {
     let output = spawn_stub(shim, script).wait_with_output().unwrap();
     assert!(output.status.success(), "{:?}", stub_report(shim));
     String::from_utf8(output.stdout).unwrap()

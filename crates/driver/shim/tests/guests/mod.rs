@@ -2,6 +2,7 @@
 
 mod full_vm;
 mod microvm;
+mod suspension;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

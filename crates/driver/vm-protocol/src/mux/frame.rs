@@ -1,8 +1,8 @@
 //! The wire format: kind (1 byte), stream ID (8), length (2), payload and a non-zero trailer (1).
 //!
-//! A restored guest may be in the middle of a frame. A session therefore starts with enough zeros
-//! to complete any frame with an invalid trailer. The guest then searches for the greeting and
-//! echoes it, and the host discards everything before the echo.
+//! A reset can leave the guest in the middle of a frame. A connection therefore starts with enough
+//! zeros to complete any frame with an invalid trailer. The guest then searches for the greeting
+//! and answers it, and the host discards everything before the answer.
 
 use std::io;
 
@@ -10,12 +10,8 @@ use super::violation;
 
 pub const MAX_PAYLOAD: usize = 16 << 10;
 const HEADER: usize = 11;
-const TRAILER: u8 = 0xa5;
+pub const TRAILER: u8 = 0xa5;
 pub const PADDING: usize = HEADER + MAX_PAYLOAD + 1;
-
-/// A greeting is this text and a random nonce.
-pub const MAGIC: &[u8; 16] = b"prism-vm-mux-v1\n";
-pub const GREETING: usize = MAGIC.len() + 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
@@ -27,6 +23,8 @@ pub enum Frame<'a> {
     WriteClosed,
     /// The sender reads no more.
     ReadClosed,
+    /// The sender has received as many bytes of the session as the frame's ID field says.
+    Ack,
 }
 
 impl<'a> Frame<'a> {
@@ -37,6 +35,7 @@ impl<'a> Frame<'a> {
             Self::Credit(bytes) => (3, &bytes.to_le_bytes()),
             Self::WriteClosed => (4, &[]),
             Self::ReadClosed => (5, &[]),
+            Self::Ack => (6, &[]),
         };
         out.push(kind);
         out.extend_from_slice(&id.to_le_bytes());
@@ -63,31 +62,10 @@ impl<'a> Frame<'a> {
             (3, &[a, b, c, d], TRAILER) => Self::Credit(u32::from_le_bytes([a, b, c, d])),
             (4, [], TRAILER) => Self::WriteClosed,
             (5, [], TRAILER) => Self::ReadClosed,
+            (6, [], TRAILER) => Self::Ack,
             _ => return Err(violation("malformed frame")),
         };
         *input = rest;
         Ok(Some((u64::from_le_bytes(id), frame)))
     }
-}
-
-/// Takes the first complete greeting that starts with `prefix`, and discards the input before it.
-pub fn take_greeting(input: &mut Vec<u8>, prefix: &[u8]) -> Option<Vec<u8>> {
-    // Skips the padding with few comparisons, because an emulated guest is slow.
-    const ZEROS: [u8; 256] = [0; 256];
-    let mut start = 0;
-    while start + GREETING <= input.len() {
-        let rest = &input[start..];
-        if rest.starts_with(prefix) {
-            let greeting = rest[..GREETING].to_vec();
-            input.drain(..start + GREETING);
-            return Some(greeting);
-        }
-        start += if rest.starts_with(&ZEROS) {
-            ZEROS.len()
-        } else {
-            1
-        };
-    }
-    input.drain(..start);
-    None
 }

@@ -1,69 +1,73 @@
 //! The host side of the multiplexer, which carries many streams over one connection between a VM and its host.
 
-use std::convert::Infallible;
-use std::io::{self, Read};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use std::{fmt, io};
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::net::SendFlags;
-use rustix::rand::{GetRandomFlags, getrandom};
 
-use super::frame::{Frame, GREETING, MAGIC, PADDING, take_greeting};
-use super::link::Link;
-use super::stream::Stream;
-use super::{MAX_STREAMS, violation};
+use super::MAX_STREAMS;
+use super::host_session::HostSession;
+use super::transport::Transport;
 
 /// A session with a guest, served by one thread. Dropping the last clone closes all streams.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Mux {
-    state: Arc<Mutex<MuxState>>,
+    shared: Arc<SharedState>,
     wake: Arc<UnixStream>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
+struct SharedState {
+    state: Mutex<MuxState>,
+    stopped: Condvar,
+}
+
+#[derive(Default)]
 struct MuxState {
     queued: Vec<UnixStream>,
     open: usize,
+    /// Asks the thread to release its transport.
+    detaching: bool,
+    /// The session while it has no transport and no thread.
+    detached: Option<HostSession>,
     failure: Option<io::Error>,
+}
+
+impl fmt::Debug for Mux {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mux").finish_non_exhaustive()
+    }
 }
 
 impl Mux {
     /// Starts a session and waits until the guest, which may still be booting, has joined it.
     pub fn connect(transport: impl Into<OwnedFd>, timeout: Duration) -> io::Result<Self> {
-        let started = Instant::now();
-        let mut link = Link::new(transport.into())?;
-        let mut greeting = [0; GREETING];
-        getrandom(&mut greeting, GetRandomFlags::empty())?;
-        greeting[..MAGIC.len()].copy_from_slice(MAGIC);
-        link.output = vec![0; PADDING];
-        link.output.extend_from_slice(&greeting);
-        while take_greeting(&mut link.input, &greeting).is_none() {
-            let Some(remaining) = timeout.checked_sub(started.elapsed()) else {
-                let message = format!("the guest did not respond within {timeout:.0?}");
-                return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-            };
-            link.turn(None, Some(remaining))?;
-        }
         let (wake, wake_receiver) = UnixStream::pair()?;
         let mux = Self {
-            state: Arc::default(),
+            shared: Arc::default(),
             wake: Arc::new(wake),
         };
-        let state = mux.state.clone();
-        std::thread::Builder::new()
-            .name("mux".to_owned())
-            .spawn(move || {
-                let Err(failure) = run(&mut link, &wake_receiver, &state);
-                let failure = Some(failure);
-                *state.lock() = MuxState {
-                    failure,
-                    ..MuxState::default()
-                };
-            })?;
+        mux.start(HostSession::new(wake_receiver)?, transport.into(), timeout)?;
         Ok(mux)
+    }
+
+    /// Closes the transport. Streams, including new ones, wait for [`Self::reattach`].
+    pub fn detach(&self) {
+        self.shared.state.lock().detaching = true;
+        self.wake_thread();
+        self.wait_until_stopped().detaching = false;
+    }
+
+    /// Continues a detached session on a new transport, without losing or repeating data. After an
+    /// error the session is still detached, unless [`Self::wait`] reports that it has failed.
+    pub fn reattach(&self, transport: impl Into<OwnedFd>, timeout: Duration) -> io::Result<()> {
+        let session = self.shared.state.lock().detached.take();
+        let session = session.ok_or_else(|| io::Error::other("the session is not detached"))?;
+        self.start(session, transport.into(), timeout)
     }
 
     /// Opens a stream.
@@ -76,55 +80,102 @@ impl Mux {
     /// Connects `socket` directly to a new stream, without an extra copy or thread. Fails with
     /// `ResourceBusy` at [`MAX_STREAMS`], or with the session's error if it has failed.
     pub fn attach(&self, socket: UnixStream) -> io::Result<()> {
-        let mut state = self.state.lock();
-        if let Some(failure) = &state.failure {
-            return Err(io::Error::new(failure.kind(), failure.to_string()));
-        }
+        let mut state = self.shared.state.lock();
+        state.check()?;
         if state.open + state.queued.len() >= MAX_STREAMS {
             let message =
                 format!("the guest already has {MAX_STREAMS} open commands and connections");
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
         }
         state.queued.push(socket);
-        // If the buffer is full, a wake-up is already pending.
-        let _ = rustix::net::send(&self.wake, &[0], SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        self.wake_thread();
         Ok(())
     }
 
     /// Closes the session for all clones, and waits until it no longer uses the transport.
     pub fn close(&self) {
-        let _ = self.wake.shutdown(std::net::Shutdown::Write);
-        self.wait();
+        self.detach();
+        self.shared.fail(&io::ErrorKind::ConnectionAborted.into());
     }
 
-    /// Blocks until the session fails, and returns the cause.
-    pub fn wait(&self) -> io::Error {
-        let _ = (&*self.wake).read_exact(&mut [0]);
-        match &self.state.lock().failure {
-            Some(failure) => io::Error::new(failure.kind(), failure.to_string()),
-            None => io::ErrorKind::ConnectionAborted.into(),
+    /// Blocks until the session is detached, on request or by a reset of its transport. Returns the
+    /// cause if the session has failed instead.
+    pub fn wait(&self) -> io::Result<()> {
+        self.wait_until_stopped().check()
+    }
+
+    fn wait_until_stopped(&self) -> MutexGuard<'_, MuxState> {
+        let mut state = self.shared.state.lock();
+        while state.detached.is_none() && state.failure.is_none() {
+            self.shared.stopped.wait(&mut state);
         }
+        state
+    }
+
+    fn wake_thread(&self) {
+        // If the buffer is full, a wake-up is already pending.
+        let _ = rustix::net::send(&self.wake, &[0], SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+    }
+
+    fn start(&self, mut session: HostSession, fd: OwnedFd, timeout: Duration) -> io::Result<()> {
+        let transport = match session.greet(fd, timeout) {
+            Ok(transport) => transport,
+            Err(e) => {
+                match e.kind() {
+                    io::ErrorKind::InvalidData => self.shared.fail(&e),
+                    _ => self.shared.keep_detached(session),
+                }
+                return Err(e);
+            }
+        };
+        let shared = self.shared.clone();
+        std::thread::Builder::new()
+            .name("mux".to_owned())
+            .spawn(move || match shared.serve(&mut session, transport) {
+                Err(e) if e.kind() != io::ErrorKind::UnexpectedEof => shared.fail(&e),
+                _ => shared.keep_detached(session),
+            })
+            .map(drop)
+            .inspect_err(|e| self.shared.fail(e))
     }
 }
 
-fn run(
-    link: &mut Link,
-    mut wake_receiver: &UnixStream,
-    state: &Mutex<MuxState>,
-) -> io::Result<Infallible> {
-    let mut last_id = 0;
-    loop {
-        link.dispatch(|| Err(violation("the guest opened a stream")))?;
-        let mut state = state.lock();
-        for socket in state.queued.drain(..) {
-            last_id += 1;
-            Frame::Open.encode(last_id, &mut link.output);
-            link.streams.insert(last_id, Stream::new(socket));
-        }
-        state.open = link.streams.values().filter(|it| it.is_open()).count();
-        drop(state);
-        if link.turn(Some(wake_receiver.as_fd()), None)? && wake_receiver.read(&mut [0; 64])? == 0 {
-            return Err(io::ErrorKind::ConnectionAborted.into());
+impl MuxState {
+    fn check(&self) -> io::Result<()> {
+        self.failure.as_ref().map(copy_error).map_or(Ok(()), Err)
+    }
+}
+
+impl SharedState {
+    /// Returns when asked to detach.
+    fn serve(&self, session: &mut HostSession, mut transport: Transport) -> io::Result<()> {
+        loop {
+            session.dispatch(&mut transport)?;
+            let mut state = self.state.lock();
+            state.queued.drain(..).for_each(|it| session.open(it));
+            state.open = session.open_streams();
+            if state.detaching {
+                return Ok(());
+            }
+            drop(state);
+            session.turn(&mut transport)?;
         }
     }
+
+    fn keep_detached(&self, session: HostSession) {
+        self.state.lock().detached = Some(session);
+        self.stopped.notify_all();
+    }
+
+    fn fail(&self, error: &io::Error) {
+        *self.state.lock() = MuxState {
+            failure: Some(copy_error(error)),
+            ..MuxState::default()
+        };
+        self.stopped.notify_all();
+    }
+}
+
+fn copy_error(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), error.to_string())
 }

@@ -1,58 +1,65 @@
-//! The event loop that both ends of the connection share.
+//! The state of a session, and the event loop that both of its ends share.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::BorrowedFd;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::io::{Errno, retry_on_intr};
+use rustix::io::retry_on_intr;
 
 use super::frame::Frame;
+use super::replay::ReplayBuffer;
 use super::stream::Stream;
+use super::transport::Transport;
 
 /// The size of one read. Streams also pause while this much output is queued.
 const BATCH: usize = 64 << 10;
+/// The streams that are readable together share one batch, but each gets at least this much.
+const MIN_SHARE: usize = 1 << 10;
 
 pub struct Link {
-    transport: OwnedFd,
-    pub input: Vec<u8>,
+    /// New frames, which the next turn moves to `replay`.
     pub output: Vec<u8>,
+    pub replay: ReplayBuffer,
     pub streams: BTreeMap<u64, Stream>,
     buffer: Vec<u8>,
 }
 
-impl Link {
-    pub fn new(transport: OwnedFd) -> io::Result<Self> {
-        rustix::io::ioctl_fionbio(&transport, true)?;
-        Ok(Self {
-            transport,
-            input: Vec::new(),
+impl Default for Link {
+    fn default() -> Self {
+        Self {
             output: Vec::new(),
+            replay: ReplayBuffer::default(),
             streams: BTreeMap::new(),
             buffer: vec![0; BATCH],
-        })
+        }
     }
+}
 
+impl Link {
     /// Waits for I/O and performs it. Returns whether `wake` is readable. Fails with
     /// `UnexpectedEof` if the peer has disconnected.
     pub fn turn(
         &mut self,
+        transport: &mut Transport,
         wake: Option<BorrowedFd<'_>>,
         timeout: Option<Duration>,
     ) -> io::Result<bool> {
-        self.flush()?;
-        let can_send = self.output.len() < BATCH;
+        self.queue_output()?;
+        transport.flush(&mut self.replay)?;
+        let can_send = self.replay.unwritten_len() < BATCH && !self.replay.is_full();
         if can_send {
             for (id, stream) in &mut self.streams {
                 stream.grant_credit(*id, &mut self.output);
             }
+            self.queue_output()?;
         }
         self.streams.retain(|_, stream| stream.is_open());
         let mut flags = PollFlags::IN;
-        flags.set(PollFlags::OUT, !self.output.is_empty());
-        let mut fds = vec![PollFd::new(&self.transport, flags)];
+        flags.set(PollFlags::OUT, transport.has_output(&self.replay));
+        let mut fds = vec![PollFd::new(&transport.fd, flags)];
         for stream in self.streams.values() {
             fds.extend(
                 stream
@@ -65,10 +72,12 @@ impl Link {
         retry_on_intr(|| poll(&mut fds, timeout.as_ref()))?;
         let events: Vec<PollFlags> = fds.iter().map(PollFd::revents).collect();
 
+        let readable = events[1..].iter().filter(|it| it.contains(PollFlags::IN));
+        let share = (BATCH / readable.count().max(1)).max(MIN_SHARE);
         let polled = (self.streams.iter_mut()).filter(|(_, it)| it.interest(can_send).is_some());
         for ((&id, stream), events) in polled.zip(&events[1..]) {
             if events.contains(PollFlags::IN) {
-                stream.collect(id, &mut self.buffer, &mut self.output);
+                stream.collect(id, &mut self.buffer[..share], &mut self.output);
             }
             if events.intersects(PollFlags::HUP | PollFlags::ERR) {
                 stream.stop_receiving(id, &mut self.output);
@@ -77,49 +86,30 @@ impl Link {
             }
         }
         if !(events[0] - PollFlags::OUT).is_empty() {
-            self.fill()?;
+            transport.fill(&mut self.buffer)?;
         }
         Ok(wake.is_some() && events.last().is_some_and(|last| !last.is_empty()))
     }
 
-    fn flush(&mut self) -> io::Result<()> {
-        while !self.output.is_empty() {
-            match rustix::io::write(&self.transport, &self.output) {
-                Ok(0) | Err(Errno::AGAIN | Errno::INTR) => break,
-                Ok(count) => drop(self.output.drain(..count)),
-                // The peer's last frames may still be unread.
-                Err(Errno::PIPE) => self.output.clear(),
-                Err(e) => return Err(e.into()),
-            }
-        }
+    fn queue_output(&mut self) -> io::Result<()> {
+        self.replay.push(&self.output)?;
+        self.output.clear();
         Ok(())
     }
 
-    fn fill(&mut self) -> io::Result<()> {
-        match rustix::io::read(&self.transport, &mut self.buffer[..]) {
-            Ok(0) | Err(Errno::CONNRESET) => {
-                return Err(io::Error::new(
-                    io::ErrorKind::UnexpectedEof,
-                    "the connection to the guest closed",
-                ));
-            }
-            Ok(count) => self.input.extend_from_slice(&self.buffer[..count]),
-            Err(Errno::AGAIN | Errno::INTR) => {}
-            Err(e) => return Err(e.into()),
-        }
-        Ok(())
-    }
-
-    /// Handles the complete frames in the input. `open` returns the socket for a new stream, or
-    /// `None` to refuse the stream.
+    /// Handles and removes the complete frames in `input`. `open` returns the socket for a new
+    /// stream, or `None` to refuse the stream.
     pub fn dispatch(
         &mut self,
+        input: &mut Vec<u8>,
         mut open: impl FnMut() -> io::Result<Option<UnixStream>>,
     ) -> io::Result<()> {
-        let mut rest = &self.input[..];
+        let mut rest = &input[..];
         let mut handle_all = || {
             while let Some((id, frame)) = Frame::decode(&mut rest)? {
-                if frame != Frame::Open {
+                if frame == Frame::Ack {
+                    self.replay.acknowledge(id)?;
+                } else if frame != Frame::Open {
                     // Frames can cross the close of their stream.
                     if let Some(stream) = self.streams.get_mut(&id) {
                         stream.receive(frame)?;
@@ -135,8 +125,11 @@ impl Link {
             Ok(())
         };
         let result = handle_all();
-        let handled = self.input.len() - rest.len();
-        self.input.drain(..handled);
+        let handled = input.len() - rest.len();
+        input.drain(..handled);
+        if let Some(position) = self.replay.mark_received(handled) {
+            Frame::Ack.encode(position, &mut self.output);
+        }
         result
     }
 }

@@ -3,16 +3,25 @@
 //! Both ends of a stream are Unix sockets, and half-closes are forwarded. Each stream has its own
 //! window, so a stalled reader delays no other stream. Only the host opens streams. Each
 //! [`Mux::connect`] starts a session, which closes the guest's earlier streams.
+//!
+//! A session outlives its transport: both ends keep what they sent until it is acknowledged, and
+//! [`Mux::reattach`] sends again what a reset lost. Streams see only a delay.
 
 mod frame;
+mod greeting;
 mod guest;
 mod host;
+mod host_session;
 mod link;
+mod replay;
+#[cfg(test)]
+mod reset_tests;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod transport;
 
-pub use guest::{Session, serve};
+pub use guest::{GuestMux, Session};
 pub use host::Mux;
 
 /// The maximum number of open streams.

@@ -67,7 +67,7 @@ impl Stream {
                 self.sending = false;
                 let _ = self.socket.shutdown(Shutdown::Read);
             }
-            Frame::Data(_) | Frame::Open => {}
+            Frame::Data(_) | Frame::Open | Frame::Ack => {}
         }
         Ok(())
     }

@@ -7,36 +7,51 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use super::frame::{Frame, GREETING, MAX_PAYLOAD, PADDING};
+use super::frame::{Frame, MAX_PAYLOAD, PADDING};
+use super::greeting::{GREETING, MAGIC};
 use super::*;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Connection {
-    mux: Mux,
-    transport: UnixStream,
+pub(super) struct Connection {
+    pub(super) mux: Mux,
+    pub(super) transport: UnixStream,
     accepted: mpsc::Receiver<(UnixStream, Session)>,
+    /// The guest takes the next one after each disconnect.
+    guest_transports: mpsc::Sender<UnixStream>,
 }
 
 impl Connection {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let (transport, guest) = UnixStream::pair().unwrap();
         let (sender, accepted) = mpsc::channel();
+        let (guest_transports, next) = mpsc::channel();
         thread::spawn(move || {
-            serve(guest, |stream, session| {
-                drop(sender.send((stream, session)))
-            })
+            let mut mux = GuestMux::default();
+            for transport in std::iter::once(guest).chain(next) {
+                mux.set_transport(transport).unwrap();
+                let accept = |stream, session| drop(sender.send((stream, session)));
+                mux.serve(None, accept).unwrap();
+            }
         });
         let mux = Mux::connect(transport.try_clone().unwrap(), TIMEOUT).unwrap();
         Self {
             mux,
             transport,
             accepted,
+            guest_transports,
         }
     }
 
+    /// Returns the host's end of a new transport, which the guest uses once its current one closes.
+    pub(super) fn next_transport(&self) -> UnixStream {
+        let (host, guest) = UnixStream::pair().unwrap();
+        self.guest_transports.send(guest).unwrap();
+        host
+    }
+
     /// Returns the host's and the guest's end of a new stream.
-    fn open(&self) -> (UnixStream, UnixStream, Session) {
+    pub(super) fn open(&self) -> (UnixStream, UnixStream, Session) {
         let host = self.mux.open().unwrap();
         let (guest, session) = self.accepted.recv_timeout(TIMEOUT).unwrap();
         for end in [&host, &guest] {
@@ -46,7 +61,7 @@ impl Connection {
         (host, guest, session)
     }
 
-    fn assert_round_trip(&self) {
+    pub(super) fn assert_round_trip(&self) {
         let (mut host, mut guest, _) = self.open();
         host.write_all(b"request").unwrap();
         host.shutdown(Shutdown::Write).unwrap();
@@ -64,7 +79,7 @@ fn scripted_guest() -> (Mux, UnixStream) {
     let mut hello = [0; PADDING + GREETING];
     guest.read_exact(&mut hello).unwrap();
     guest
-        .write_all(&[frame::MAGIC, &[7; 50][..], &hello[PADDING..]].concat())
+        .write_all(&[MAGIC, &[7; 50][..], &hello[PADDING..]].concat())
         .unwrap();
     (mux.join().unwrap(), guest)
 }
@@ -147,7 +162,7 @@ fn a_guest_that_breaks_the_protocol_loses_its_session() {
         guest.read_exact(&mut encoded(Frame::Open)).unwrap();
         let _ = guest.write_all(&bytes);
         drop(guest);
-        assert_eq!(mux.wait().kind(), ErrorKind::InvalidData);
+        assert_eq!(mux.wait().unwrap_err().kind(), ErrorKind::InvalidData);
         assert!(mux.open().is_err());
     }
 }

@@ -40,6 +40,9 @@ pub enum ControlRequest {
     Connect(u16),
     /// Forwards a listener to a full VM's TCP port. Use [`ShimClient::forward`].
     Forward(u16),
+    /// Moves a paused microVM's memory to the run directory and ends its monitor. `Resume` restores
+    /// it, and its streams continue. After an error, the guest is still paused and in memory.
+    Suspend,
 }
 
 /// Whether a machine's vCPUs are running.

@@ -39,6 +39,7 @@ pub(super) fn mount_machine(jail: &mut Jail, plan: &VmPlan<'_>, emulated: bool) 
             false => Accelerator::Kvm,
         },
         cpus: plan.cpus,
+        nested_virtualization: true,
         memory_mib: plan.memory_mib,
         boot: Boot::Firmware {
             uefi,

@@ -139,8 +139,4 @@ impl Monitor for Firecracker {
         }
         self.api.put(&path, body)
     }
-
-    fn save_disconnects_guest(&self) -> bool {
-        true
-    }
 }

@@ -13,6 +13,9 @@ use crate::{MonitorConfig, path_text, vsock};
 pub const FIRECRACKER_MAX_CPUS: u32 = 32;
 const STATE_FILE: &str = "state";
 const MEMORY_FILE: &str = "memory";
+/// The CPUID leaf, and the bit in its ECX, of Intel's and AMD's hardware virtualisation.
+const VMX: (u32, usize) = (0x1, 5);
+const SVM: (u32, usize) = (0x8000_0001, 2);
 
 /// The path and body of a PUT request.
 pub type PutRequest = (String, Value);
@@ -34,6 +37,10 @@ pub fn boot(config: &MonitorConfig) -> io::Result<Vec<PutRequest>> {
         "/machine-config",
         json!({"vcpu_count": machine.cpus, "mem_size_mib": machine.memory_mib}),
     );
+    if !machine.nested_virtualization {
+        let modifiers = [VMX, SVM].map(hide_feature);
+        put("/cpu-config", json!({"cpuid_modifiers": modifiers}));
+    }
     let source = json!({
         "kernel_image_path": settings.kernel,
         "initrd_path": settings.initramfs,
@@ -67,6 +74,17 @@ pub fn boot(config: &MonitorConfig) -> io::Result<Vec<PutRequest>> {
     );
     put("/actions", json!({"action_type": "InstanceStart"}));
     Ok(requests)
+}
+
+/// A CPU template entry that clears one bit. In the bitmap, `x` keeps the host's value.
+fn hide_feature((leaf, bit): (u32, usize)) -> Value {
+    let bitmap = format!("0b{}0{}", "x".repeat(31 - bit), "x".repeat(bit));
+    json!({
+        "leaf": format!("{leaf:#x}"),
+        "subleaf": "0x0",
+        "flags": 0,
+        "modifiers": [{"register": "ecx", "bitmap": bitmap}],
+    })
 }
 
 pub fn save(directory: &Path) -> io::Result<PutRequest> {

@@ -110,7 +110,10 @@ impl Arguments<'_> {
             Accelerator::Emulated { .. } => ("tcg,tb-size=64", "max,la57=off,erms=off,fsrm=off"),
         };
         self.add("-accel", accelerator);
-        self.add("-cpu", cpu);
+        match machine.nested_virtualization {
+            true => self.add("-cpu", cpu),
+            false => self.add("-cpu", format!("{cpu},vmx=off,svm=off")),
+        }
         self.add("-smp", machine.cpus);
         let size = format!("{}M", machine.memory_mib);
         self.add("-m", &size);
@@ -218,6 +221,7 @@ mod tests {
             machine: Machine {
                 accelerator: Accelerator::Kvm,
                 cpus: 1,
+                nested_virtualization: true,
                 memory_mib: 128,
                 boot: Boot::Firmware {
                     uefi: None,

@@ -8,7 +8,7 @@ use std::thread::spawn;
 
 use prism_runtime::RuntimeError;
 use prism_vm_protocol::guest::*;
-use prism_vm_protocol::mux;
+use prism_vm_protocol::mux::GuestMux;
 
 use super::model::{MonitorModel, Phase};
 use crate::suite::MISSING_INIT;
@@ -48,11 +48,10 @@ impl FakeGuest {
         let device = guest.clone();
         // The first attempt is refused, as by a guest that does not listen yet.
         spawn(move || {
-            listener
-                .incoming()
-                .flatten()
-                .skip(1)
-                .for_each(|it| device.serve(it))
+            let mut mux = GuestMux::default();
+            for connection in listener.incoming().flatten().skip(1) {
+                device.serve(&mut mux, connection);
+            }
         });
         guest
     }
@@ -66,7 +65,7 @@ impl FakeGuest {
         self.changed.notify_all();
     }
 
-    fn serve(&self, mut connection: UnixStream) {
+    fn serve(&self, mux: &mut GuestMux, mut connection: UnixStream) {
         let mut line = [0; 32];
         let length = connection.read(&mut line).unwrap();
         assert_eq!(
@@ -78,7 +77,8 @@ impl FakeGuest {
             .lock()
             .unwrap()
             .push(connection.try_clone().unwrap());
-        let _ = mux::serve(connection, |stream, _| {
+        mux.set_transport(connection).unwrap();
+        let _ = mux.serve(None, |stream, _| {
             let guest = self.clone();
             spawn(move || guest.answer(&stream));
         });

@@ -72,7 +72,8 @@ impl MonitorModel {
         self.phase = match (method, path.split('/').nth(1).unwrap()) {
             (
                 "PUT",
-                "machine-config" | "boot-source" | "drives" | "network-interfaces" | "vsock",
+                "machine-config" | "cpu-config" | "boot-source" | "drives" | "network-interfaces"
+                | "vsock",
             ) => {
                 check_files(body)?;
                 require(body["io_engine"] != "Async", "the jail denies io_uring")?;

@@ -15,6 +15,8 @@ pub struct GuestSettings {
     pub microvm: bool,
     /// Whether guests may run without KVM.
     pub allow_emulation: bool,
+    /// Whether microVMs see the CPU's `vmx` or `svm` feature.
+    pub allow_nested_virtualization: bool,
     /// The kernel of microVMs. `None` is the distribution's.
     pub kernel: Option<PathBuf>,
     /// The directory of that kernel's modules.
@@ -26,7 +28,7 @@ pub struct GuestSettings {
 }
 
 impl GuestSettings {
-    /// Reads the variables that apply without `prismd`: emulation, kernel, modules and libvirt.
+    /// Reads the variables that apply without `prismd`: emulation, nesting, kernel, modules and libvirt.
     ///
     /// # Errors
     /// If a value is invalid.
@@ -38,18 +40,17 @@ impl GuestSettings {
                 .transpose()
                 .map_err(|e| format!("{name}: {e}"))
         };
-        let switch = value("PRISM_ALLOW_EMULATION").unwrap_or_default();
-        let allow_emulation = match switch.to_string_lossy().to_lowercase().as_str() {
-            "1" | "true" | "t" | "yes" | "y" | "on" => true,
-            "" | "0" | "false" | "f" | "no" | "n" | "off" => false,
-            other => {
-                return Err(format!(
-                    "PRISM_ALLOW_EMULATION: expected true or false, found {other:?}"
-                ));
+        let switch = |name: &str| {
+            let text = value(name).unwrap_or_default();
+            match text.to_string_lossy().to_lowercase().as_str() {
+                "1" | "true" | "t" | "yes" | "y" | "on" => Ok(true),
+                "" | "0" | "false" | "f" | "no" | "n" | "off" => Ok(false),
+                other => Err(format!("{name}: expected true or false, found {other:?}")),
             }
         };
         Ok(Self {
-            allow_emulation,
+            allow_emulation: switch("PRISM_ALLOW_EMULATION")?,
+            allow_nested_virtualization: switch("PRISM_ALLOW_NESTED_VIRTUALIZATION")?,
             kernel: path("PRISM_MICROVM_KERNEL")?,
             modules: path("PRISM_MICROVM_MODULES")?,
             libvirt_uri: value("PRISM_LIBVIRT_URI").map(|uri| uri.to_string_lossy().into_owned()),
@@ -61,6 +62,7 @@ impl GuestSettings {
         let mut config = MicroVmConfig::new(worker_dir.to_owned(), cache_dir.join("microvm-cache"));
         config.enabled = self.microvm;
         config.allow_emulation = self.allow_emulation;
+        config.allow_nested_virtualization = self.allow_nested_virtualization;
         config.kernel.clone_from(&self.kernel);
         config.modules.clone_from(&self.modules);
         config

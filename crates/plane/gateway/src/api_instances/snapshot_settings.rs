@@ -26,6 +26,7 @@ pub fn inherit(
         // Validation depends on the isolation.
         parse_sandbox_wire(sandbox_to_wire(spec).to_string().as_bytes())?;
     }
+    inherit_monitor(spec, origin)?;
     let Some(origin) = origin else { return Ok(()) };
     if spec.image == ImageRef::Host {
         spec.image = origin.image.clone();
@@ -53,6 +54,24 @@ pub fn inherit(
         inherit_size(written, "disk", &mut own.disk, saved.disk, spec.cold_boot)?;
     }
     Ok(())
+}
+
+fn inherit_monitor(spec: &mut SandboxSpec, origin: Option<&SnapshotOrigin>) -> ApiResult<()> {
+    let saved = origin.and_then(|origin| origin.monitor);
+    let continues = !spec.cold_boot && origin.is_some_and(|origin| origin.memory.is_some());
+    let problem = match (spec.monitor, saved) {
+        (Some(_), _) if !spec.isolation.is_guest() => {
+            "the snapshot is not of a microVM; remove this field".to_owned()
+        }
+        (Some(own), Some(saved)) if own != saved && continues => format!(
+            "the snapshot's processes can only continue on {saved}, not {own}; set `cold_boot` (--cold-boot) to start from its files alone"
+        ),
+        (own, _) => {
+            spec.monitor = own.or(saved);
+            return Ok(());
+        }
+    };
+    Err(ApiError::invalid(format!("monitor: {problem}")).detail("field", "monitor"))
 }
 
 fn inherit_size<T: PartialEq + std::fmt::Display>(

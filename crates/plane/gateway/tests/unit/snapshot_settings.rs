@@ -2,7 +2,7 @@
 
 use prism_gateway::internals::{ApiResult, inherit};
 use prism_protocol::SnapshotOrigin;
-use prism_spec::{IsolationSpec, SandboxSpec, parse_sandbox_wire};
+use prism_spec::{IsolationSpec, MonitorChoice, SandboxSpec, parse_sandbox_wire};
 use prism_types::Bytes;
 use serde_json::{Value, json};
 
@@ -13,6 +13,7 @@ fn from_memory_snapshot(mut body: Value) -> ApiResult<SandboxSpec> {
         namespace: source.namespace,
         image: source.image,
         isolation: IsolationSpec::MicroVm,
+        monitor: Some(MonitorChoice::Qemu),
         memory: Some(prism_protocol::SavedMemory {
             node: prism_types::NodeId::new(1, 1),
             resources: source.resources,
@@ -28,6 +29,7 @@ fn from_memory_snapshot(mut body: Value) -> ApiResult<SandboxSpec> {
 fn omitted_settings_come_from_the_snapshot() {
     let spec = from_memory_snapshot(json!({})).unwrap();
     assert_eq!(spec.isolation, IsolationSpec::MicroVm);
+    assert_eq!(spec.monitor, Some(MonitorChoice::Qemu));
     assert_eq!(spec.resources.memory, Bytes::mib(300));
 }
 
@@ -52,4 +54,20 @@ fn another_namespace_needs_a_cold_boot() {
 fn another_isolation_is_refused() {
     let error = from_memory_snapshot(json!({"isolation": "sandbox"})).unwrap_err();
     assert_eq!(error.details["field"], "isolation");
+}
+
+#[test]
+fn another_monitor_needs_a_cold_boot() {
+    let body = |cold: bool| json!({"monitor": "firecracker", "cold_boot": cold});
+    let error = from_memory_snapshot(body(false)).unwrap_err();
+    assert_eq!(error.details["field"], "monitor");
+    let spec = from_memory_snapshot(body(true)).unwrap();
+    assert_eq!(spec.monitor, Some(MonitorChoice::Firecracker));
+}
+
+#[test]
+fn the_snapshot_of_an_ordinary_sandbox_takes_no_monitor() {
+    let body = br#"{"snapshot": "base", "monitor": "qemu"}"#;
+    let error = inherit(&mut parse_sandbox_wire(body).unwrap(), body, None).unwrap_err();
+    assert_eq!(error.details["field"], "monitor");
 }

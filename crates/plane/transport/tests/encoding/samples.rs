@@ -146,6 +146,7 @@ pub fn sandbox_spec() -> SandboxSpec {
     SandboxSpec {
         isolation: IsolationSpec::Sandbox,
         cold_boot: false,
+        monitor: None,
         pause: prism_spec::PausePolicy::default(),
         annotations: prism_types::Labels::new(),
         name: Some("s".parse().unwrap()),

@@ -134,6 +134,7 @@ pub(super) fn take(
         namespace: instance.spec.namespace.clone(),
         image: instance.image().clone(),
         isolation: instance.spec.isolation(),
+        monitor: instance.spec.monitor(),
         memory: (kind == SnapshotKind::Memory).then_some(SavedMemory {
             node: shared.config.node,
             resources: instance.spec.resources,

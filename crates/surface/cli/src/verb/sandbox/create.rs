@@ -51,6 +51,9 @@ pub struct CreateArgs {
     /// Isolation mode; `microvm` gives the sandbox its own kernel [default: sandbox]
     #[arg(long, value_parser = ["sandbox", "microvm"])]
     isolation: Option<String>,
+    /// Run the microVM on this monitor [default: the snapshot's, or the node's best]
+    #[arg(long, value_parser = ["firecracker", "cloud-hypervisor", "qemu"])]
+    monitor: Option<String>,
     /// Maximum number of processes and threads [default: 256]
     #[arg(long, value_name = "N")]
     pids: Option<u32>,
@@ -228,6 +231,9 @@ fn set_machine_fields(args: &CreateArgs, body: &mut Value) {
     }
     if let Some(isolation) = &args.isolation {
         body["isolation"] = json!(isolation);
+    }
+    if let Some(monitor) = &args.monitor {
+        body["monitor"] = json!(monitor);
     }
     args.pause.apply(body);
     if args.cold_boot {

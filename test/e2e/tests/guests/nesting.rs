@@ -1,0 +1,18 @@
+//! Tests whether a microVM's CPU offers hardware virtualisation.
+
+use super::{microvm_script, start_server, with_busybox};
+
+#[test]
+fn a_microvm_sees_no_vmx_or_svm() {
+    with_busybox(
+        "create_box; guest box 'grep -qw fpu /proc/cpuinfo; ! grep -wE \"vmx|svm\" /proc/cpuinfo'",
+    );
+}
+
+#[test]
+fn an_operator_can_allow_nested_virtualization() {
+    let server = start_server(&["--allow-nested-virtualization"]);
+    server.bash(&microvm_script(
+        "load_busybox; create_box; guest box 'grep -qwE \"vmx|svm\" /proc/cpuinfo'",
+    ));
+}

@@ -4,13 +4,14 @@
 
 mod python;
 mod replay;
+mod sdks;
 
 use prism_e2e::{TestEnv, is_long};
 
 use crate::attachments::{AS_ROOT, AS_USER, on_machine_as};
 
 /// Runs a script of `agents/shell`, given with its arguments.
-fn run(account: &str, script: &str) {
+pub(crate) fn run(account: &str, script: &str) {
     // The ordinary account may be unable to read the checkout.
     let tests = TestEnv::repo("test/e2e/tests");
     let prepare = format!("cp '{tests}'/{{operations/machines.sh,agents/shell/*.*}} .");
@@ -101,6 +102,11 @@ fn a_shell_program_cancels_times_out_and_backs_off() {
 }
 
 #[test]
+fn a_failing_version_of_a_type_halts_and_is_rolled_back() {
+    run(AS_ROOT, "types.sh");
+}
+
+#[test]
 fn lost_data_parks_the_agent() {
     run(AS_ROOT, "data-loss.sh");
 }
@@ -128,6 +134,11 @@ fn an_interrupted_step_parks_until_an_operator_decides() {
 #[test]
 fn a_message_an_approval_and_a_timer_wake_an_agent() {
     run(AS_ROOT, "wake.sh");
+}
+
+#[test]
+fn a_frozen_process_wakes_until_other_work_needs_its_quota() {
+    run(AS_ROOT, "warm.sh");
 }
 
 #[test]
@@ -209,6 +220,26 @@ fn large_results_are_replayed_and_oversized_ones_fail() {
 #[test]
 fn a_stream_is_followed_across_attempts() {
     run(AS_ROOT, "streams.sh");
+}
+
+#[test]
+fn a_feed_neither_loses_nor_repeats_text_silently() {
+    run(AS_ROOT, "feed.sh");
+}
+
+#[test]
+fn a_feed_resumes_on_a_new_leader_and_from_an_archived_journal() {
+    run(AS_ROOT, "feed-failover.sh");
+}
+
+#[test]
+fn the_chat_example_survives_a_killed_worker_and_a_changed_prompt() {
+    for path in ["/usr/bin/chromium", "/opt/prism-test/browser"] {
+        if !std::path::Path::new(path).exists() {
+            prism_test_kit::skip!("needs {path}");
+        }
+    }
+    run(AS_ROOT, &format!("chat.sh {}", TestEnv::repo(".")));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod https;
 mod metrics;
 mod names;
+mod pools;
 mod readiness;
 mod stop_order;
 mod traffic;

@@ -37,6 +37,8 @@ wire! {
         /// Time of the latest successful check, which is the age of the fields below. `null` if the
         /// current leader has not reached the cluster yet.
         pub checked: Option<TimeMs>,
+        /// Smoothed round-trip time of the checks, in milliseconds.
+        pub latency_ms: Option<f64>,
         /// Prism version.
         pub version: Option<String>,
         /// Number of healthy nodes.

@@ -9,6 +9,7 @@ fn peer(addresses: Vec<String>) -> PeerEntry {
         node: NodeId(Id(1)),
         addresses,
         forwards: false,
+        only_namespaces: None,
     }
 }
 

@@ -45,6 +45,7 @@ impl<'a> Spread<'a> {
 /// A candidate node. The best sorts first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct NodeRank {
+    is_borrowed: bool,
     /// The part of `replicas` that matters more than pressure.
     crowding: u32,
     is_busy: bool,
@@ -124,7 +125,10 @@ impl<'a> NodeSearch<'a> {
         loop {
             let has_more = self.add_sample(pool);
             let best = self.best(pool);
-            if !has_more || best.is_some_and(|slot| self.is_even(pool, slot)) {
+            // A borrowed node is used only if every other node has refused.
+            let is_final =
+                |slot: usize| !pool.nodes[slot].is_borrowed() && self.is_even(pool, slot);
+            if !has_more || best.is_some_and(is_final) {
                 return best;
             }
         }
@@ -158,6 +162,7 @@ impl<'a> NodeSearch<'a> {
             (Some(NodeAffinity::Preferred(node)), ..) if node == rank.node => {
                 "its preferred node had capacity".to_owned()
             }
+            _ if rank.is_borrowed => "the cluster's own nodes could not run it".to_owned(),
             (_, Spread::Label(key), Some(value)) => {
                 format!("{key}={value} had capacity and the fewest replicas")
             }
@@ -209,11 +214,8 @@ impl<'a> NodeSearch<'a> {
     fn best(&mut self, pool: &CandidatePool<'a>) -> Option<usize> {
         loop {
             let firsts = self.domains.iter().filter_map(|(value, domain)| {
-                Some((
-                    value.is_none(),
-                    domain.replicas,
-                    *domain.candidates.first()?,
-                ))
+                let first = *domain.candidates.first()?;
+                Some((first.is_borrowed, value.is_none(), domain.replicas, first))
             });
             let (.., stored) = firsts.min()?;
             let slot = stored.slot;
@@ -247,7 +249,8 @@ impl<'a> NodeSearch<'a> {
 
     fn rank(&self, pool: &CandidatePool<'_>, slot: usize) -> NodeRank {
         let (candidate, replicas) = (&pool.nodes[slot], self.replicas_on(pool, slot));
-        NodeRank {
+        let rank = NodeRank {
+            is_borrowed: candidate.is_borrowed(),
             crowding: match self.spread {
                 Spread::Nodes => replicas,
                 _ => replicas.min(1),
@@ -257,6 +260,16 @@ impl<'a> NodeSearch<'a> {
             score: (pool.score(slot, self.need.resources).total() * 1e9) as i64,
             node: candidate.node.record().id,
             slot,
+        };
+        if !rank.is_borrowed || self.spread != Spread::Default {
+            return rank;
+        }
+        // The fullest machine comes first, so that the others can become idle.
+        NodeRank {
+            crowding: 0,
+            replicas: 0,
+            score: i64::try_from(candidate.free.memory.0).unwrap_or(i64::MAX),
+            ..rank
         }
     }
 }

@@ -104,3 +104,22 @@ fn a_workload_preview_leaves_out_pool_machines() {
     let preview = preview_instances(&w.state, &v, &Config::default(), &spec, 2, &[]);
     assert_eq!(preview.nodes, [node_id(0), node_id(0)]);
 }
+
+#[test]
+fn replicas_fill_own_nodes_and_then_one_machine_at_a_time() {
+    let (mut w, v) = cluster(1, 2);
+    for n in 1..3 {
+        let mut record = w.state.node(node_id(n)).unwrap().record().clone();
+        record.facts.data_format = 4;
+        w.state
+            .apply(&[Change::Cluster(ClusterChange::Node(record.into()))]);
+    }
+    let mut spec = service(1, 6, |_| {});
+    std::sync::Arc::make_mut(&mut spec.instance)
+        .attached
+        .offload
+        .pools = NameFilter(vec!["*".to_owned()]);
+    let preview = preview_instances(&w.state, &v, &Config::default(), &spec, 6, &[]);
+    assert_eq!(preview.nodes[..4], [node_id(0); 4]);
+    assert_eq!(preview.nodes[4], preview.nodes[5]);
+}

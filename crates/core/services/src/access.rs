@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_spec::{InstanceSpec, ServiceSpec};
-use prism_types::{Name, PortProtocol, WorkloadId, is_default};
+use prism_types::{Name, NodeId, PortProtocol, WorkloadId, is_default};
 use serde::{Deserialize, Serialize};
 
 use crate::{ServiceEntry, ServiceTable};
@@ -93,6 +93,15 @@ impl MemberIdentity {
 }
 
 impl ServiceTable {
+    /// Whether a peer may open tunnel streams to the instances of a service.
+    pub fn admits_peer(&self, node: NodeId, service: WorkloadId) -> bool {
+        let Some(namespaces) = self.peer(node).and_then(|it| it.only_namespaces.as_ref()) else {
+            return true;
+        };
+        self.service(service)
+            .is_some_and(|entry| namespaces.iter().any(|it| entry.admits_namespace(it)))
+    }
+
     /// Whether `member` may connect to a port of `target` or of one of its instances.
     pub fn may_connect(
         &self,

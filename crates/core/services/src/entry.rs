@@ -164,6 +164,9 @@ pub struct PeerEntry {
     /// The node is a server, and forwards to nodes that cannot be dialled.
     #[serde(default)]
     pub forwards: bool,
+    /// For a borrowed node, the namespaces of its instances. It may reach only what they may.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub only_namespaces: Option<Vec<Name>>,
 }
 
 /// The certificate of a route's host.

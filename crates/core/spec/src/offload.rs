@@ -1,4 +1,4 @@
-//! Rules that let a job leave the cluster's own nodes, for a pool's machines or another cluster.
+//! Rules that let work leave the cluster's own nodes, for a pool's machines or another cluster.
 
 use prism_types::{Millis, Name, is_default};
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,9 @@ pub struct OverflowRule {
     pub clusters: NameFilter,
     /// How long the job waits here first.
     pub after: Millis,
+    /// Whether the nearest cluster is preferred to the first one. Needs data format 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub by_latency: bool,
 }
 
 impl OverflowRule {
@@ -82,7 +85,7 @@ impl crate::Attachments {
             return Err(("rerun_after", why.to_owned()));
         }
         if !rules.pools.is_empty() && !self.services.is_empty() {
-            let why = "cannot be combined with `services`, because borrowed machines are outside the service network";
+            let why = "cannot be combined with `services`, because tasks on borrowed machines are outside the service network";
             return Err(("pools", why.to_owned()));
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 mod checks;
 mod draft;
+mod offload;
 mod policy;
 mod route;
 mod validate;

@@ -51,7 +51,7 @@ pub use access::namespace::{NamespaceRecord, Quota, QuotaHeadroom, Usage};
 pub use access::needs::{AccessNeeds, missing_right};
 pub use access::owner::OwnerRecord;
 pub use access::permissions::TokenPermissions;
-pub use access::record::{JoinTokenRecord, Role, TokenRecord};
+pub use access::record::{BrowserGrant, JoinTokenRecord, Role, TokenRecord};
 pub use access::secret::{SecretRecord, VaultSource};
 pub use access::users::command::UserCommand;
 pub use access::users::provider::{GroupGrant, IdentityProviderRecord};
@@ -63,6 +63,7 @@ pub use agents::command::{AgentStateCommand, JobStep, NewAgentToken};
 pub use agents::index::{PENDING_RUNS_MAX, StartQueue};
 pub use agents::rights::AgentNeed;
 pub use agents::spec::{agent_upgrade, new_agent};
+pub use agents::types::new_version;
 pub use allowances::{
     AllowanceChange, AllowanceCheck, AllowanceCommand, AllowanceHolder, AllowanceLimits,
     AllowanceRecord, GpuUse, usage_hours,
@@ -148,7 +149,8 @@ pub use ledger::record::{
 pub use pools::change::PoolChange;
 pub use pools::{
     CREATE_DEADLINE, CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolCommand,
-    PoolDeferral, PoolPause, PoolRecord, may_outlive_node, pool_mismatch, with_unlimited_disk,
+    PoolDeferral, PoolPause, PoolRecord, may_outlive_node, pool_instance_mismatch, pool_mismatch,
+    with_unlimited_disk,
 };
 pub use prefix::{BACKUP_PREFIXES, RESTORED_FIRST, record_prefixes};
 pub use proposal::{IdempotencyKey, Proposal};

@@ -52,6 +52,7 @@ fn overflowing(mut spec: JobSpec) -> JobSpec {
     spec.attached.offload.overflow = Some(OverflowRule {
         clusters: NameFilter(vec!["c".into(), "*".into()]),
         after: Millis(5_000),
+        by_latency: false,
     });
     spec
 }
@@ -99,7 +100,7 @@ fn advance(w: &mut World, silent: &[&str]) {
         true => Reachability::Silent(now, "timed out".into()),
         false => Reachability::Reachable,
     };
-    for command in w.state.federation_commands(reachability, now) {
+    for command in w.state.federation_commands(reachability, |_| None, now) {
         run(w, command);
     }
 }
@@ -357,4 +358,132 @@ fn a_job_cancelled_before_its_silent_cluster_accepts_it_is_not_unknown() {
     assert!(w.job(id).remote().unwrap().1.unknown_since.is_some());
     w.ok(JobCommand::Cancel { id });
     assert_eq!(w.job(id).remote().unwrap().1.unknown_since, None);
+}
+
+#[test]
+fn overflow_prefers_the_nearest_cluster_only_if_asked() {
+    for (by_latency, expected) in [(false, "c"), (true, "b")] {
+        let mut w = world();
+        let mut spec = overflowing(array(1));
+        spec.attached.offload.overflow.as_mut().unwrap().by_latency = by_latency;
+        let job = w.submit(1, spec);
+        let latency = |it: &Name| {
+            Some(std::time::Duration::from_millis(if *it == name("b") {
+                5
+            } else {
+                50
+            }))
+        };
+        let commands = w.state.federation_commands(
+            |_| Reachability::Reachable,
+            latency,
+            w.now.after(Millis(5_000)),
+        );
+        assert_eq!(
+            commands,
+            [Overflow {
+                job,
+                cluster: name(expected)
+            }]
+        );
+    }
+}
+
+/// A world in which workload `web` was sent to cluster `b`.
+fn with_sent_workload() -> (World, SentService) {
+    let sent = SentService {
+        id: WorkloadId::new(1, 1),
+        kind: SentKind::Workload,
+        namespace: name("default"),
+        name: name("web"),
+        cluster: name("b"),
+        remote_namespace: name("guests"),
+        phase: SentPhase::Active,
+        claims: SentClaims {
+            volumes: [name("data")].into(),
+            ..SentClaims::default()
+        },
+        status: SentStatus::default(),
+        unknown: None,
+    };
+    let mut w = world();
+    run(&mut w, Service(SentCommand::Claim(Box::new(sent.clone()))));
+    (w, sent)
+}
+
+#[test]
+fn a_sent_name_cannot_be_used_here_or_on_a_third_cluster() {
+    let (w, sent) = with_sent_workload();
+    let elsewhere = SentService {
+        cluster: name("c"),
+        ..sent.clone()
+    };
+    assert_eq!(w.state.check_sending(&elsewhere), Err(sent.cannot_move()));
+    let spec = prism_spec::parse_workload_file("web.yaml", b"workload: web\ncommand: [x]").unwrap();
+    let here = Command::Workload(WorkloadCommand::Apply {
+        id: WorkloadId::new(2, 2),
+        spec: spec.into(),
+        expected: None,
+        stopped: None,
+    });
+    assert_eq!(
+        decide(&w.state, &here, w.now).unwrap_err(),
+        sent.cannot_move()
+    );
+}
+
+#[test]
+fn a_silence_keeps_its_start_until_the_next_report() {
+    let (mut w, sent) = with_sent_workload();
+    let since = |w: &World| {
+        w.state
+            .sent_service(sent.id)
+            .unwrap()
+            .unknown
+            .as_ref()
+            .map(|it| it.0)
+    };
+    let silence = Service(SentCommand::Report(sent.id, Err("timed out".into())));
+    run(&mut w, silence.clone());
+    let first = since(&w).unwrap();
+    w.now = w.now.after(Millis(1_000));
+    run(&mut w, silence);
+    assert_eq!(since(&w), Some(first));
+    run(
+        &mut w,
+        Service(SentCommand::Report(sent.id, Ok(SentStatus::default()))),
+    );
+    assert_eq!(since(&w), None);
+}
+
+#[test]
+fn a_cluster_cannot_be_removed_before_it_confirms_a_removal() {
+    let (mut w, SentService { id, .. }) = with_sent_workload();
+    let remove_cluster = RemoveCluster {
+        name: name("b"),
+        force: false,
+    };
+    run(&mut w, Service(SentCommand::Remove { id, volumes: false }));
+    assert!(
+        decide(
+            &w.state,
+            &Command::Federation(remove_cluster.clone()),
+            w.now
+        )
+        .is_err()
+    );
+    run(
+        &mut w,
+        Service(SentCommand::Removed {
+            id,
+            has_volumes: true,
+        }),
+    );
+    assert!(
+        w.state
+            .removed_sent_services()
+            .any(|it| it.claims.covers_volume("data"))
+    );
+    run(&mut w, remove_cluster);
+    assert_eq!(w.state.removed_sent_services().count(), 0);
 }

@@ -1,4 +1,5 @@
 //! Serves streams that other nodes open to local instances. The entry node has applied the policy.
+//! A borrowed node is not trusted to, so it is also limited to its namespaces here.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -57,6 +58,11 @@ async fn serve(proxy: Arc<ProxyState>, incoming: IncomingStream) {
     else {
         return incoming.refuse(NOT_READY_CODE);
     };
+    let service = endpoint.listed.service;
+    let is_admitted = |node| upstreams.table().admits_peer(node, service);
+    if !incoming.node.parse().is_ok_and(is_admitted) {
+        return incoming.refuse("a borrowed node may not reach this service");
+    }
     let is_udp = header.protocol == PortProtocol::Udp;
     let quota = if is_udp {
         &proxy.limits.flows

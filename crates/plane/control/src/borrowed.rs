@@ -6,9 +6,9 @@ use std::time::Duration;
 use prism_protocol::{
     DataAnswer, DataCall, DataRequest, Hello, ObjectSet, RelayedUpload, ToWorker, UploadPart,
 };
-use prism_spec::JobSpec;
+use prism_spec::{ImageRef, InstanceSpec};
 use prism_state::{Command, PoolCommand, State};
-use prism_types::{JobId, NodeId, Reason, Rejection};
+use prism_types::{InstanceId, JobId, Name, NodeId, NodeState, Reason, Rejection};
 
 use crate::Control;
 use crate::replication::ServerQuorum;
@@ -31,6 +31,15 @@ pub(crate) fn check_mode(state: &State, hello: &Hello) -> Result<(), String> {
     }
 }
 
+/// The specs of the active instances on a node.
+pub(crate) fn instances_on(state: &State, node: NodeId) -> impl Iterator<Item = &InstanceSpec> {
+    let instances = state
+        .node(node)
+        .into_iter()
+        .flat_map(|it| state.instances_on(it));
+    instances.map(|it| &*it.spec)
+}
+
 impl Control {
     pub(crate) fn jobs_sent_to(&self, state: &State, node: NodeId) -> Vec<JobId> {
         let mut jobs: Vec<JobId> = state
@@ -47,7 +56,7 @@ impl Control {
         jobs
     }
 
-    /// Whether a node may make a request. A borrowed node gets only the inputs of jobs sent to it.
+    /// Whether a node may make a request. A borrowed node gets only the inputs of work sent to it.
     pub(crate) fn may_request(&self, state: &State, node: NodeId, request: &DataRequest) -> bool {
         // A removed node's session can outlast its record by a moment.
         if state.node(node).is_none() {
@@ -57,23 +66,29 @@ impl Control {
             return !matches!(request, DataRequest::SaveResults(_));
         }
         let jobs = self.jobs_sent_to(state, node);
-        let any_job = |test: &dyn Fn(&JobSpec) -> bool| {
+        let any_work = |test: &dyn Fn(&Name, &ImageRef) -> bool| {
             jobs.iter()
                 .filter_map(|id| state.job(*id))
-                .any(|job| test(job.spec()))
+                .any(|job| test(&job.spec().namespace, &job.spec().image))
+                || instances_on(state, node).any(|spec| test(&spec.namespace, spec.image()))
         };
         let may_read = |scope: &str, image: Option<&str>| match image {
-            None => any_job(&|spec| spec.namespace.as_str() == scope),
+            None => any_work(&|namespace, _| namespace.as_str() == scope),
             // Images have a scope of their own, whose name no namespace can have.
             Some(digest) => {
-                scope.parse::<prism_types::Name>().is_err()
-                    && any_job(&|spec| spec.image.digest() == Some(digest))
+                scope.parse::<Name>().is_err()
+                    && any_work(&|_, image| image.digest() == Some(digest))
             }
         };
         match request {
             // Their handlers check the placement.
             DataRequest::Secret(..) | DataRequest::SaveResults(_) => true,
-            DataRequest::Image(owner) => jobs.contains(&JobId(*owner)),
+            DataRequest::Image(owner) => {
+                jobs.contains(&JobId(*owner))
+                    || state
+                        .node(node)
+                        .is_some_and(|it| it.instances().contains(&InstanceId(*owner)))
+            }
             DataRequest::Content(scope, image, _) => may_read(scope, image.as_deref()),
             DataRequest::Fetch(objects, _) => match &**objects {
                 ObjectSet::Content(scope, image, _) => may_read(scope, image.as_deref()),
@@ -152,7 +167,14 @@ impl Control {
         {
             // The pool may have removed the machine first.
             Err(why) if why.reason != Reason::NotFound => return Err(why),
-            _ => self.send_to_worker(node, ToWorker::Left),
+            _ => {}
+        }
+        // A node with replicas is being drained. The pool dismisses it once they are replaced.
+        let is_serving = |it: &prism_state::Node| {
+            it.record().state != NodeState::Offline && !it.instances().is_empty()
+        };
+        if !self.read(|s| s.node(node).is_some_and(is_serving)).await {
+            self.send_to_worker(node, ToWorker::Left);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Limits a borrowed node to the uploaded files and image layers that the manifests of its jobs list.
+//! Limits a borrowed node to the uploaded files and image layers that the manifests of its work list.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -157,12 +157,17 @@ impl Control {
     }
 
     fn trees_on(&self, state: &State, node: NodeId, namespace: &str) -> BTreeSet<String> {
+        let of_instances = crate::borrowed::instances_on(state, node)
+            .filter(|spec| spec.namespace.as_str() == namespace)
+            .flat_map(|spec| spec.tree_digests())
+            .map(str::to_owned);
         self.jobs_sent_to(state, node)
             .into_iter()
             .filter_map(|id| state.job(id))
             .filter(|job| job.spec().namespace.as_str() == namespace)
             .flat_map(|job| &job.spec().project.trees)
             .map(|tree| tree.sha256.clone())
+            .chain(of_instances)
             .collect()
     }
 

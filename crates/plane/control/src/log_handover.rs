@@ -1,4 +1,4 @@
-//! Copies the logs of workloads and agents from a drained node to one that stays.
+//! Copies the logs of workloads and agents from a drained node or an idle borrowed one to one that stays.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use prism_logs::{call_node, copy_logs};
 use prism_protocol::{NodeError, rpc};
 use prism_state::State;
-use prism_types::{AgentId, NodeId, Reason, TimeMs, WorkloadId};
+use prism_types::{AgentId, Name, NodeId, Reason, TimeMs, WorkloadId};
 
 use crate::{Control, LeaderWatch};
 
@@ -23,10 +23,7 @@ impl Control {
     /// Fails if the logs cannot be read or stored. Another call continues the copy.
     pub async fn hand_over_logs(&self, id: NodeId) -> Result<bool, NodeError> {
         let applies = self
-            .read(|s| {
-                s.node(id)
-                    .is_some_and(|it| it.is_idle() && it.record().pool.is_none())
-            })
+            .read(|s| s.node(id).is_some_and(|it| it.is_idle()))
             .await;
         let Some(source) = self.node(id).filter(|_| applies) else {
             return Ok(!applies);
@@ -52,6 +49,9 @@ impl Control {
         };
         let choose = |s: &State| {
             ranges.retain(|it| {
+                if let Some(pool) = s.pool_of(id) {
+                    return may_use_pool(s, WorkloadId(it.origin.owner), pool);
+                }
                 s.workload(WorkloadId(it.origin.owner)).is_some()
                     || s.agents().agent(AgentId(it.origin.owner)).is_some()
             });
@@ -85,13 +85,27 @@ impl Control {
     }
 }
 
-/// The drained nodes, each with the start of its drain.
+/// Whether a revision of the workload opted in. A borrowed node is believed about no other logs.
+fn may_use_pool(state: &State, id: WorkloadId, pool: &Name) -> bool {
+    let mut revisions = state.revisions_of(id);
+    revisions.any(|it| it.spec.attached.offload.pools.matches(pool))
+}
+
+/// The drained nodes and the idle machines that may have run replicas, each with the time since.
 fn drained(state: &State) -> BTreeSet<(NodeId, TimeMs)> {
     let idle = state
         .nodes()
         .filter(|node| node.is_idle())
         .map(|node| node.record());
-    idle.filter_map(|node| Some((node.id, node.drain?.since)))
+    let machines = state
+        .pools()
+        .map(|pool| &pool.spec.name)
+        .filter(|pool| state.workloads().any(|it| may_use_pool(state, it.id, pool)))
+        .flat_map(|pool| state.machines(pool))
+        .filter(|machine| machine.has_worked);
+    idle.filter(|node| node.pool.is_none())
+        .filter_map(|node| Some((node.id, node.drain?.since)))
+        .chain(machines.filter_map(|machine| machine.node.zip(machine.idle_since)))
         .collect()
 }
 

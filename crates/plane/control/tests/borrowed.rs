@@ -53,6 +53,7 @@ async fn borrow_with_image(control: &Control, image: ImageRef) -> (FakeWorker, T
         .read(|s| s.machines(&pool).next().unwrap().name.clone())
         .await;
     (hello.facts.borrowed, hello.capacity.cpu) = (true, MilliCpu(100_000));
+    hello.facts.data_format = 4;
     let (machine, token, hash) = (hello.name.clone(), TokenId::new(1, 1), [7; 32]);
     propose(Command::Pool(PoolCommand::Launch {
         pool,
@@ -114,6 +115,49 @@ async fn it_gets_no_service_table_and_is_no_peer() {
     let ordinary = FakeWorker::connect(&control, hello(3)).await;
     assert!(ordinary.table.service(WEB).is_some());
     assert!(ordinary.table.peer(hello(2).node).is_none());
+}
+
+#[tokio::test]
+async fn a_replica_brings_it_only_the_services_of_its_namespace() {
+    let (control, mut own) = cluster().await;
+    let (mut borrowed, _) = borrow(&control).await;
+    let lab = AccessCommand::PutNamespace {
+        name: "lab".parse().unwrap(),
+        quota: Default::default(),
+        new: None,
+        require_microvm: Default::default(),
+    };
+    control.propose(Command::Access(lab), None).await.unwrap();
+    let (other, node) = (prism_types::WorkloadId::new(9, 9), hello(2).node);
+    apply(
+        &control,
+        other,
+        spec(
+            "other",
+            "namespace: lab\nroutes: [{host: a.test, port: 80}]",
+        ),
+    )
+    .await;
+    apply(
+        &control,
+        WEB,
+        spec(
+            "web",
+            &format!("pools: burst\npublish: 80\nconstraints: {{node.id: '{node}'}}"),
+        ),
+    )
+    .await;
+    borrowed.next_order().await;
+    assert_eq!(
+        Vec::from_iter(borrowed.table.services().map(|it| it.id)),
+        [WEB]
+    );
+    own.await_table(|it| it.peer(node).is_some()).await;
+    own.await_table(|it| it.service(WEB).is_some()).await;
+    assert_eq!(
+        [WEB, other].map(|id| own.table.admits_peer(node, id)),
+        [true, false]
+    );
 }
 
 #[tokio::test]

@@ -56,6 +56,8 @@ pub struct WorkerNode {
     pub name: Name,
     /// The cluster's ID.
     pub cluster: ClusterId,
+    /// Address of the gRPC node service, if it is enabled.
+    pub grpc: Option<std::net::SocketAddr>,
     runtime: Arc<ProcessRuntime>,
     stops_work: bool,
     extension: Option<Arc<dyn crate::NodeExtension>>,
@@ -94,14 +96,11 @@ pub fn start_worker(
         let stops_work = config.runs_end_with_node;
         let mut config = config;
         config.join = Some(joining.clone());
+        let mut grpc = crate::grpc::GrpcListener::bind(&config).await?;
         let stored = Membership::load(data).map_err(NodeError::Member)?;
         join_check::check(&config, stored.as_ref(), None).await?;
         let (own, me) = load_or_join(&config, &joining).await?;
-        // Without a proxy a worker opens no port, so borrowed workers can share a host.
-        let proxy = match config.borrowed {
-            Some(_) => None,
-            None => services::proxy_client(&config, own.id, ClusterExposure::Worker).await?,
-        };
+        let proxy = services::proxy_client(&config, own.id, ClusterExposure::Worker).await?;
         let (worker, runtime) = open_worker_async(&config, &own, proxy.clone()).await?;
         crate::worker_status::write(data, &runtime.capabilities());
         let stop = CancellationToken::new();
@@ -114,7 +113,8 @@ pub fn start_worker(
         let follow = proxy
             .clone()
             .map(|proxy| source.follow(proxy, stop.clone()));
-        let mut tasks = vec![
+        let mut tasks = grpc.relay(&config, &dialer, &stop).await;
+        tasks.extend([
             prism_spawn::task(session_loop(
                 dialer.clone(),
                 worker,
@@ -124,12 +124,13 @@ pub fn start_worker(
                 stop.clone(),
             )),
             prism_spawn::task(renewal_loop(dialer, stop.clone())),
-        ];
+        ]);
         tasks.extend(follow);
         Ok(WorkerNode {
             id: own.id,
             name: own.name,
             cluster,
+            grpc: grpc.address,
             runtime,
             stops_work,
             extension: config.extension.clone(),
@@ -309,7 +310,9 @@ async fn serve(
     }
     let (transport_end, end) = prism_protocol::pair();
     let transport = prism_spawn::task(relay_negotiated(greeted, transport_end, service));
+    dialer.session_server.send_replace(Some(dialled.address));
     worker.run(end, stop.clone()).await;
+    dialer.session_server.send_replace(None);
     if transport.is_finished() {
         return transport.await.ok();
     }

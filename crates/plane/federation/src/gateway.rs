@@ -43,6 +43,18 @@ impl RemoteClusters for Federation {
         Box::pin(async move { self.link(cluster).await?.send(request).await })
     }
 
+    fn send_trees<'a>(
+        &'a self,
+        cluster: &'a Name,
+        namespaces: (&'a Name, &'a Name),
+        trees: &'a [String],
+    ) -> LinkFuture<'a, ()> {
+        Box::pin(async move {
+            let link = self.link(cluster).await?;
+            self.upload_trees(&link, namespaces, trees, None).await
+        })
+    }
+
     fn health(&self, cluster: &Name) -> ClusterHealth {
         Federation::health(self, cluster)
     }

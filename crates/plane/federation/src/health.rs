@@ -37,12 +37,15 @@ impl Federation {
     pub async fn check(&self, record: &ClusterRecord) {
         let began = Instant::now();
         let result = async { self.link(&record.name).await?.summary().await }.await;
-        let now = self.control.now();
+        let (now, round_trip) = (self.control.now(), began.elapsed());
         self.with_entry(record, |entry| {
             (entry.is_suspect, entry.health.checked) = (false, Some(began));
             let since = entry.health.failure.take().map_or(now, |(since, _)| since);
             match result {
-                Ok(summary) => entry.health.response = Some((now, summary)),
+                Ok(summary) => {
+                    entry.health.response = Some((now, summary));
+                    entry.health.add_round_trip(round_trip);
+                }
                 Err(error) => {
                     entry.health.failure = Some((since, error.to_string()));
                     entry.link.iter().for_each(|link| link.close_connections());

@@ -88,7 +88,10 @@ impl Federation {
         if let Some(found) = find(link, copy).await?.pop() {
             return Ok(found.id);
         }
-        self.upload_trees(link, copy, spec).await?;
+        let trees = Vec::from_iter(spec.project.trees.iter().map(|it| it.sha256.clone()));
+        let namespaces = (&spec.namespace, &copy.namespace);
+        self.upload_trees(link, namespaces, &trees, Some(copy.key.job))
+            .await?;
         self.upload_secrets(link, copy, spec).await?;
         let submission = self.submission(exported_spec(spec, copy)).await?;
         let target = match spec.sweep() {

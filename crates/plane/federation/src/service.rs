@@ -84,13 +84,14 @@ impl Federation {
     /// Starts what is due. Returns whether any copy has a step.
     async fn pass(self: &Arc<Self>, calls: &mut Calls) -> bool {
         let reachability = |name: &Name| self.health(name).reachability();
+        let latency = |name: &Name| self.health(name).latency;
         let plan = |state: &State| {
             let clusters: Vec<ClusterRecord> = state.clusters().cloned().collect();
             let with_step = |copy: &CopyRecord| Some((state.copy_step(copy)?, copy.clone()));
             let steps: Vec<_> = state.copies().filter_map(with_step).collect();
             let commands = match clusters.is_empty() {
                 true => Vec::new(),
-                false => state.federation_commands(reachability, self.control.now()),
+                false => state.federation_commands(reachability, latency, self.control.now()),
             };
             (clusters, steps, commands)
         };

@@ -1,4 +1,4 @@
-//! Copies a job's project trees and secrets to another cluster. An interrupted upload resumes.
+//! Copies project trees and a job's secrets to another cluster. An interrupted upload resumes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use prism_api::{ContentsOffer, MissingContent, Page};
 use prism_protocol::{DataCall, NodeCall, rpc};
 use prism_spec::{ContentRange, JobSpec, Manifest};
 use prism_state::CopyRecord;
-use prism_types::Name;
+use prism_types::{JobId, Name};
 use serde::de::IgnoredAny;
 
 use crate::{ClusterLink, Federation, LinkError, RemoteRequest};
@@ -47,21 +47,20 @@ impl Federation {
     pub(crate) async fn upload_trees(
         &self,
         link: &ClusterLink,
-        copy: &CopyRecord,
-        spec: &JobSpec,
+        (namespace, remote_namespace): (&Name, &Name),
+        trees: &[String],
+        job: Option<JobId>,
     ) -> Result<(), LinkError> {
-        let namespace = &spec.namespace;
-        for tree in &spec.project.trees {
+        for tree in trees {
             // After a leader change, this server may first have to fetch the tree from another.
-            let trees = vec![tree.sha256.clone()];
-            let hold = DataCall::Hold(namespace.clone(), trees, Some(copy.key.job));
+            let hold = DataCall::Hold(namespace.clone(), vec![tree.clone()], job);
             self.call_own_node(hold).await?;
-            let sizes = self.tree_contents(namespace, &tree.sha256).await?;
-            for batch in ContentRange::batches(missing(link, &copy.namespace, &sizes).await?) {
+            let sizes = self.tree_contents(namespace, tree).await?;
+            for batch in ContentRange::batches(missing(link, remote_namespace, &sizes).await?) {
                 let mut body = serde_json::json!(batch).to_string().into_bytes();
                 body.push(b'\n');
                 body.extend_from_slice(&self.read_contents(namespace, batch).await?);
-                let target = format!("/contents?namespace={}", copy.namespace);
+                let target = format!("/contents?namespace={remote_namespace}");
                 let request = RemoteRequest::new(Method::POST, target).with_body(BYTES, body);
                 link.call::<IgnoredAny>(request).await?;
             }

@@ -26,9 +26,10 @@ pub fn handler_count(op: Op) -> usize {
 pub(crate) fn all() -> Areas {
     Areas {
         handlers: handlers().map(|(op, handler)| (op, handler.run)).collect(),
-        dispatch_or_relay: |app, request| Box::pin(api_jobs::clusters::dispatch(app, request)),
+        dispatch_or_relay: |app, request| Box::pin(api_instances::sent::dispatch(app, request)),
         locate_file: |app, request| Box::pin(api_instances::files::locate_file(app, request)),
         tasks: vec![
+            |router| Box::pin(api_instances::sent::follow_while_leading(router)),
             |router| Box::pin(api_cluster::webhooks::deliver(router)),
             |router| Box::pin(api_cluster::conditions::monitor_while_leading(router)),
             |router| Box::pin(api_cluster::users::renewal::renew_while_leading(router)),

@@ -126,6 +126,7 @@ fn actual_state(state: WorkloadState) -> ActualState {
         WorkloadState::Stopped => ActualState::Stopped,
         WorkloadState::Failed => ActualState::Failed,
         WorkloadState::Deleting => ActualState::Deleting,
+        WorkloadState::Unknown => ActualState::Unspecified,
     }
 }
 
@@ -164,6 +165,7 @@ pub(crate) fn health(
         node_id: node.id.to_string(),
         node_name: health.name,
         runtimes: drivers.into_iter().map(runtime).collect(),
+        ..HealthCheckResponse::default()
     }
 }
 

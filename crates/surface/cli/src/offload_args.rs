@@ -21,6 +21,9 @@ pub struct OffloadArgs {
     /// Time to wait here before --overflow applies [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = HEADING)]
     overflow_after: Option<Millis>,
+    /// Choose among the --overflow clusters by their order or by measured latency [default: order]
+    #[arg(long, value_name = "RULE", value_parser = ["order", "latency"], help_heading = HEADING)]
+    overflow_prefer: Option<String>,
     /// Run again elsewhere once the other cluster has been silent this long [default: never]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = HEADING)]
     rerun_after: Option<Millis>,
@@ -62,11 +65,16 @@ impl OffloadArgs {
             rules.overflow = Some(OverflowRule {
                 clusters: NameFilter(self.overflow.clone()),
                 after: after.unwrap_or(OverflowRule::DEFAULT_AFTER),
+                by_latency: rules.overflow.as_ref().is_some_and(|rule| rule.by_latency),
             });
         }
         if let Some(after) = self.overflow_after {
             let missing = || Failure::usage("--overflow-after needs --overflow");
             rules.overflow.as_mut().ok_or_else(missing)?.after = after;
+        }
+        if let Some(prefer) = &self.overflow_prefer {
+            let missing = || Failure::usage("--overflow-prefer needs --overflow");
+            rules.overflow.as_mut().ok_or_else(missing)?.by_latency = prefer == "latency";
         }
         if self.rerun_after.is_some() && rules.cluster.is_none() && rules.overflow.is_none() {
             return Err(Failure::usage(
@@ -139,9 +147,9 @@ mod tests {
 
     #[test]
     fn flags_produce_the_same_job_as_fields() {
-        let flags = "--pool a,* --overflow b --overflow-after 1m --rerun-after 1h --export-secrets --verify 2";
+        let flags = "--pool a,* --overflow b --overflow-after 1m --overflow-prefer latency --rerun-after 1h --export-secrets --verify 2";
         let fields = json!({
-            "pools": ["a", "*"], "overflow": {"clusters": ["b"], "after": "1m"},
+            "pools": ["a", "*"], "overflow": {"clusters": ["b"], "after": "1m", "prefer": "latency"},
             "rerun_after": "1h", "export_secrets": true, "verify": 2,
         });
         assert_eq!(

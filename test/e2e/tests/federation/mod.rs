@@ -1,4 +1,4 @@
-//! Tests jobs that run on a second cluster, which the home cluster reaches through a relay.
+//! Tests work that runs on a second cluster, which the home cluster reaches through a relay.
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
@@ -6,6 +6,7 @@ mod access;
 mod jobs;
 mod outages;
 mod relay;
+mod services;
 
 use prism_e2e::{Response, Server, until};
 use serde_json::{Value, json};

@@ -22,6 +22,12 @@ wire! {
         pub name: String,
         /// Owning namespace.
         pub namespace: String,
+        /// The other cluster that runs the stack.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cluster: Option<String>,
+        /// Time since which that cluster has not reported. The other fields date from before then.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub unknown_since: Option<TimeMs>,
         /// The engine that runs the services.
         pub engine: StackEngine,
         /// Summary of the services. After an automatic rollback it is `DEGRADED`.

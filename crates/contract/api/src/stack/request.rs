@@ -59,6 +59,12 @@ wire! {
         pub revision_id: Option<String>,
         /// Name or ID of the node that runs every service.
         pub node: Option<String>,
+        /// Another cluster that runs the stack. Default: as before; for a new stack, this cluster.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cluster: Option<prism_types::Name>,
+        /// Allows the stack's secrets to be sent to that cluster.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub export_secrets: Option<bool>,
         /// Labels to add to every service's workload.
         #[serde(default, deserialize_with = "crate::lenient::table")]
         pub labels: Option<BTreeMap<String, String>>,

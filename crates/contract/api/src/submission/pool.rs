@@ -12,7 +12,7 @@ fn strings() -> Value {
 }
 
 pub(super) fn job_fields() -> [(String, Value); 5] {
-    let overflow = json!({"clusters": strings(), "after": string_or_number()});
+    let overflow = json!({"clusters": strings(), "after": string_or_number(), "prefer": text()});
     [
         ("pools", strings()),
         ("cluster", name()),

@@ -27,6 +27,7 @@ pub(super) fn network_fields() -> Value {
         "allow_namespaces": strings(),
         "depends_on": {"type": "array", "items": short_or_long(&["workload"], dependency)},
         "colocate": name(),
+        "pools": strings(), "cluster": name(), "export_secrets": boolean(),
     })
 }
 

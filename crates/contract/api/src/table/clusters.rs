@@ -32,7 +32,7 @@ declare_routes! {
         .query(&[param(
             "force",
             ParamKind::Flag,
-            "Remove the cluster even if jobs of this cluster are still there",
+            "Remove the cluster even if work of this cluster is still there",
         )]);
 
     /// Forward a GET request to `/api/v1/{path}` of another cluster

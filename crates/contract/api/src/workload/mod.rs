@@ -40,6 +40,8 @@ words! {
         Failed = "FAILED",
         /// The workload will be removed once its instances have stopped.
         Deleting = "DELETING",
+        /// The workload runs on another cluster that does not report its state.
+        Unknown = "UNKNOWN",
     }
 }
 
@@ -78,6 +80,12 @@ wire! {
         pub name: String,
         /// Owning namespace.
         pub namespace: String,
+        /// The other cluster that runs the workload. Its nodes, addresses and times are that cluster's.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cluster: Option<String>,
+        /// Time since which that cluster has not reported. The other fields date from before then.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub unknown_since: Option<TimeMs>,
         /// Name of the owner's token, if known.
         pub owner: Option<String>,
         /// ID of the owner's token.

@@ -1,13 +1,15 @@
-//! Estimates how many machines each pool must request from its provider. Waiting tasks are
-//! bin-packed onto existing nodes, then onto machines that are starting, then onto new machines.
+//! Estimates how many machines each pool must request from its provider. Pending replicas and waiting
+//! tasks are bin-packed onto existing nodes, then onto machines that are starting, then onto new machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_state::{
-    AllowanceCheck, AllowanceHolder, Job, Node, PoolRecord, QuotaHeadroom, State,
-    infeasible_reason, may_outlive_node, pool_mismatch,
+    AllowanceCheck, AllowanceHolder, InstanceRecord, Job, Node, PoolRecord, QuotaHeadroom, State,
+    infeasible_reason, may_outlive_node, pool_instance_mismatch, pool_mismatch,
 };
 use prism_types::{Name, Resources, TimeMs};
+
+use super::replicas::{self, PendingReplicas};
 
 /// Maximum number of waiting jobs in one estimate, most urgent first. Only jobs that opted in to a pool count.
 const JOBS_MAX: usize = 1_024;
@@ -17,7 +19,9 @@ const JOBS_MAX: usize = 1_024;
 pub(super) struct PoolDemand<'a> {
     /// The waiting jobs that the pool's machines can run, most urgent first.
     pub jobs: Vec<&'a Job>,
-    /// The number of those jobs' tasks that fit on no existing node.
+    /// The oldest pending instance of each revision that needs the pool's machines.
+    pub replicas: Vec<&'a InstanceRecord>,
+    /// The number of those tasks and instances that fit on no existing node.
     pub tasks: u32,
     /// The machines that are still starting and that those tasks need.
     pub needed: BTreeSet<&'a Name>,
@@ -46,12 +50,23 @@ pub(super) fn estimate(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
     let allowances = AllowanceCheck::new(state);
     let mut planned_gpus: BTreeMap<&AllowanceHolder, u32> = BTreeMap::new();
     let jobs = waiting_jobs(state, &allowances);
+    let pending = replicas::pending(state);
     let schedulable = state.nodes().filter(|node| node.is_schedulable());
-    let mut free: Vec<(&Node, Resources)> = match jobs.is_empty() {
+    let mut free: Vec<(&Node, Resources)> = match jobs.is_empty() && pending.is_empty() {
         true => Vec::new(),
         false => schedulable.map(|node| (node, node.free())).collect(),
     };
     let mut quotas: BTreeMap<&Name, Option<QuotaHeadroom>> = BTreeMap::new();
+    for group in &pending {
+        let namespace = &group.oldest.spec.namespace;
+        let quota = quotas
+            .entry(namespace)
+            .or_insert_with(|| headroom(state, namespace));
+        let remaining = group.fill_nodes(&mut free, quota.as_mut(), now);
+        if remaining > 0 {
+            fill_pools_with_replicas(&mut pools, group, remaining);
+        }
+    }
     for job in jobs {
         let namespace = &job.spec().namespace;
         let quota = quotas
@@ -124,9 +139,9 @@ pub(super) fn waiting_tasks(job: &Job) -> u32 {
 }
 
 /// Subtracts the resources of up to `tasks` tasks from `free`, and returns how many fit.
-fn take(free: &mut Resources, job: &Job, tasks: u32) -> u32 {
-    let count = job.task_resources().times_in(free, tasks);
-    *free = free.minus(job.task_resources(), count);
+pub(super) fn take(free: &mut Resources, each: &Resources, tasks: u32) -> u32 {
+    let count = each.times_in(free, tasks);
+    *free = free.minus(each, count);
     count
 }
 
@@ -141,7 +156,7 @@ fn fill_nodes(nodes: &mut [(&Node, Resources)], job: &Job, tasks: u32, now: Time
             && !may_outlive_node(record, spec, now)
         {
             let allowed = tasks.saturating_sub(job.awaiting_second_run(record));
-            remaining -= take(free, job, remaining.min(allowed));
+            remaining -= take(free, job.task_resources(), remaining.min(allowed));
         }
     }
     remaining
@@ -158,14 +173,37 @@ fn fill_pools<'a>(pools: &mut [FutureCapacity<'a>], job: &'a Job, tasks: u32) {
         .collect();
     let listed = &job.spec().attached.offload.pools;
     usable.sort_by_key(|capacity| listed.rank(&capacity.pool.spec.name));
-    let mut remaining = tasks;
     for capacity in &mut usable {
         capacity.demand.jobs.push(job);
+    }
+    fill_in_order(usable, job.task_resources(), tasks);
+}
+
+fn fill_pools_with_replicas<'a>(
+    pools: &mut [FutureCapacity<'a>],
+    group: &PendingReplicas<'a>,
+    count: u32,
+) {
+    let spec = &group.oldest.spec;
+    let mut usable: Vec<_> = pools
+        .iter_mut()
+        .filter(|capacity| pool_instance_mismatch(capacity.pool, spec).is_none())
+        .collect();
+    usable.sort_by_key(|capacity| spec.attached.offload.pools.rank(&capacity.pool.spec.name));
+    for capacity in &mut usable {
+        capacity.demand.replicas.push(group.oldest);
+    }
+    fill_in_order(usable, &spec.reserves(), count);
+}
+
+fn fill_in_order(mut usable: Vec<&mut FutureCapacity<'_>>, each: &Resources, tasks: u32) {
+    let mut remaining = tasks;
+    for capacity in &mut usable {
         capacity.demand.tasks = capacity.demand.tasks.saturating_add(tasks);
-        remaining -= capacity.fill_starting(job, remaining);
+        remaining -= capacity.fill_starting(each, remaining);
     }
     for capacity in &mut usable {
-        remaining -= capacity.fill_new(job, remaining);
+        remaining -= capacity.fill_new(each, remaining);
     }
     for capacity in usable {
         capacity.demand.unserved = capacity.demand.unserved.saturating_add(remaining);
@@ -192,10 +230,10 @@ impl<'a> FutureCapacity<'a> {
         }
     }
 
-    fn fill_starting(&mut self, job: &Job, tasks: u32) -> u32 {
+    fn fill_starting(&mut self, each: &Resources, tasks: u32) -> u32 {
         let mut taken = 0;
         for (name, free) in &mut self.starting {
-            let count = take(free, job, tasks - taken);
+            let count = take(free, each, tasks - taken);
             if count > 0 {
                 self.demand.needed.insert(name);
             }
@@ -204,14 +242,14 @@ impl<'a> FutureCapacity<'a> {
         taken
     }
 
-    fn fill_new(&mut self, job: &Job, tasks: u32) -> u32 {
+    fn fill_new(&mut self, each: &Resources, tasks: u32) -> u32 {
         let mut taken = 0;
         for free in &mut self.new {
-            taken += take(free, job, tasks - taken);
+            taken += take(free, each, tasks - taken);
         }
         while taken < tasks && self.demand.new_machines < self.new_machines_max {
             let mut free = self.pool.expected_capacity();
-            taken += take(&mut free, job, tasks - taken);
+            taken += take(&mut free, each, tasks - taken);
             self.new.push(free);
             self.demand.new_machines += 1;
         }

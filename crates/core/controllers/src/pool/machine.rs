@@ -2,15 +2,19 @@
 
 use prism_state::{
     Job, MachinePhase, MachineRecord, Node, PoolCommand, PoolRecord, State, infeasible_reason,
-    may_outlive_node,
+    instance_mismatch, may_outlive_node,
 };
-use prism_types::{Millis, NodeState};
+use prism_types::{Millis, NodeState, TimeMs};
 
 use super::ReconcilePass;
 use super::demand::PoolDemand;
 
 /// Time after `max_lifetime` for a worker to save its logs and leave the cluster by itself.
 const LEAVE_GRACE: Millis = Millis(120_000);
+/// The longest time before `max_lifetime` at which a machine's replicas start to move.
+const REPLACEMENT_LEAD: Millis = Millis(600_000);
+/// Time for the leader to copy the logs of replicas from a drained machine.
+const LOG_GRACE: Millis = Millis(5_000);
 
 struct MachineReconciler<'a> {
     pool: &'a PoolRecord,
@@ -18,6 +22,8 @@ struct MachineReconciler<'a> {
     pass: &'a mut ReconcilePass,
     /// The number of machines above a lowered maximum.
     excess: u32,
+    /// Whether some workload may use the pool.
+    has_workloads: bool,
 }
 
 pub(super) fn reconcile_machines(
@@ -43,6 +49,10 @@ pub(super) fn reconcile_machines(
         demand,
         pass,
         excess: active.saturating_sub(max),
+        has_workloads: state
+            .workloads()
+            .filter_map(|it| state.workload_spec(it.id))
+            .any(|spec| spec.attached.offload.pools.matches(&pool.spec.name)),
     };
     for (machine, node) in machines {
         match (machine.phase, node) {
@@ -112,13 +122,22 @@ impl MachineReconciler<'_> {
             MachinePhase::Draining => Some(machine.message.as_str()),
             _ => self
                 .take_excess()
-                .or_else(|| self.blocks_replacement(machine, node)),
+                .or_else(|| self.blocks_replacement(machine, node))
+                .or_else(|| self.must_replace_replicas(node)),
         };
         let leaves_at = node.record().leaves;
         if leaves_at.is_some_and(|at| self.pass.has_passed(at.after(LEAVE_GRACE))) {
             return self.retire(machine, "it reached its max_lifetime", false);
         }
+        let saves_logs = self.has_workloads && machine.phase == MachinePhase::Draining;
         match (removal_reason, node.is_idle(), machine.idle_since) {
+            (Some(_), true, None) if saves_logs => self.pass.push(PoolCommand::SetIdle {
+                pool,
+                machine: name,
+                idle: true,
+            }),
+            (Some(_), true, Some(since))
+                if saves_logs && !self.pass.has_passed(since.after(LOG_GRACE)) => {}
             (Some(why), true, _) => self.retire(machine, why, false),
             (Some(why), false, _) if machine.phase == MachinePhase::Ready => {
                 let message = why.to_owned();
@@ -140,7 +159,10 @@ impl MachineReconciler<'_> {
                     .pass
                     .has_passed(since.after(self.pool.spec.idle_timeout)) =>
             {
-                match self.why_unusable(machine, node) {
+                match self
+                    .why_unusable(machine, node)
+                    .or_else(|| self.why_no_replica_ran(machine, node))
+                {
                     Some(why) => self.retire(machine, &why, true),
                     None if node.record().state == NodeState::Offline => {
                         self.retire(machine, "it lost contact with the cluster", false)
@@ -153,6 +175,17 @@ impl MachineReconciler<'_> {
             }
             _ => {}
         }
+    }
+
+    /// The reason to drain a machine whose replicas need replacements before its life ends.
+    fn must_replace_replicas(&mut self, node: &Node) -> Option<&'static str> {
+        let record = node.record();
+        let leaves = record.leaves.filter(|_| !node.instances().is_empty())?;
+        let lead = REPLACEMENT_LEAD
+            .0
+            .min(leaves.since(record.registered).0 / 4);
+        let is_due = self.pass.has_passed(TimeMs(leaves.0.saturating_sub(lead)));
+        is_due.then_some("it is close to its max_lifetime")
     }
 
     /// The reason to replace an idle machine early: work waits for a new one, and the pool is full.
@@ -179,6 +212,25 @@ impl MachineReconciler<'_> {
         };
         (machine.has_worked && self.demand.jobs.iter().any(is_too_old))
             .then_some("waiting work needs a machine that stays longer")
+    }
+
+    /// Like [`Self::why_unusable`], for pending replicas.
+    fn why_no_replica_ran(&self, machine: &MachineRecord, node: &Node) -> Option<String> {
+        let mut pending = self.demand.replicas.iter().filter(|_| !machine.has_worked);
+        let (record, spec) = (
+            node.record(),
+            &pending.find(|it| it.created <= machine.since)?.spec,
+        );
+        let why = match instance_mismatch(record, spec) {
+            Some(mismatch) => mismatch.message,
+            None if record.state != NodeState::Healthy => "went offline".to_owned(),
+            None if !spec.charged().fits(&record.capacity) => "is too small".to_owned(),
+            None => return None,
+        };
+        Some(format!(
+            "it could not run workload {}, because it {why}",
+            spec.name.as_ref()?
+        ))
     }
 
     /// Why a machine never ran the work that was waiting for it. Without this check, the pool

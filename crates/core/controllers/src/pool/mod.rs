@@ -6,6 +6,7 @@ mod calls;
 mod demand;
 mod explain;
 mod machine;
+mod replicas;
 
 use prism_state::{
     AccessChange, Change, ClusterChange, Command, InstanceChange, JobChange, MachinePhase,
@@ -54,6 +55,9 @@ pub(crate) fn reconcile(state: &State, now: TimeMs) -> Reconciled {
         reconciled: Reconciled::default(),
     };
     let demands = demand::estimate(state, now);
+    for pending in replicas::pending(state) {
+        pass.has_passed(pending.overdue_at());
+    }
     for (pool, demand) in state.pools().zip(&demands) {
         let name = &pool.spec.name;
         // Plan before retiring, because retiring a failed machine can start a backoff that forbids planning.

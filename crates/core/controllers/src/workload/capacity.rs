@@ -71,6 +71,17 @@ impl<'a> PlacementNeed<'a> {
         }
     }
 
+    /// The node outside all pools that has the most free memory, if one more instance fits there.
+    pub(super) fn own_node(&self) -> Option<NodeId> {
+        let own = self
+            .state
+            .nodes()
+            .filter(|node| node.record().pool.is_none());
+        let fitting = own.filter(|node| self.fits_node(node, None));
+        let best = fitting.max_by_key(|node| node.free().memory)?;
+        self.fits_quota(None).then_some(best.record().id)
+    }
+
     pub(super) fn exceeds_disk_quota(&self) -> bool {
         let name = &self.spec.namespace;
         let usage = self.state.usage(name);

@@ -3,6 +3,7 @@
 //! and records the rollout's outcome.
 
 pub(crate) mod allowance;
+mod borrowed;
 mod capacity;
 mod commands;
 mod dependencies;
@@ -190,6 +191,7 @@ impl<'a> WorkloadReconciler<'a> {
                     self.fill(&survey, slot);
                 }
                 self.replace_outgoing(&survey);
+                self.move_home(&survey);
             }
         }
         if !matches!(

@@ -119,7 +119,10 @@ impl WorkloadReconciler<'_> {
                 continue;
             }
             self.check_again();
-            if need.fits_now(slot.node) || !self.replacement_fits(&need, slot, old) {
+            if need.fits_now(slot.node)
+                || self.state.can_borrow_for(self.spec, self.now)
+                || !self.replacement_fits(&need, slot, old)
+            {
                 continue;
             }
             let detail = if unavailable >= limit {
@@ -153,7 +156,8 @@ impl WorkloadReconciler<'_> {
         slot: &ReplicaSlot<'_>,
         old: &InstanceRecord,
     ) -> bool {
-        let fits = need.fits_without(slot.node, old);
+        let fits = need.fits_without(slot.node, old)
+            || (self.is_draining(old) && self.state.can_borrow_for(self.spec, self.now));
         if !fits && self.blocker.is_none() {
             let blocker = self.unavailable_node(slot).unwrap_or_else(|| {
                 let message = format!("the new instance of slot {} would fit no eligible node or exceed the quota, even with the old one stopped", slot.number);

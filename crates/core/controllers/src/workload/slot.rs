@@ -76,6 +76,8 @@ impl<'a> WorkloadReconciler<'a> {
             &mut slot.outgoing
         } else if self.needs_replacement(slot, instance) {
             return self.delete(instance, "replaced by another instance");
+        } else if self.pairs_with_move_home(slot, instance) {
+            return;
         } else {
             &mut slot.current
         };
@@ -114,8 +116,10 @@ impl<'a> WorkloadReconciler<'a> {
         }
         // A restarted instance waits for its previous node only while that node has capacity.
         self.check_again();
-        let is_misplaced =
-            slot.node.is_some() || !PlacementNeed::new(self.state, self.spec).has_node(node);
+        // The scheduler may refuse a node for its load, and a pool has other nodes to offer.
+        let is_misplaced = slot.node.is_some()
+            || self.spec.uses_pools()
+            || !PlacementNeed::new(self.state, self.spec).has_node(node);
         is_misplaced && self.wait_until(instance.created.after(PENDING_WAIT))
     }
 
@@ -244,7 +248,7 @@ impl<'a> WorkloadReconciler<'a> {
             || (self.workload.colocation_group().is_some() && slot.node != bound_node(instance))
     }
 
-    fn is_draining(&self, instance: &InstanceRecord) -> bool {
+    pub(super) fn is_draining(&self, instance: &InstanceRecord) -> bool {
         !instance.state.is_final()
             && self
                 .node_of(instance)

@@ -5,6 +5,7 @@ mod deferrals;
 mod demand;
 mod failures;
 mod removal;
+mod replicas;
 
 use prism_controllers::{PoolExplanation, explain_pool};
 use prism_spec::{parse_file, parse_pool_file};

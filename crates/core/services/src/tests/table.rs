@@ -101,3 +101,28 @@ fn dependencies_follow_local_state_instead_of_a_stale_table() {
         assert_eq!(is_met, expected, "{dependency} {state:?}");
     }
 }
+
+#[test]
+fn a_borrowed_node_reaches_only_the_services_of_its_namespaces() {
+    let (private, shared) = (
+        service(1, "db", ""),
+        service(2, "api", "allow_namespaces: lab"),
+    );
+    let (mut table, node) = (
+        table_of(&[&private, &shared]),
+        prism_types::NodeId::new(1, 1),
+    );
+    let lab = vec!["lab".parse().unwrap()];
+    for (only_namespaces, expected) in [(None, [true, true]), (Some(lab), [false, true])] {
+        table.apply_change(TableChange::Peer(crate::PeerEntry {
+            node,
+            addresses: Vec::new(),
+            forwards: false,
+            only_namespaces,
+        }));
+        assert_eq!(
+            [private.id, shared.id].map(|id| table.admits_peer(node, id)),
+            expected
+        );
+    }
+}

@@ -21,7 +21,10 @@ pub(super) fn rules(top: &Cursor<'_>) -> Result<OffloadRules, SpecError> {
 }
 
 fn overflow(c: &Cursor<'_>) -> Result<OverflowRule, SpecError> {
-    c.check_fields("a table of clusters and after", &["clusters", "after"])?;
+    c.check_fields(
+        "a table of clusters and after",
+        &["clusters", "after", "prefer"],
+    )?;
     let clusters = names(c, "clusters")?;
     if clusters.is_empty() {
         return Err(c.error("expected `clusters`, with at least one name or \"*\""));
@@ -30,7 +33,16 @@ fn overflow(c: &Cursor<'_>) -> Result<OverflowRule, SpecError> {
     Ok(OverflowRule {
         clusters,
         after: after.unwrap_or(OverflowRule::DEFAULT_AFTER),
+        by_latency: c.optional("prefer", prefers_latency)? == Some(true),
     })
+}
+
+fn prefers_latency(c: &Cursor<'_>) -> Result<bool, SpecError> {
+    match c.as_text() {
+        Some("latency") => Ok(true),
+        Some("order") => Ok(false),
+        _ => Err(c.error("expected order or latency")),
+    }
 }
 
 fn names(owner: &Cursor<'_>, field: &str) -> Result<NameFilter, SpecError> {

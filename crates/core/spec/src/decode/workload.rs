@@ -46,6 +46,9 @@ const FIELDS: &[&str] = &[
     "constraints",
     "preempt",
     "revision_id",
+    "pools",
+    "cluster",
+    "export_secrets",
 ];
 
 pub(crate) fn workload(
@@ -63,6 +66,12 @@ pub(crate) fn workload(
         policy,
     };
     exposure::check(top, &spec)?;
+    if let Some(c) = top.get("pools") {
+        spec.check_pools().map_err(|why| c.error(why))?;
+    }
+    if let Some(c) = top.get("cluster") {
+        spec.check_cluster().map_err(|why| c.error(why))?;
+    }
     if spec.instance.vm().is_some() {
         vm::apply_policy(top, &mut spec)?;
     }
@@ -176,6 +185,7 @@ fn name(top: &Cursor<'_>) -> Result<Name, SpecError> {
 
 fn attachments(top: &Cursor<'_>, kind: &KindSpec) -> Result<Attachments, SpecError> {
     let mut attached = super::attachments::attachments(top, IsolationSpec::Sandbox, Some(kind))?;
+    *attached.offload = super::offload::rules(top)?;
     if let Some(list) = top.get("volumes") {
         for volume in list.items("a list of directories", limits::VOLUMES_MAX)? {
             let is_kept = volume.get("keep").is_some_and(|c| c.is_true());

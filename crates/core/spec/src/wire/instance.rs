@@ -98,6 +98,7 @@ pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
         "trees": non_default(&spec.project.trees),
     })));
     super::attachments(&spec.attached, &spec.attached.paths, &mut body);
+    super::offload(&spec.attached, &mut body);
     body.extend(service::service_fields(&spec.service));
     body.extend(service::option_fields(&spec.options));
     body

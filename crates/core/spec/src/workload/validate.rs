@@ -26,6 +26,8 @@ impl WorkloadSpec {
         "services",
         "allow_namespaces",
         "proxy_protocol",
+        "pools",
+        "export_secrets",
     ];
 
     /// Checks the rules of workload files, except that mounts can be nested, as in Compose.
@@ -79,6 +81,7 @@ impl WorkloadSpec {
         let instance = Arc::make_mut(&mut new.instance);
         instance.attached.network = decoded.attached.network;
         instance.attached.placement = decoded.attached.placement;
+        instance.attached.offload = decoded.attached.offload;
         instance.attached.services = decoded.attached.services;
         instance.service.isolated = decoded.service.isolated;
         new.policy.one_shot = self.policy.one_shot;

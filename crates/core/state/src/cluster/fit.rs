@@ -81,11 +81,22 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMismat
         })
 }
 
+impl NodeRecord {
+    /// Whether the node's version starts a service proxy when it is borrowed.
+    fn can_host_borrowed_replicas(&self) -> bool {
+        crate::DataFormat::from_reported(self.facts.data_format) >= crate::DataFormat::Volumes
+    }
+}
+
 /// Why `node` can never run an instance; `None` if it can.
 pub fn instance_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMismatch> {
-    if let Some(pool) = &node.pool {
-        let message = format!("belongs to pool {pool}, which runs only jobs");
-        return Some(NodeMismatch::other(message));
+    if let Some(mismatch) = pool_node_mismatch(node, &spec.namespace, &spec.attached) {
+        return Some(mismatch);
+    }
+    if node.pool.is_some() && !node.can_host_borrowed_replicas() {
+        return Some(NodeMismatch::other(
+            "needs a newer prismd to run workloads for a pool",
+        ));
     }
     if spec.needs_isolation() && !node.facts.isolation {
         return Some(NodeMismatch::new(

@@ -1,6 +1,6 @@
 //! Loading, restoring, clock steps and namespace removal for other clusters.
 
-use prism_types::{Name, Rejection};
+use prism_types::{Name, Reason, Rejection};
 
 use crate::area::{Area, AreaChange};
 use crate::decide::clock::ClockStep;
@@ -16,6 +16,7 @@ impl Federation {
     pub const PREFIXES: &[Prefix] = &[
         Prefix::backed_up("clusters/"),
         Prefix::staged("remote-jobs/"),
+        Prefix::staged("sent-services/"),
     ];
 }
 
@@ -25,6 +26,7 @@ impl Area for Federation {
             let change = match record.kind {
                 "clusters" => FederationChange::Cluster(record.named()?),
                 "remote-jobs" => FederationChange::Copy(record.named()?),
+                "sent-services" => FederationChange::Service(record.named()?),
                 _ => return Err(record.unknown()),
             };
             change.apply(state);
@@ -44,11 +46,19 @@ impl Area for Federation {
 
     fn step_clock(&self, _: &mut ChangeBuilder<'_>, _: ClockStep) {}
 
-    fn check_namespace_unused(&self, _: &ChangeBuilder<'_>, _: &Name) -> Result<(), Rejection> {
-        Ok(())
+    fn check_namespace_unused(&self, d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+        let Some(sent) = d.state.sent_services().find(|it| it.namespace == *name) else {
+            return Ok(());
+        };
+        let message = format!(
+            "namespace {name} has {sent} on cluster {}; remove it first",
+            sent.cluster
+        );
+        Err(Rejection::new(Reason::Conflict, message))
     }
 
-    fn remove_namespace(&self, _: &mut ChangeBuilder<'_>, _: &Name) -> Result<(), Rejection> {
+    fn remove_namespace(&self, d: &mut ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+        super::decide::forget_services(d, |it| it.namespace == *name);
         Ok(())
     }
 }

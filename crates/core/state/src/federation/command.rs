@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prism_types::{JobId, JobState, Name, Reason, Rejection, TimeMs};
 
 use super::{ClusterRecord, CopyKey};
-use crate::access::audit::AuditSubject;
+use crate::access::audit::{AuditSubject, namespace_subject};
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
 use crate::{BestTrial, Reply, State, Subject};
@@ -58,6 +58,8 @@ pub enum FederationCommand {
     SecretsRemoved(CopyKey),
     /// The other cluster has deleted an abandoned copy.
     CopyRemoved(CopyKey),
+    /// A command about a workload or stack on another cluster.
+    Service(super::SentCommand),
 }
 
 /// A job's status as the cluster that runs it reports it.
@@ -84,7 +86,14 @@ impl AreaCommand for FederationCommand {
         super::decide::decide(d, self)
     }
 
-    fn audit_subject(&self, _: &State) -> AuditSubject {
-        (Subject::Cluster, None)
+    fn audit_subject(&self, state: &State) -> AuditSubject {
+        let sent = match self {
+            Self::Service(super::SentCommand::Claim(sent)) => Some(&**sent),
+            Self::Service(super::SentCommand::Remove { id, .. }) => state.sent_service(*id),
+            _ => None,
+        };
+        sent.map_or((Subject::Cluster, None), |it| {
+            namespace_subject(&it.namespace)
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Federation state: remote clusters, and the jobs that were sent to run on them.
+//! Federation state: remote clusters, and the work that was sent to run on them.
 //!
 //! A job is always sent with all of its tasks. Its local record remains and holds a [`RemoteRun`],
 //! which prevents local scheduling. A [`CopyRecord`] tracks what must eventually be deleted on the
@@ -10,11 +10,12 @@ mod command;
 pub(crate) mod decide;
 mod records;
 mod rules;
+mod sent;
 mod steps;
 
 use std::collections::BTreeMap;
 
-use prism_types::{Name, Rejection};
+use prism_types::{Name, Rejection, WorkloadId};
 
 use crate::{Change, FederationChange, State};
 
@@ -23,12 +24,16 @@ pub use records::{
     ClusterRecord, CopyKey, CopyRecord, HOME_LABEL, MoveFailure, MoveHistory, RemoteRun,
 };
 pub(crate) use rules::{secret_obstacle, travel_obstacle};
+pub use sent::{
+    HOME_SERVICE_LABEL, SentClaims, SentCommand, SentKind, SentPhase, SentService, SentStatus,
+};
 pub use steps::{CopyStep, Reachability};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FederationTable {
     clusters: BTreeMap<Name, ClusterRecord>,
     copies: BTreeMap<CopyKey, CopyRecord>,
+    services: BTreeMap<WorkloadId, SentService>,
 }
 
 impl FederationTable {
@@ -36,7 +41,9 @@ impl FederationTable {
         let clusters = self.clusters.values().cloned().map(Box::new);
         let copies = self.copies.values().cloned().map(FederationChange::Copy);
         let all = clusters.map(FederationChange::Cluster).chain(copies);
-        all.map(Change::Federation)
+        let services = self.services.values().cloned().map(Box::new);
+        all.chain(services.map(FederationChange::Service))
+            .map(Change::Federation)
     }
 }
 

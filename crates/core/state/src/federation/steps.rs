@@ -1,6 +1,8 @@
 //! Derives the work that the leader owes to other clusters. Nothing here is stored, so a new
 //! leader continues where the previous one stopped.
 
+use core::time::Duration;
+
 use prism_types::{Name, TimeMs};
 
 use super::{CopyKey, CopyRecord, FederationCommand, RemoteRun};
@@ -82,10 +84,11 @@ impl State {
         }
     }
 
-    /// The commands that follow from the time and from the clusters' reachability.
+    /// The commands that follow from the time and from the clusters' reachability and latency.
     pub fn federation_commands(
         &self,
         reachability: impl Fn(&Name) -> Reachability,
+        latency: impl Fn(&Name) -> Option<Duration>,
         now: TimeMs,
     ) -> Vec<FederationCommand> {
         let mut commands = Vec::new();
@@ -117,8 +120,13 @@ impl State {
             .iter()
             .filter_map(|(_, id)| self.job(*id))
         {
-            let mut targets = self.overflow_targets(job, now).into_iter();
-            if let Some(cluster) = targets.find(|it| reachability(it) == Reachability::Reachable) {
+            let rule = job.spec.attached.offload.overflow.as_ref();
+            let by_latency = rule.is_some_and(|rule| rule.by_latency);
+            let targets = self.overflow_targets(job, now).into_iter();
+            let reachable = targets.filter(|it| reachability(it) == Reachability::Reachable);
+            // The first of equal keys wins, so the job's order decides otherwise.
+            let key = |name: &&Name| by_latency.then(|| latency(name).unwrap_or(Duration::MAX));
+            if let Some(cluster) = reachable.min_by_key(key) {
                 let (job, cluster) = (job.id(), cluster.clone());
                 commands.push(FederationCommand::Overflow { job, cluster });
             }

@@ -94,7 +94,8 @@ pub enum PoolCommand {
         /// Whether this counts toward pausing the pool.
         failed: bool,
     },
-    /// A borrowed worker has ended its runs and leaves. It need not belong to a pool.
+    /// A borrowed worker has ended its tasks and leaves, once its replicas are replaced. It need not
+    /// belong to a pool.
     Leaving {
         /// The node.
         node: NodeId,

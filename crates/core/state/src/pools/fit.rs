@@ -1,9 +1,9 @@
-//! Checks whether a job may run on the machines of an autoscaled pool, both before and after they join the cluster.
+//! Checks whether a job or workload may run on the machines of an autoscaled pool, both before and after they join the cluster.
 
-use prism_spec::{Attachments, JobSpec};
+use prism_spec::{Attachments, InstanceSpec, JobSpec};
 use prism_types::{Name, Resources, TimeMs};
 
-use crate::{NodeMismatch, NodeRecord, PoolRecord};
+use crate::{NodeMismatch, NodeRecord, PoolRecord, State};
 
 /// Why the pool's machines cannot run the job's tasks, as a phrase that follows the pool's name.
 /// Images, devices and volumes are only known once a machine has joined.
@@ -43,7 +43,40 @@ pub fn pool_mismatch(pool: &PoolRecord, job: &JobSpec) -> Option<String> {
     if let Some(volume) = job.attached.volumes.iter().find(|v| v.managed.is_some()) {
         return Some(format!("lacks the managed volume {}", volume.name));
     }
-    let constraints = job.attached.placement.constraints.iter();
+    unmet_constraint(pool, &job.attached)
+}
+
+/// Like [`pool_mismatch`], for the instances of a workload.
+pub fn pool_instance_mismatch(pool: &PoolRecord, instance: &InstanceSpec) -> Option<String> {
+    let (spec, attached) = (&pool.spec, &instance.attached);
+    let capacity = pool.expected_capacity();
+    policy_violation(&spec.name, &spec.namespaces, &instance.namespace, attached)
+        .or_else(|| {
+            let fits = instance.reserves().fits(&capacity) && instance.charged().fits(&capacity);
+            (!fits).then(|| "has machines that are too small for one replica".to_owned())
+        })
+        .or_else(|| unmet_constraint(pool, attached))
+}
+
+impl State {
+    /// The pools whose machines could run an instance.
+    pub fn pools_for<'a>(&'a self, spec: &'a InstanceSpec) -> impl Iterator<Item = &'a PoolRecord> {
+        self.pools()
+            .filter(|pool| !pool.deleting && pool_instance_mismatch(pool, spec).is_none())
+    }
+
+    /// Whether a machine for an instance is starting, or could be requested now.
+    pub fn can_borrow_for(&self, spec: &InstanceSpec, now: TimeMs) -> bool {
+        self.pools_for(spec).any(|pool| {
+            let name = &pool.spec.name;
+            (pool.can_grow(now) && self.machine_count(name) < pool.spec.max)
+                || self.machines(name).any(|it| it.phase.is_provisioning())
+        })
+    }
+}
+
+fn unmet_constraint(pool: &PoolRecord, attached: &Attachments) -> Option<String> {
+    let (spec, constraints) = (&pool.spec, attached.placement.constraints.iter());
     let mut checkable = constraints.filter(|constraint| constraint.key != "node.arch");
     let unmet = checkable.find(|c| !c.matches(spec.labels.get(&c.key).map(String::as_str)))?;
     Some(format!("does not meet the constraint {unmet}"))
@@ -69,16 +102,14 @@ fn policy_violation(
     attached: &Attachments,
 ) -> Option<String> {
     if !attached.offload.pools.matches(pool) {
-        return Some("runs only jobs that list it in `pools`".to_owned());
+        return Some("runs only work that lists it in `pools`".to_owned());
     }
     if !allowed.is_empty() && !allowed.contains(namespace) {
         return Some(format!("does not accept work from namespace {namespace}"));
     }
-    if attached.has_local_secrets() {
-        return Some("receives secrets only with `export_secrets: true`".to_owned());
-    }
-    let uses_services = !attached.services.is_empty();
-    uses_services.then(|| "is outside the service network (`services`)".to_owned())
+    attached
+        .has_local_secrets()
+        .then(|| "receives secrets only with `export_secrets: true`".to_owned())
 }
 
 impl PoolRecord {

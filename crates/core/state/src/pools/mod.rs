@@ -17,7 +17,7 @@ use crate::{Change, PoolChange, State};
 
 pub use command::{CreateOutcome, ListedMachine, PoolCommand};
 pub(crate) use fit::pool_node_mismatch;
-pub use fit::{may_outlive_node, pool_mismatch, with_unlimited_disk};
+pub use fit::{may_outlive_node, pool_instance_mismatch, pool_mismatch, with_unlimited_disk};
 pub use record::{
     CREATE_DEADLINE, MachinePhase, MachineRecord, PoolDeferral, PoolPause, PoolRecord,
 };

@@ -12,6 +12,7 @@ fn a_server_without_services_forwards_between_workers_without_tunnel_ports() {
             node: NodeId(Id(number)),
             addresses: Vec::new(),
             forwards: number == 1,
+            only_namespaces: None,
         })
     };
     let upstreams = upstreams([1, 2, 3].map(peer));

@@ -61,6 +61,11 @@ impl ServicePublisher {
                 if matches!(&change, TableChange::Certificate(it) if !subscriber.serves(&it.host)) {
                     continue;
                 }
+                let is_peer_change =
+                    matches!(&change, TableChange::Peer(_) | TableChange::RemovePeer(_));
+                if subscriber.is_borrowed && !(subscriber.has_table && is_peer_change) {
+                    continue;
+                }
                 self.outbox.push(*node, change.clone());
             }
         }

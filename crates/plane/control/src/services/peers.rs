@@ -1,6 +1,7 @@
 //! Lists the nodes that may open tunnels. The list follows membership rather than sessions, so that
 //! a restarting daemon or a new leader cuts no tunnel.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use prism_services::{PeerEntry, TableChange};
@@ -19,17 +20,31 @@ const ADDRESS_BYTES: usize = 260;
 impl ServicePublisher {
     pub(super) fn refresh_peer(&mut self, state: &State, node: NodeId) {
         let forwards = state.server(node).is_some_and(|server| !server.gone);
+        let only_namespaces = state.pool_of(node).map(|_| {
+            let instances = state
+                .node(node)
+                .into_iter()
+                .flat_map(|it| state.instances_on(it));
+            Vec::from_iter(BTreeSet::from_iter(
+                instances.map(|it| it.spec.namespace.clone()),
+            ))
+        });
         let is_peer = state.node(node).is_some()
-            && state.pool_of(node).is_none()
+            && only_namespaces.as_ref().is_none_or(|it| !it.is_empty())
             && (forwards || state.member(node).is_some())
             && !state.is_denied(&DenyTarget::Node(node));
         let old = self.table.peer(node);
-        if is_peer && old.is_none_or(|old| old.forwards != forwards) {
+        if is_peer
+            && old.is_none_or(|old| {
+                old.forwards != forwards || old.only_namespaces != only_namespaces
+            })
+        {
             let addresses = old.map(|old| old.addresses.clone()).unwrap_or_default();
             self.broadcast(TableChange::Peer(PeerEntry {
                 node,
                 addresses,
                 forwards,
+                only_namespaces,
             }));
         } else if !is_peer && old.is_some() {
             self.broadcast(TableChange::RemovePeer(node));
@@ -44,7 +59,10 @@ impl ServicePublisher {
             && !addresses.is_empty()
             && old.addresses != addresses
         {
-            let peer = PeerEntry { addresses, ..*old };
+            let peer = PeerEntry {
+                addresses,
+                ..old.clone()
+            };
             self.table.apply_change(TableChange::Peer(peer));
             self.moved_peers.insert(node);
             self.signals.addresses.notify_one();

@@ -20,10 +20,19 @@ impl RequestLoad {
 }
 
 impl ServicePublisher {
-    pub(crate) fn on_report(&mut self, state: &State, node: NodeId, report: ProxyReport) {
+    pub(crate) fn on_report(&mut self, state: &State, node: NodeId, mut report: ProxyReport) {
         let Some(subscriber) = self.subscribers.get_mut(&node) else {
             return;
         };
+        if subscriber.is_borrowed {
+            // It is believed only about its requests to the services that it was sent.
+            report.load.retain(|load| {
+                self.table
+                    .service(load.service)
+                    .is_some_and(|it| self.receives(node, it))
+            });
+            return self.set_load(node, &report.load);
+        }
         subscriber.listeners = report.listeners;
         subscriber
             .listeners

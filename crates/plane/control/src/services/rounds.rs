@@ -32,6 +32,13 @@ impl ServicePublisher {
                 self.signals.certificates.notify_one();
             }
         }
+        // A borrowed node is a peer only while it has instances.
+        if changes.iter().any(|it| matches!(it, Change::Instance(_))) {
+            let machines = state.pools().flat_map(|it| state.machines(&it.spec.name));
+            for node in machines.filter_map(|it| it.node) {
+                self.refresh_peer(state, node);
+            }
+        }
         if had_services || state.workloads().next().is_some() {
             let mut changed = ServiceChanges::default();
             changed.observe(state, changes);

@@ -1,4 +1,5 @@
 //! Decides which services a node gets: the exposed ones, and those that its namespaces may reach.
+//! A borrowed node gets only the latter, and nothing before its first instance.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +15,7 @@ use crate::Control;
 pub(super) struct TableSubscriber {
     session: u64,
     pub(super) has_table: bool,
+    pub(super) is_borrowed: bool,
     /// Sorted by service.
     pub(super) listeners: Vec<ListenerStatus>,
     /// The services that have open requests on the node.
@@ -25,9 +27,11 @@ pub(super) struct TableSubscriber {
 impl TableSubscriber {
     /// Whether the node may hold the private key of `host`.
     pub(super) fn serves(&self, host: &str) -> bool {
-        self.only_hosts
-            .as_ref()
-            .is_none_or(|hosts| hosts.contains(host))
+        !self.is_borrowed
+            && self
+                .only_hosts
+                .as_ref()
+                .is_none_or(|hosts| hosts.contains(host))
     }
 }
 
@@ -64,8 +68,10 @@ impl ServicePublisher {
             .hosts
             .keys()
             .filter(|host| self.pinned_nodes(host).contains(&node));
-        let only_hosts = no_ingress.then(|| pinned.cloned().collect());
+        let is_borrowed = state.pool_of(node).is_some();
+        let only_hosts = (no_ingress && !is_borrowed).then(|| pinned.cloned().collect());
         let subscriber = self.subscribers.entry(node).or_default();
+        subscriber.is_borrowed = is_borrowed;
         (subscriber.session, subscriber.only_hosts) = (self.last_session, only_hosts);
         if self.has_services() || !namespaces_on(state, node).is_empty() {
             self.send_table(state, node);
@@ -112,8 +118,18 @@ impl ServicePublisher {
         }
     }
 
+    fn is_borrowed(&self, node: NodeId) -> bool {
+        self.subscribers.get(&node).is_some_and(|it| it.is_borrowed)
+    }
+
     pub(super) fn send_table(&mut self, state: &State, node: NodeId) {
         if let Some(subscriber) = self.subscribers.get_mut(&node) {
+            if subscriber.is_borrowed
+                && !subscriber.has_table
+                && namespaces_on(state, node).is_empty()
+            {
+                return;
+            }
             subscriber.has_table = true;
         }
         for namespace in namespaces_on(state, node) {
@@ -151,7 +167,8 @@ impl ServicePublisher {
             self.outbox
                 .push(node, TableChange::Certificate(certificate.clone()));
         }
-        for (token, response) in self.challenges.clone() {
+        let challenges = (!self.is_borrowed(node)).then(|| self.challenges.clone());
+        for (token, response) in challenges.into_iter().flatten() {
             self.outbox
                 .push(node, TableChange::Challenge { token, response });
         }
@@ -188,6 +205,13 @@ impl ServicePublisher {
             _ => return,
         };
         if let Some(namespace) = namespace {
+            if self
+                .subscribers
+                .get(node)
+                .is_some_and(|it| it.is_borrowed && !it.has_table)
+            {
+                self.send_table(state, *node);
+            }
             self.add_namespace(*node, namespace);
         }
     }
@@ -218,14 +242,18 @@ impl ServicePublisher {
 
     pub(super) fn recipients(&self, id: WorkloadId) -> BTreeSet<NodeId> {
         match self.table.service(id) {
-            Some(entry) if entry.is_exposed() => self.subscribers.keys().copied().collect(),
+            Some(entry) if entry.is_exposed() => {
+                let nodes = self.subscribers.keys().copied();
+                nodes.filter(|node| self.receives(*node, entry)).collect()
+            }
             Some(entry) => self.client_nodes(entry).flatten().copied().collect(),
             None => BTreeSet::new(),
         }
     }
 
-    fn receives(&self, node: NodeId, entry: &ServiceEntry) -> bool {
-        entry.is_exposed() || self.client_nodes(entry).any(|nodes| nodes.contains(&node))
+    pub(super) fn receives(&self, node: NodeId, entry: &ServiceEntry) -> bool {
+        (entry.is_exposed() && !self.is_borrowed(node))
+            || self.client_nodes(entry).any(|nodes| nodes.contains(&node))
     }
 
     fn client_nodes<'a>(

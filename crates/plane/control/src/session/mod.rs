@@ -140,8 +140,7 @@ impl Control {
     ) -> Result<SubscriptionGuard, Rejection> {
         let mut services = self.services();
         let number = services.begin_session(node);
-        // The table includes the private keys of route certificates.
-        if session.is_current() && state.pool_of(node).is_none() {
+        if session.is_current() {
             services.subscribe(state, node, session.live.facts.no_ingress);
         }
         for (_, message) in services.take_messages() {

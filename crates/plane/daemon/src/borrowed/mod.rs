@@ -107,6 +107,11 @@ fn configure(config: &mut NodeConfig, flags: Allocation) -> Departure {
     let departure = Departure::default();
     config.capacity = Some(capacity);
     config.runs_end_with_node = true;
+    // It opens no port, so borrowed workers can share a host. Servers forward traffic to it.
+    config.services = crate::services::ServiceSettings {
+        ingress: false,
+        ..Default::default()
+    };
     config.borrowed = Some(BorrowedConfig {
         gpus,
         departure: departure.clone(),

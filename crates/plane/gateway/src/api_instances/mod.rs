@@ -13,6 +13,7 @@ pub(crate) mod logs;
 pub(crate) mod running_work;
 pub(crate) mod sandbox_start;
 pub(crate) mod sandboxes;
+pub(crate) mod sent;
 pub(crate) mod snapshot_settings;
 pub(crate) mod snapshots;
 pub(crate) mod stacks;
@@ -28,13 +29,19 @@ pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
     AgentSteps => agents::read::steps(app, &request),
     AgentPut => agents::apply::put(app, &request),
     AgentUpgrade => agents::apply::upgrade(app, &request),
+    AgentTypeList => agents::types::list(app, &request),
+    AgentTypeGet => agents::types::get(app, &request),
+    AgentTypeDelete => agents::types::delete(app, &request),
+    AgentTypePut => agents::deploy::put(app, &request),
+    AgentTypeRollback => agents::deploy::rollback(app, &request),
     AgentDelete => agents::lifecycle::delete(app, &request),
     AgentPause | AgentResume | AgentCancel => agents::lifecycle::change(app, &request),
     AgentStateGet => agents::directory::state(app, &request),
     AgentFileGet => agents::directory::file(app, &request),
+    AgentFeed => agents::feed::get(app, &request),
     AgentStreamGet => agents::step_stream::get(app, &request),
     AgentStart | AgentStep | AgentFinish | AgentWait | AgentCancelSteps | AgentStash
-    | AgentComplete | AgentFail => agents::program::call(app, &request),
+    | AgentQuery | AgentComplete | AgentFail => agents::program::call(app, &request),
     AgentSend => agents::messages::send(app, &request),
     AgentCallCreate => agents::messages::call(app, &request),
     AgentCallGet => agents::messages::get_call(app, &request),

@@ -48,7 +48,7 @@ pub(crate) use handlers;
 #[derive(Debug)]
 pub(crate) struct Areas {
     pub(crate) handlers: HashMap<Op, HandlerFn>,
-    /// Like [`dispatch`], but serves a job that has moved from the cluster that has it.
+    /// Like [`dispatch`], but serves work that has moved from the cluster that has it.
     pub(crate) dispatch_or_relay: HandlerFn,
     /// Finds the sandbox and path of a file request, for its `ETag`.
     pub(crate) locate_file: LocateFile,

@@ -35,6 +35,15 @@ impl RemoteClusters for NoRemoteClusters {
         Box::pin(ready(Err(LinkError::Local(REFUSAL.to_owned()))))
     }
 
+    fn send_trees<'a>(
+        &'a self,
+        _: &'a Name,
+        _: (&'a Name, &'a Name),
+        _: &'a [String],
+    ) -> LinkFuture<'a, ()> {
+        Box::pin(ready(Err(LinkError::Local(REFUSAL.to_owned()))))
+    }
+
     fn health(&self, _: &Name) -> ClusterHealth {
         ClusterHealth::default()
     }

@@ -1,6 +1,6 @@
 //! Health check results for a remote (federated) cluster.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use prism_state::Reachability;
 use prism_types::{Resources, TimeMs};
@@ -28,9 +28,16 @@ pub struct ClusterHealth {
     pub failure: Option<(TimeMs, String)>,
     /// When the latest finished check began.
     pub checked: Option<Instant>,
+    /// The smoothed duration of the successful checks.
+    pub latency: Option<Duration>,
 }
 
 impl ClusterHealth {
+    /// Adds a check's duration with a weight of one quarter, so that one slow answer decides little.
+    pub fn add_round_trip(&mut self, sample: Duration) {
+        self.latency = Some(self.latency.map_or(sample, |old| (old * 3 + sample) / 4));
+    }
+
     /// The result of the latest check.
     pub fn reachability(&self) -> Reachability {
         match (&self.failure, &self.response) {

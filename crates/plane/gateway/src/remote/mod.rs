@@ -50,6 +50,14 @@ pub trait RemoteClusters: std::fmt::Debug + Send + Sync {
         request: &'a RemoteRequest,
     ) -> LinkFuture<'a, Response<Incoming>>;
 
+    /// Copies uploaded trees from the first namespace, which is here, to the second one there.
+    fn send_trees<'a>(
+        &'a self,
+        cluster: &'a Name,
+        namespaces: (&'a Name, &'a Name),
+        trees: &'a [String],
+    ) -> LinkFuture<'a, ()>;
+
     /// Returns the results of this leader's checks of a cluster.
     fn health(&self, cluster: &Name) -> ClusterHealth;
 

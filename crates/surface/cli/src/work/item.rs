@@ -39,6 +39,12 @@ fn placement(node: Option<String>) -> String {
     node.map(|node| format!("on {node}")).unwrap_or_default()
 }
 
+fn on_cluster(cluster: Option<&str>) -> String {
+    cluster
+        .map(|name| format!(" on cluster {name}"))
+        .unwrap_or_default()
+}
+
 /// Creates an item from a view that has the usual names for the common fields.
 macro_rules! item {
     ($kind:expr, $view:ident, $id:expr, $status:expr, $active:expr, $detail:expr) => {
@@ -83,12 +89,14 @@ impl WorkItem {
             }
             WorkType::Workload => {
                 let it: WorkloadView = typed(view)?;
-                let detail = format!("{}/{} ready", it.ready, it.replicas);
+                let detail = format!("{}/{} ready", it.ready, it.replicas)
+                    + &on_cluster(it.cluster.as_deref());
                 item!(kind, it, id, it.status, true, detail)
             }
             WorkType::Stack => {
                 let it: StackView = typed(view)?;
-                let detail = format!("{}/{} services ready", it.services_ready, it.services.len());
+                let detail = format!("{}/{} services ready", it.services_ready, it.services.len())
+                    + &on_cluster(it.cluster.as_deref());
                 item!(kind, it, None, it.status, true, detail)
             }
             WorkType::Build => {

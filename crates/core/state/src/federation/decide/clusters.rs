@@ -50,7 +50,10 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name, force: bool) -> Res
     let copies = || state.copies().filter(|copy| copy.cluster == *name);
     let active = state.jobs_on_cluster(name).count();
     let in_use = match (active, copies().any(|copy| copy.secrets > 0)) {
-        (0, false) => None,
+        (0, false) => state
+            .sent_services()
+            .find(|it| it.cluster == *name)
+            .map(|it| format!("runs {it} of namespace {}", it.namespace)),
         (0, true) => Some("still stores secrets that are waiting to be deleted".to_owned()),
         _ => Some(format!("has active jobs of this cluster ({active})")),
     };
@@ -62,6 +65,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name, force: bool) -> Res
         let message = format!("cluster {name} was removed, and the job may still be running there");
         moves::lose(d, job, message);
     }
+    super::forget_services(d, |it| it.cluster == *name);
     for copy in copies() {
         super::push(d, FederationChange::CopyRemoved(copy.key));
     }

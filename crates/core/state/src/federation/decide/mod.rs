@@ -3,6 +3,7 @@
 mod clusters;
 mod moves;
 mod report;
+mod services;
 
 use prism_types::{JobId, Rejection};
 
@@ -13,6 +14,7 @@ use crate::{
 };
 
 pub(crate) use moves::{assign_named, check_extension, check_spec, require_local, retry};
+pub(super) use services::forget_services;
 
 pub(crate) fn decide(
     d: &mut ChangeBuilder<'_>,
@@ -28,6 +30,7 @@ pub(crate) fn decide(
         RemoveCluster { name, force } => clusters::remove(d, name, *force)?,
         SetSilence(name, silence) => clusters::set_unreachable(d, name, silence.as_ref()),
         Overflow { job, cluster } => moves::overflow(d, *job, cluster)?,
+        Service(command) => services::decide(d, command)?,
         Retried(key) => {
             if let Some(job) = state.job_of_copy(*key) {
                 report::retried(d, job);

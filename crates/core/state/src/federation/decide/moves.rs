@@ -17,6 +17,9 @@ pub(crate) fn check_spec(state: &State, spec: &JobSpec) -> Result<(), Rejection>
     if rules.cluster.is_none() && rules.overflow.is_none() {
         return Ok(());
     }
+    if rules.overflow.as_ref().is_some_and(|rule| rule.by_latency) {
+        state.require_format_4("jobs with `overflow.prefer`")?;
+    }
     let overflow = rules.overflow.iter().flat_map(|rule| rule.clusters.names());
     for name in rules.cluster.iter().cloned().chain(overflow) {
         usable_cluster(state, name.as_str(), &spec.namespace)?;
@@ -29,7 +32,7 @@ pub(crate) fn check_spec(state: &State, spec: &JobSpec) -> Result<(), Rejection>
     }
 }
 
-fn usable_cluster<'a>(
+pub(super) fn usable_cluster<'a>(
     state: &'a State,
     name: &str,
     namespace: &Name,

@@ -180,6 +180,9 @@ pub(crate) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
     if !prism_types::is_default(&s.spec.attached.offload) || s.spec.attached.verify {
         state.require_named_format("`pools`, `cluster`, `overflow` and `verify`")?;
     }
+    if let Err((field, why)) = s.spec.attached.check_offload() {
+        return invalid(format!("{field}: {why}"));
+    }
     crate::federation::decide::check_spec(state, &s.spec)?;
     let mut conditions = s
         .spec

@@ -78,7 +78,7 @@ pub(crate) fn decide(d: &mut ChangeBuilder<'_>, command: &PoolCommand) -> Result
             machine::retire(d, machine, message);
         }
         C::Leaving { node, reason } => {
-            node::leaving(d, d.require_node(*node)?, &sanitize_message(reason))
+            node::leaving(d, d.require_node(*node)?, &sanitize_message(reason))?
         }
     }
     Ok(Reply::Ok)

@@ -74,15 +74,15 @@ pub(super) fn detach(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) -> bool
     false
 }
 
-pub(super) fn leaving(d: &mut ChangeBuilder<'_>, node: &Node, reason: &str) {
-    let record = node.record();
-    let is_offline = record.state == NodeState::Offline;
-    if !is_offline {
-        let message = format!(
-            "node {} left: {reason}; {} tasks will be rescheduled",
-            record.name, node.tasks
-        );
-        d.event("node.left", Subject::Node(record.id), None, message);
+/// A node that has replicas is drained instead, and serves until they are replaced.
+pub(super) fn leaving(
+    d: &mut ChangeBuilder<'_>,
+    node: &Node,
+    reason: &str,
+) -> Result<(), Rejection> {
+    let (record, machine) = (node.record(), d.state.machine_of(node.record.id));
+    let cause = format!("its worker left: {reason}");
+    if record.state != NodeState::Offline {
         // A task that outlasts every machine must fail eventually, so the end of a machine's life
         // counts toward the limit on losses. Neither case uses a retry.
         let is_expired = record.leaves.is_some_and(|leaves_at| {
@@ -93,27 +93,41 @@ pub(super) fn leaving(d: &mut ChangeBuilder<'_>, node: &Node, reason: &str) {
             true => UnassignReason::Lost(AttemptCause::NodeLeft),
             false => UnassignReason::NodeLeft,
         };
+        if let Some(machine) = machine.filter(|_| !node.instances.is_empty()) {
+            unassign_tasks(d, node, why);
+            return machine::drain(d, machine, &cause);
+        }
+        let message = format!(
+            "node {} left: {reason}; {} tasks will be rescheduled",
+            record.name, node.tasks
+        );
+        d.event("node.left", Subject::Node(record.id), None, message);
         take_offline(d, node, why);
     }
-    if let Some(machine) = d.state.machine_of(record.id) {
-        let updated = machine::start_removal(d, machine, &format!("its worker left: {reason}"));
+    if let Some(machine) = machine {
+        let updated = machine::start_removal(d, machine, &cause);
         machine::put(d, updated);
     }
+    Ok(())
 }
 
 fn take_offline(d: &mut ChangeBuilder<'_>, node: &Node, why: UnassignReason) {
-    let state = d.state;
     d.put_node(NodeRecord {
         state: NodeState::Offline,
         since: d.now,
         ..node.record().clone()
     });
+    unassign_tasks(d, node, why);
+    disconnect::node_offline(d, node);
+}
+
+fn unassign_tasks(d: &mut ChangeBuilder<'_>, node: &Node, why: UnassignReason) {
+    let state = d.state;
     for job in node.jobs.iter().filter_map(|id| state.job(*id)) {
         for index in job.tasks_on(node.record.no) {
             unassign(d, job.id(), index, why);
         }
     }
-    disconnect::node_offline(d, node);
 }
 
 /// Shifts the times that pools measure from, after a jump of the system clock.

@@ -51,6 +51,8 @@ fn create_or_update(
     AccessNeeds::of_workload(spec)
         .check_fields(d.state, caller_rights(d, &spec.instance.namespace))
         .map_err(|(field, why)| WorkloadRefusal::new(id, field, why))?;
+    super::offload::check(d.state, spec)
+        .map_err(|(field, why)| WorkloadRefusal::new(id, field, why))?;
     let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) else {
         if let Some(expected) = expected {
             let message = format!(

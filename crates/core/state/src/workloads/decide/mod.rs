@@ -10,6 +10,7 @@ mod dependencies;
 mod discarded_files;
 pub(crate) mod disks;
 pub(crate) mod lost_slots;
+mod offload;
 mod overlay;
 mod ports;
 mod refusal;

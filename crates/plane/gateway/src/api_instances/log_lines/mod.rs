@@ -92,7 +92,7 @@ async fn list_nodes(
     (found, unreachable)
 }
 
-/// Pools' nodes run only jobs, and are not trusted to report other output.
+/// Pools' nodes are not trusted to report the output of work that they do not run.
 fn candidate_nodes(state: &State, scope: &LogScope) -> Vec<NodeId> {
     let records = state.nodes().map(|node| node.record());
     records

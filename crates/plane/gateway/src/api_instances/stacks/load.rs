@@ -76,13 +76,11 @@ pub(super) fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOpti
 }
 
 pub(super) fn prefer_engine(
-    task: &LoadTask,
+    body: &prism_api::StackBody,
     project: &ComposeProject,
     options: &mut TranslateOptions,
 ) {
-    if task.body.prefer_docker == Some(true)
-        && project.root.get_path(&["x-prism", "engine"]).is_none()
-    {
+    if body.prefer_docker == Some(true) && project.root.get_path(&["x-prism", "engine"]).is_none() {
         options.engine.get_or_insert(StackEngine::Docker);
     }
 }
@@ -101,7 +99,7 @@ fn load_project(
     let checkout = fetched.as_ref().map(|(checkout, _)| checkout);
     let mut files = sources::SourceFiles::new(&task.body, checkout)?;
     let project = files.load(task)?;
-    prefer_engine(task, &project, &mut options);
+    prefer_engine(&task.body, &project, &mut options);
     let mut inputs = prism_stack::inputs(&project);
     let selected = selection::resolve(&task.body, &project, &mut inputs, &mut options)?;
     let contents = files.read_inputs(&task.body, &project, &inputs, &mut options)?;
@@ -209,7 +207,7 @@ pub(super) fn translate(
 }
 
 /// An error that lists the notes in its one-line message and in `details.problems`.
-fn refusal(reason: Reason, notes: &[KeyNote]) -> ApiError {
+pub(super) fn refusal(reason: Reason, notes: &[KeyNote]) -> ApiError {
     let shown = || notes.iter().take(PROBLEMS_SHOWN);
     let mut lines: Vec<String> = shown().map(ToString::to_string).collect();
     if notes.len() > PROBLEMS_SHOWN {

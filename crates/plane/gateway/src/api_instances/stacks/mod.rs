@@ -5,6 +5,7 @@ mod apply;
 mod background;
 mod binds;
 mod build;
+pub(crate) mod export;
 mod git;
 mod images;
 mod load;
@@ -50,16 +51,22 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let filter = list::Filter::from_request(request)?;
     let position = |stack: &StackRecord| format!("{}.{}", stack.namespace, stack.name);
     let read = |s: &State| {
+        let mut sent = super::sent::listed_stacks(s, &filter);
         let mut all: Vec<_> = s
             .stacks()
             .filter(|it| filter.matches(&view::labels(s, it), &it.namespace))
+            .map(|it| (position(it), Some(it)))
+            .chain(sent.keys().map(|key| (key.clone(), None)))
             .collect();
-        all.sort_by_cached_key(|it| position(it));
-        let page = list::paginate(request, all, "stack", |it| position(it))?;
+        all.sort_by(|a, b| a.0.cmp(&b.0));
+        let page = list::paginate(request, all, "stack", |it| it.0.clone())?;
         let items = page
             .items
             .into_iter()
-            .map(|it| view::view(app, s, it, 0))
+            .filter_map(|(key, here)| {
+                here.map(|it| view::view(app, s, it, 0))
+                    .or_else(|| sent.remove(&key))
+            })
             .collect();
         ApiResult::Ok(prism_api::Page {
             items,

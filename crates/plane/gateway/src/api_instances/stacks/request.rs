@@ -184,7 +184,7 @@ pub(super) fn check_conditions(request: &ApiRequest, stack: Option<&StackRecord>
 }
 
 /// The routes themselves need only the verb `change`.
-pub(super) fn require_verb(request: &ApiRequest, verb: Verb, action: &str) -> ApiResult<()> {
+pub(crate) fn require_verb(request: &ApiRequest, verb: Verb, action: &str) -> ApiResult<()> {
     match request
         .caller
         .as_ref()

@@ -54,11 +54,18 @@ impl SourceFiles {
     }
 
     pub(super) fn load(&mut self, task: &LoadTask) -> ApiResult<ComposeProject> {
-        let body = &task.body;
+        self.load_body(&task.body, &task.key.name)
+    }
+
+    pub(super) fn load_body(
+        &mut self,
+        body: &StackBody,
+        stack: &prism_types::Name,
+    ) -> ApiResult<ComposeProject> {
         let name = body
             .project_name
             .clone()
-            .unwrap_or_else(|| task.key.name.to_string());
+            .unwrap_or_else(|| stack.to_string());
         let options = LoadOptions {
             files: body.compose_files.clone().unwrap_or_default(),
             project_name: Some(name.clone()),

@@ -36,6 +36,8 @@ pub(super) fn view(app: &App, state: &State, stack: &StackRecord, instances: usi
     StackView {
         name: stack.name.to_string(),
         namespace: stack.namespace.to_string(),
+        cluster: None,
+        unknown_since: None,
         engine: stack.engine,
         status: match stack.deleting {
             true => WorkloadState::Deleting,

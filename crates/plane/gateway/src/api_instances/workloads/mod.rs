@@ -91,7 +91,7 @@ pub(crate) fn count(length: usize) -> u32 {
 }
 
 /// Specs contain the environment, which viewers must not see.
-fn may_read_spec(request: &ApiRequest) -> bool {
+pub(crate) fn may_read_spec(request: &ApiRequest) -> bool {
     let caller = request.caller.as_ref();
     caller.is_some_and(|caller| caller.role.satisfies(Role::Submitter))
 }
@@ -128,6 +128,8 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let last: Option<WorkloadId> = cursor(request, &tag)?;
     let name = request.query.text("name");
     let is_ascending = request.query.text("order") == Some("asc");
+    let is_next =
+        |id: WorkloadId| last.is_none_or(|last| if is_ascending { id > last } else { id < last });
     let read = |s: &State| {
         let mut ids: Vec<WorkloadId> = with_specs(s)
             .filter(|(w, spec)| filter.matches(&spec.labels, &w.namespace))
@@ -136,18 +138,27 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             })
             .filter(|(w, _)| name.is_none_or(|name| name == w.name.as_str()))
             .map(|(w, _)| w.id)
-            .filter(|id| last.is_none_or(|last| if is_ascending { *id > last } else { *id < last }))
+            .filter(|id| is_next(*id))
             .collect();
         if !is_ascending {
             ids.reverse();
         }
+        let has_state = |w: &WorkloadView| request.query.matches_state(w.status.as_str());
+        let sent = super::sent::listed_workloads(s, &filter)
+            .into_iter()
+            .filter(|w| is_next(w.id) && name.is_none_or(|name| name == w.name) && has_state(w));
         ids.into_iter()
             .filter_map(|id| live_view(app, s, id, 0))
-            .filter(|w| request.query.matches_state(w.status.as_str()))
+            .filter(has_state)
             .take(limit + 1)
+            .chain(sent)
             .collect()
     };
-    let items: Vec<WorkloadView> = app.control.read(read).await;
+    let mut items: Vec<WorkloadView> = app.control.read(read).await;
+    items.sort_by_key(|w| w.id);
+    if !is_ascending {
+        items.reverse();
+    }
     response::json(&page(items, limit, &tag, |w| w.id.to_string()))
 }
 

@@ -243,7 +243,9 @@ impl PreparedApply {
             }
         };
         // Scaling down must work after the last suitable node has left.
-        let fit = match app.control.read(|s| self.adds_instances(s)).await {
+        let needs_own_node =
+            |s: &State| self.adds_instances(s) && s.pools_for(&self.spec.instance).next().is_none();
+        let fit = match app.control.read(needs_own_node).await {
             // A stack is refused if no node's operator permits one of its services.
             true => request.query.optional_flag("fit").or(self
                 .spec
@@ -350,7 +352,7 @@ fn offered_kinds(state: &State) -> BTreeSet<String> {
 }
 
 /// Parses the body, and resolves its namespace and disk size.
-async fn parse(app: &App, request: &ApiRequest) -> ApiResult<WorkloadSpec> {
+pub(crate) async fn parse(app: &App, request: &ApiRequest) -> ApiResult<WorkloadSpec> {
     let kinds = app.control.read(offered_kinds).await;
     let mut spec = parse_workload_request(&request.body, &kinds)?;
     let name = request.param("name")?;

@@ -35,6 +35,8 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         id,
         name: record.name.to_string(),
         namespace: record.namespace.to_string(),
+        cluster: None,
+        unknown_since: None,
         owner: state.owner(id.0).map(|by| by.name.to_string()),
         owner_token: state.owner(id.0).map(|by| by.token),
         kind: spec.kind.name().to_owned(),

@@ -5,7 +5,7 @@ mod explain;
 mod forward;
 mod jobs;
 mod manage;
-mod relay;
+pub(crate) mod relay;
 mod streams;
 mod sweep;
 mod views;

@@ -38,7 +38,7 @@ const ANSWER_HEADERS: [&str; 9] = [
 ];
 
 /// Builds the other cluster's request from the caller's, without the query parameters in `skip`.
-pub(super) fn request_for(request: &ApiRequest, path: &str, skip: &[&str]) -> RemoteRequest {
+pub(crate) fn request_for(request: &ApiRequest, path: &str, skip: &[&str]) -> RemoteRequest {
     let mut query = url::form_urlencoded::Serializer::new(String::new());
     let pairs = request.query.pairs();
     query.extend_pairs(pairs.filter(|(name, _)| *name != "access_token" && !skip.contains(name)));
@@ -59,7 +59,7 @@ pub(super) fn request_for(request: &ApiRequest, path: &str, skip: &[&str]) -> Re
 }
 
 /// Sends a request. The wait and the answer's body end if the cluster becomes unreachable.
-pub(super) async fn relay(
+pub(crate) async fn relay(
     app: &Arc<App>,
     cluster: &Name,
     request: &RemoteRequest,
@@ -98,7 +98,7 @@ pub(super) async fn relay(
 }
 
 /// [`relay`] for a write. Records an audit event, unless the write certainly had no effect.
-pub(super) async fn relay_change(
+pub(crate) async fn relay_change(
     app: &Arc<App>,
     request: &ApiRequest,
     subject: Subject,
@@ -123,7 +123,7 @@ async fn interruption(app: Arc<App>, cluster: Name) -> LinkError {
 }
 
 /// Converts a failed call into this server's error. `changes` says whether it was a write.
-fn refusal(cluster: &Name, error: LinkError, changes: bool) -> ApiError {
+pub(crate) fn refusal(cluster: &Name, error: LinkError, changes: bool) -> ApiError {
     let outcome = match &error {
         LinkError::NoAnswer(_) if changes => Outcome::Unknown,
         LinkError::Refused(body, _) => body.outcome,

@@ -23,6 +23,7 @@ fn view(app: &App, state: &State, cluster: &ClusterRecord) -> RemoteClusterView 
         reachable: checked.is_some() && health.failure.is_none(),
         error: health.failure.map(|(_, why)| why),
         checked,
+        latency_ms: health.latency.map(|it| it.as_micros() as f64 / 1000.0),
         nodes: summary.as_ref().map(|it| it.nodes.healthy),
         capacity: summary.as_ref().map(|it| it.capacity),
         allocated: summary.as_ref().map(|it| it.allocated),

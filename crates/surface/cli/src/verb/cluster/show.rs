@@ -54,6 +54,7 @@ fn table(list: &RemoteClusterList, now: TimeMs) -> Table {
         ("memory", Column::Right),
         ("gpu", Column::IfUsed),
         ("age", Column::Right),
+        ("latency", Column::Right),
         ("jobs sent", Column::ExtraRight),
         ("url", Column::Extra),
         ("namespaces", Column::IfUsed),
@@ -72,6 +73,11 @@ fn table(list: &RemoteClusterList, now: TimeMs) -> Table {
     for cluster in &list.items {
         let rest = vec![
             age(cluster.checked),
+            cluster
+                .latency_ms
+                .filter(|_| cluster.reachable)
+                .map(|ms| format!("{ms:.1}ms"))
+                .unwrap_or_default(),
             cluster.jobs_active.to_string(),
             cluster.url.clone(),
             cluster.namespaces.join(","),

@@ -198,6 +198,12 @@ pub(super) struct ProjectArgs {
     /// Make `up` mount relative binds from this directory, or copy them [default: as before; for a new stack, host if a node sees the directory]
     #[arg(long, value_name = "MODE", value_parser = binds_parser(), help_heading = HEADING)]
     pub(super) binds: Option<BindMode>,
+    /// Make `up` send the stack to this other cluster [default: as before; for a new stack, this cluster]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    pub(super) cluster: Option<prism_types::Name>,
+    /// Allow `up` to send the stack's secrets to the other cluster
+    #[arg(long, help_heading = HEADING)]
+    pub(super) export_secrets: bool,
     #[arg(skip)]
     pub(super) select: Option<ServiceSelection>,
 }
@@ -227,6 +233,8 @@ impl ProjectArgs {
             git: later.git.or(self.git),
             engine: later.engine.or(self.engine),
             binds: later.binds.or(self.binds),
+            cluster: later.cluster.or(self.cluster),
+            export_secrets: later.export_secrets || self.export_secrets,
             select: later.select.or(self.select),
         }
     }

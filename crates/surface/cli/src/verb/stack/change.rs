@@ -151,6 +151,12 @@ pub(super) async fn down(
         .call(routes::StackDelete.at(name).flag("volumes", volumes))
         .await?;
     impact.print(out);
+    if let Some(note) =
+        crate::verb::workload::remove::deferred(view.status, view.cluster.as_deref())
+    {
+        out.note(&note);
+        return Ok(());
+    }
     if args.detach {
         out.note(&format!("stack {name} is being removed"));
         return Ok(());

@@ -29,6 +29,7 @@ pub(super) async fn prepare(
     out: &CliOutput,
 ) -> Result<(String, StackBody), Failure> {
     let (engine, mode, select) = (args.engine, args.binds, args.select.clone());
+    let (cluster, export_secrets) = (args.cluster.clone(), args.export_secrets.then_some(true));
     if let Some(source) = args.git.clone() {
         let (args, out) = (args.clone(), out.clone());
         let (name, body) =
@@ -39,6 +40,7 @@ pub(super) async fn prepare(
                 engine,
                 binds: mode,
                 select,
+                cluster,
                 ..body
             },
         );
@@ -59,6 +61,8 @@ pub(super) async fn prepare(
         binds: mode,
         directory,
         select,
+        cluster,
+        export_secrets,
         origin: Some(origin.into()),
         name_inferred: Some(project.is_name_inferred()),
         ..loader_fields(&project.compose.name, &project.options)
@@ -72,7 +76,8 @@ pub(super) async fn prepare(
         out,
     );
     body.trees = Some(trees.await?);
-    if !builds.is_empty() {
+    // The server refuses builds for another cluster.
+    if !builds.is_empty() && body.cluster.is_none() {
         let mounted = located.map(|it| it.mounted).unwrap_or_default();
         let deployed = server.client().call(routes::StackGet.at(&name)).await;
         let previous = deployed.ok().map(|stack| stack.engine);
@@ -112,6 +117,9 @@ async fn locate_binds(
         Err(error) if error.reason() == Some(Reason::NotFound) => {
             if body.binds.take() == Some(BindMode::Host) {
                 return Err(Failure::from(error).next("older servers do not support --binds host"));
+            }
+            if body.cluster.is_some() {
+                return Err(Failure::from(error).next("older servers do not support --cluster"));
             }
             if body.select.is_some() {
                 return Err(Failure::from(error).next("older servers apply only whole stacks"));

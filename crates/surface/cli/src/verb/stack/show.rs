@@ -16,6 +16,7 @@ pub(super) fn listing(items: Vec<StackView>) -> Table {
         ("status", Column::Whole),
         ("ready", Column::Right),
         ("engine", Column::Whole),
+        ("cluster", Column::IfUsed),
         ("age", Column::ExtraRight),
         ("namespace", Column::Extra),
         ("source", Column::Extra),
@@ -27,6 +28,7 @@ pub(super) fn listing(items: Vec<StackView>) -> Table {
             view.status.to_string(),
             format!("{}/{}", view.services_ready, view.services.len()),
             view.engine.as_str().to_owned(),
+            view.cluster.unwrap_or_default(),
             human::age(view.created, now()),
             view.namespace,
             view.git.map_or("files".to_owned(), |git| git.url),
@@ -61,6 +63,12 @@ fn fields(view: &StackView) -> Table {
     table.row(["namespace", &view.namespace]);
     table.row(["status", &view.status.to_string()]);
     section(&mut table, "why", &view.message);
+    section(&mut table, "cluster", &view.cluster);
+    section(
+        &mut table,
+        "unknown since",
+        view.unknown_since.map(human::timestamp),
+    );
     table.row(["engine", view.engine.as_str()]);
     table.row(["version", &view.version.to_string()]);
     section(&mut table, "last applied ID", &view.revision_id);

@@ -1,6 +1,6 @@
 //! `workload rm`: delete a workload and wait until it is gone.
 
-use prism_api::{Op, WorkloadView, routes};
+use prism_api::{Op, WorkloadState, WorkloadView, routes};
 use prism_types::Reason;
 
 use super::change::ChangeArgs;
@@ -24,6 +24,10 @@ pub(super) async fn run(
     let request = routes::WorkloadDelete.at(name).flag("volumes", volumes);
     let view = server.client().call(args.guard(request)).await?;
     impact.print(out);
+    if let Some(note) = deferred(view.status, view.cluster.as_deref()) {
+        out.note(&note);
+        return Ok(());
+    }
     if args.detach {
         out.note(&format!("workload {name} is being removed"));
         return Ok(());
@@ -34,6 +38,14 @@ pub(super) async fn run(
     })?;
     out.note(&format!("removed workload {name}"));
     Ok(())
+}
+
+/// The note for a removal that has to wait for another cluster.
+pub(crate) fn deferred(status: WorkloadState, cluster: Option<&str>) -> Option<String> {
+    let cluster = cluster.filter(|_| status == WorkloadState::Unknown)?;
+    Some(format!(
+        "cluster {cluster} has not confirmed the removal; the server repeats it until it does"
+    ))
 }
 
 /// Fails if a node cannot delete the workload's volumes.

@@ -17,6 +17,7 @@ pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
         ("ready", Column::Right),
         ("revision", Column::Right),
         ("rollout", Column::Whole),
+        ("cluster", Column::IfUsed),
         ("age", Column::ExtraRight),
         ("namespace", Column::Extra),
         ("kind", Column::Extra),
@@ -32,6 +33,7 @@ pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
             format!("{}/{}", view.ready, view.replicas),
             view.revision.to_string(),
             view.rollout.phase.to_string(),
+            view.cluster.unwrap_or_default(),
             human::age(view.created, now()),
             view.namespace,
             guests::mark_emulated(view.kind, view.emulated == Some(true)),
@@ -48,7 +50,9 @@ pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
 pub(super) async fn fetch(server: &Server, name: &str, out: &CliOutput) -> Result<Value, Failure> {
     let mut answer = server.request(routes::WorkloadGet.at(name)).await?;
     // A series does not fit into a CSV row.
+    // The metrics of a workload on a silent cluster would make the client wait for that cluster.
     if out.format != Format::Csv
+        && answer["unknown_since"].is_null()
         && let Ok(metrics) = server.request(routes::WorkloadMetricsGet.at(name)).await
         && let Some(fields) = answer.as_object_mut()
     {
@@ -93,6 +97,12 @@ fn fields(view: &WorkloadView) -> Table {
     if let Some(owner) = &view.owner {
         table.row(["owner", owner]);
     }
+    section(&mut table, "cluster", &view.cluster);
+    section(
+        &mut table,
+        "unknown since",
+        view.unknown_since.map(human::timestamp),
+    );
     section(&mut table, "stack", &view.stack);
     table.row(["kind", &view.kind]);
     if let Some(image) = &view.image {

@@ -62,6 +62,9 @@ impl WaitGoal {
     /// Checks the workload against the goal. `elapsed` is the time since the server accepted the change.
     pub(crate) fn evaluate(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
         use RolloutPhase::{Complete, Failed, RolledBack};
+        if view.status == WorkloadState::Unknown {
+            return Verdict::Waiting;
+        }
         if view.status == WorkloadState::Deleting {
             return match self.expects_stopped && self.was_stopped {
                 true => Verdict::Succeeded,

@@ -171,7 +171,7 @@ pub(crate) async fn locate_binds(
     let found = blocking(move || {
         let mut files = SourceFiles::new(&task.body, None)?;
         let project = files.load(&task)?;
-        load::prefer_engine(&task, &project, &mut options);
+        load::prefer_engine(&task.body, &project, &mut options);
         files.read_inputs(
             &task.body,
             &project,

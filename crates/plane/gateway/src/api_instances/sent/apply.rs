@@ -1,0 +1,288 @@
+//! Applies a workload or stack on another cluster. The record is committed before anything is sent.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{HeaderValue, Method, Response, header};
+use prism_api::{CallerView, StackApplied, WorkloadApplied};
+use prism_state::{SentCommand, SentKind, SentPhase, SentService, State, Subject, missing_right};
+use prism_types::{Outcome, Reason, Right, Verb, WorkloadId};
+use serde::de::IgnoredAny;
+
+use super::link::{self, RemoteLookup};
+use super::view::RemoteView;
+use super::{ServiceExport, removal};
+use crate::api_instances::stacks::request::require_verb;
+use crate::api_jobs::clusters::relay::{refusal, relay_change, request_for};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+use crate::middleware::conditions;
+use crate::remote::RemoteRequest;
+
+pub(super) async fn apply(
+    app: Arc<App>,
+    request: ApiRequest,
+    export: ServiceExport,
+) -> ApiResult<Response<Body>> {
+    let _lock = super::lock(&app, export.kind(), &export.namespace, &export.name).await;
+    let (ms, entropy) = app.control.new_id_parts();
+    let before = app
+        .control
+        .read(|s| record_for(s, &request, &export, WorkloadId::new(ms, entropy)))
+        .await?;
+    let is_new = find_own(&app, &before).await?.is_none() && before.status.workloads.is_empty();
+    check_network_right(&app, &request, &before).await?;
+    let mut sent = with_claims(&app, &before, &export).await?;
+    claim(&app, &request, &sent).await?;
+    let answer = send(&app, &request, &export, &mut sent).await;
+    // A retryable refusal keeps the record, because the other cluster may be pulling for it.
+    if let Err(error) = &answer
+        && error.rejection.outcome == Outcome::NotApplied
+        && !error.rejection.retryable
+    {
+        (sent.claims.volumes, sent.claims.workloads) =
+            (before.claims.volumes, before.claims.workloads);
+        claim(&app, &request, &sent).await?;
+        if is_new {
+            let remove = link::command(SentCommand::Remove {
+                id: sent.id,
+                volumes: false,
+            });
+            app.control.propose(remove, None).await?;
+            removal::advance(&app, sent.id, false).await;
+        }
+    }
+    answer
+}
+
+/// The existing record, or a new one. A new one inherits the volumes that its name left there.
+fn record_for(
+    state: &State,
+    request: &ApiRequest,
+    export: &ServiceExport,
+    new_id: WorkloadId,
+) -> ApiResult<SentService> {
+    let (kind, namespace, name) = (export.kind(), &export.namespace, &export.name);
+    let cluster = state
+        .find_cluster(export.cluster.as_str())
+        .map_err(|why| ApiError::invalid(why.message))?;
+    let remote_namespace = cluster.namespace.as_ref().unwrap_or(namespace);
+    let earlier = state.removed_sent_services().find(|it| {
+        (it.kind, &it.namespace, &it.name) == (kind, namespace, name)
+            && (&it.cluster, &it.remote_namespace) == (&cluster.name, remote_namespace)
+    });
+    let sent = match state.sent_named(kind, namespace, name) {
+        Some(old) => SentService {
+            cluster: cluster.name.clone(),
+            ..old.clone()
+        },
+        None => SentService {
+            id: earlier.map_or(new_id, |it| it.id),
+            kind,
+            namespace: namespace.clone(),
+            name: name.clone(),
+            cluster: cluster.name.clone(),
+            remote_namespace: remote_namespace.clone(),
+            phase: SentPhase::Active,
+            claims: earlier.map(|it| it.claims.clone()).unwrap_or_default(),
+            status: Default::default(),
+            unknown: None,
+        },
+    };
+    state.check_sending(&sent)?;
+    let current = || sent.status.workloads.iter().map(|it| &it.1);
+    if export
+        .workloads
+        .iter()
+        .any(|new| current().all(|it| it != new))
+    {
+        require_verb(request, Verb::Create, "creating a workload")?;
+    }
+    if current().any(|it| !export.workloads.contains(it)) {
+        require_verb(request, Verb::Delete, "removing a service")?;
+    }
+    Ok(sent)
+}
+
+fn in_use(sent: &SentService, what: &str) -> ApiError {
+    let (cluster, namespace) = (&sent.cluster, &sent.remote_namespace);
+    let message = format!(
+        "cluster {cluster} already has a {what} in namespace {namespace}, which is not this one's; choose another name"
+    );
+    ApiError::new(Reason::Conflict, message)
+}
+
+async fn find_own(app: &App, sent: &SentService) -> ApiResult<Option<RemoteView>> {
+    match link::fetch(app, sent).await? {
+        RemoteLookup::Ours(view) => Ok(Some(view)),
+        RemoteLookup::Missing => Ok(None),
+        RemoteLookup::Foreign => Err(in_use(sent, &sent.to_string())),
+    }
+}
+
+/// A stack's services reach private networks whenever the applying token may.
+async fn check_network_right(app: &App, request: &ApiRequest, sent: &SentService) -> ApiResult<()> {
+    let right = Right::PrivateNetwork;
+    if sent.kind == SentKind::Workload
+        || app
+            .control
+            .read(|s| request.rights(s).contains(right))
+            .await
+    {
+        return Ok(());
+    }
+    let stored: CallerView = link::call(
+        app,
+        &sent.cluster,
+        RemoteRequest::new(Method::GET, "/caller"),
+    )
+    .await?;
+    if stored.allow.is_some_and(|all| all.contains(&right)) {
+        let why = format!(
+            "stacks on cluster {} get access to its private network",
+            sent.cluster
+        );
+        return Err(missing_right(right, &why).into());
+    }
+    Ok(())
+}
+
+/// Adds the names that the apply uses, unless a volume there already has one of them.
+async fn with_claims(
+    app: &App,
+    before: &SentService,
+    export: &ServiceExport,
+) -> ApiResult<SentService> {
+    let mut sent = before.clone();
+    sent.claims.volumes.extend(export.volumes.iter().cloned());
+    sent.claims
+        .workloads
+        .extend(export.workloads.iter().cloned());
+    if sent.claims != before.claims {
+        let is_taken =
+            |name: &String| sent.claims.covers_volume(name) && !before.claims.covers_volume(name);
+        if let Some(name) = link::volumes(app, before).await?.into_iter().find(is_taken) {
+            return Err(in_use(before, &format!("volume {name}")));
+        }
+    }
+    for name in export.secrets.keys() {
+        if sent.claims.secrets.iter().all(|it| it.0 != *name) {
+            sent.claims.secrets.push((name.clone(), None));
+        }
+    }
+    Ok(sent)
+}
+
+/// Only a new record is audited here. The relayed apply has its own audit event.
+async fn claim(app: &App, request: &ApiRequest, sent: &SentService) -> ApiResult<()> {
+    let is_current = |s: &State| s.sent_service(sent.id).map(|it| it.claims == sent.claims);
+    let origin = match app.control.read(is_current).await {
+        Some(true) => return Ok(()),
+        Some(false) => None,
+        None => request.origin(),
+    };
+    let command = link::command(SentCommand::Claim(Box::new(sent.clone())));
+    app.control.propose_for(command, None, origin).await?;
+    Ok(())
+}
+
+/// Sends only changed secrets, because each new version restarts the workload.
+async fn send_secrets(app: &App, export: &ServiceExport, sent: &mut SentService) -> ApiResult<()> {
+    for position in 0..sent.claims.secrets.len() {
+        let (name, delivered) = sent.claims.secrets[position].clone();
+        let stored = app
+            .control
+            .read(|s| s.secret(&export.namespace, &name).cloned())
+            .await;
+        let is_due = |updated| export.secrets.contains_key(&name) && delivered != Some(updated);
+        let Some(stored) = stored.filter(|it| is_due(it.updated)) else {
+            continue;
+        };
+        let value = app
+            .control
+            .unseal(&export.namespace, &name, &stored.sealed)
+            .await;
+        let value = value.map_err(|why| ApiError::new(Reason::Internal, why))?;
+        let put = RemoteRequest::new(
+            Method::PUT,
+            format!("/secrets/{}", sent.secret_name(position)),
+        );
+        let put = link::in_namespace(sent, put).with_body("application/octet-stream", value);
+        link::call::<IgnoredAny>(app, &sent.cluster, put).await?;
+        sent.claims.secrets[position].1 = Some(stored.updated);
+    }
+    Ok(())
+}
+
+async fn send(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    export: &ServiceExport,
+    sent: &mut SentService,
+) -> ApiResult<Response<Body>> {
+    let cluster = &export.cluster;
+    let namespaces = (&sent.namespace, &sent.remote_namespace);
+    let copied = app
+        .federation
+        .send_trees(cluster, namespaces, &export.trees)
+        .await;
+    copied.map_err(|error| refusal(cluster, error, false))?;
+    send_secrets(app, export, sent).await?;
+    claim(app, request, sent).await?;
+    let put = link::in_namespace(
+        sent,
+        request_for(request, &link::path(sent), &["namespace"]),
+    );
+    let mut put = put.with_body("application/json", export.to_json(sent));
+    // The name may have been taken during the uploads, and the condition covers the time that is left.
+    match find_own(app, sent).await? {
+        None => {
+            _ = put
+                .headers
+                .insert(header::IF_NONE_MATCH, HeaderValue::from_static("*"))
+        }
+        Some(view) if put.headers.get(header::IF_MATCH).is_none_or(|it| it == "*") => {
+            put.headers
+                .insert(header::IF_MATCH, removal::etag_header(&view)?);
+        }
+        Some(_) => {}
+    }
+    let subject = Subject::Namespace(sent.namespace.clone());
+    let answer = relay_change(app, request, subject, (cluster, &put)).await?;
+    respond(app, sent, answer.into_body()).await
+}
+
+async fn respond(app: &App, sent: &mut SentService, body: Body) -> ApiResult<Response<Body>> {
+    let cluster = sent.cluster.clone();
+    let unreadable = |error| refusal(&cluster, error, true);
+    let (mut applied, field, view) = match sent.kind {
+        SentKind::Workload => {
+            let it: WorkloadApplied = link::read_json(body).await.map_err(unreadable)?;
+            (
+                serde_json::json!(it),
+                "workload",
+                RemoteView::Workload(Box::new(it.workload)),
+            )
+        }
+        SentKind::Stack => {
+            let it: StackApplied = link::read_json(body).await.map_err(unreadable)?;
+            (
+                serde_json::json!(it),
+                "stack",
+                RemoteView::Stack(Box::new(it.stack)),
+            )
+        }
+    };
+    link::record(app, sent, view.to_status()).await;
+    let view = view.at_home(sent);
+    applied[field] = match &view {
+        RemoteView::Workload(view) => serde_json::json!(view),
+        RemoteView::Stack(view) => serde_json::json!(view),
+    };
+    Ok(conditions::with_etag(
+        response::json(&applied)?,
+        Some(&view.etag()),
+    ))
+}

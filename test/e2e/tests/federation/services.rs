@@ -1,0 +1,195 @@
+//! Tests workloads and stacks that run on the other cluster.
+
+use prism_e2e::{Output, Server, until};
+use prism_test_kit::assert_contains;
+use serde_json::json;
+
+use super::{Sites, get, items, token};
+
+const THERE: &str = "workloads/web?namespace=guests";
+
+fn apply(server: &Server, fields: &str) -> Output {
+    let text =
+        format!("workload: web\npython: none\ngrace: 1s\nupdate: {{min_healthy: 100ms}}\n{fields}");
+    server.ctl(&["workload", "apply", &server.place.write("web.yaml", text)])
+}
+
+fn until_logged(server: &Server, name: &str, text: &str) {
+    until("the output", || {
+        server
+            .ctl(&["logs", name])
+            .stdout
+            .contains(text)
+            .then_some(())
+    });
+}
+
+#[test]
+fn a_workload_is_applied_read_and_removed_from_home() {
+    let Sites {
+        home,
+        other,
+        link: _link,
+    } = Sites::start();
+    home.place
+        .ctl_with(b"hidden", &["secret", "set", "KEY"])
+        .expect(0);
+    let fields =
+        "cluster: b\nfiles: [page]\nsecrets: [KEY]\ncommand: echo $(cat page) $KEY; exec sleep 600";
+    home.place.write("page", "first");
+    assert_contains!(apply(&home, fields).stderr, "export_secrets");
+    let fields = format!("{fields}\nexport_secrets: true");
+    for (page, revision) in [("first", 1), ("first", 1), ("second", 2)] {
+        home.place.write("page", page);
+        apply(&home, &fields).expect(0);
+        assert_eq!(get(&home, "workloads/web")["revision"], revision);
+        until_logged(&home, "web", &format!("{page} ******"));
+    }
+    home.ctl(&["wait", "web"]).expect(0);
+    assert_contains!(home.ctl(&["ls"]).stdout, "on cluster b");
+    assert_contains!(home.ctl(&["events"]).stdout, "cluster.work_sent");
+    assert_contains!(apply(&home, "command: sleep 1").stderr, "cannot move");
+    assert!(get(&home, "clusters/b")["latency_ms"].as_f64().unwrap() > 0.0);
+    home.ctl(&["workload", "rm", "web"]).expect(0);
+    assert!(items(&other, "workloads").is_empty());
+    assert!(items(&other, "secrets?namespace=guests").is_empty());
+}
+
+#[test]
+fn a_removal_survives_an_outage_and_a_restart_of_the_leader() {
+    let mut sites = Sites::start();
+    apply(&sites.home, "cluster: b\ncommand: sleep 600").expect(0);
+    sites.link.cut();
+    let view = get(&sites.home, "workloads/web");
+    assert_eq!(
+        (&view["status"], &view["ready"]),
+        (&json!("UNKNOWN"), &json!(0))
+    );
+    assert!(!view["unknown_since"].is_null());
+    assert_contains!(
+        sites.home.ctl(&["workload", "get", "web"]).stdout,
+        "unknown since"
+    );
+    let removal = sites.home.ctl(&["workload", "rm", "web"]);
+    assert_contains!(removal.expect(0).stderr, "has not confirmed");
+    sites.home.kill();
+    sites.home.restart();
+    assert_eq!(items(&sites.home, "workloads")[0]["status"], "UNKNOWN");
+    sites.link.restore();
+    until("the removal", || {
+        items(&sites.home, "workloads").is_empty().then_some(())
+    });
+    assert!(items(&sites.other, "workloads").is_empty());
+}
+
+#[test]
+fn a_workload_of_the_other_clusters_users_is_never_changed() {
+    let Sites {
+        home,
+        other,
+        link: _link,
+    } = Sites::start();
+    apply(&home, "cluster: b\ncommand: sleep 600").expect(0);
+    apply(&other, "namespace: guests\ncommand: sleep 601").expect(0);
+    assert_eq!(get(&home, "workloads/web")["status"], "FAILED");
+    assert_contains!(
+        apply(&home, "cluster: b\ncommand: sleep 602").stderr,
+        "already has a workload web"
+    );
+    home.ctl(&["workload", "rm", "web"]).expect(0);
+    let theirs = get(&other, THERE);
+    assert_eq!(
+        (&theirs["revision"], &theirs["status"]),
+        (&json!(2), &json!("RUNNING"))
+    );
+}
+
+#[test]
+fn the_callers_rights_at_home_apply() {
+    let sites = Sites::start();
+    let with_role = |role| {
+        sites
+            .home
+            .api()
+            .with_token(Some(&token(&sites.home, &[role])))
+    };
+    let (submitter, viewer) = (with_role("--role=submitter"), with_role("--role=viewer"));
+    let (path, kind) = (
+        "/api/v1/workloads/web",
+        [("content-type", "application/json")],
+    );
+    let mut spec =
+        json!({"workload": "web", "cluster": "b", "command": "sleep 600", "env": {"A": "private"}});
+    viewer
+        .send("PUT", path, &kind, spec.to_string().as_bytes())
+        .expect(403);
+    submitter
+        .send("PUT", path, &kind, spec.to_string().as_bytes())
+        .expect(200);
+    assert!(!viewer.get(path).expect(200).text().contains("private"));
+    viewer.delete(path).expect(403);
+    spec["network"] = json!(["10.0.0.1:80"]);
+    let refusal = submitter
+        .send("PUT", path, &kind, spec.to_string().as_bytes())
+        .expect(403);
+    assert!(!refusal.text().contains("cluster b:"), "{}", refusal.text());
+}
+
+#[test]
+fn only_volumes_that_the_workload_created_are_used() {
+    let Sites {
+        home,
+        other,
+        link: _link,
+    } = Sites::start();
+    let with = |volume: &str| {
+        format!(
+            "cluster: b\nvolumes: [{{name: {volume}, at: /data, size: 16Mi, keep: true}}]\ncommand: echo x >> /data/n; echo runs $(wc -l < /data/n); exec sleep 600"
+        )
+    };
+    other
+        .ctl(&[
+            "volume",
+            "create",
+            "theirs",
+            "--size=16Mi",
+            "--namespace=guests",
+        ])
+        .expect(0);
+    assert_contains!(
+        apply(&home, &with("theirs")).stderr,
+        "already has a volume theirs"
+    );
+    apply(&home, &with("ours")).expect(0);
+    until_logged(&home, "web", "runs 1");
+    home.ctl(&["workload", "rm", "web"]).expect(0);
+    apply(&home, &with("ours")).expect(0);
+    until_logged(&home, "web", "runs 2");
+    home.ctl(&["workload", "rm", "web", "--volumes"]).expect(0);
+    assert_eq!(items(&other, "volumes?namespace=guests").len(), 1);
+}
+
+#[test]
+fn a_stack_runs_there_with_its_binds() {
+    let Sites {
+        home,
+        other,
+        link: _link,
+    } = Sites::start();
+    other.bash(concat!(
+        "start_server() { :; }\n",
+        include_str!("../stacks/binds.sh")
+    ));
+    let compose = "services: {web: {image: tiny, command: [sh, -c, 'cat /page; exec sleep 600'], stop_grace_period: 1s, volumes: ['./page:/page:ro']}}";
+    home.place.write("compose.yaml", compose);
+    for (page, flags) in [("first", &["--cluster=b"][..]), ("second", &[])] {
+        home.place.write("page", format!("{page}\n"));
+        home.ctl(&[&["stack", "up", "-p", "shop"], flags].concat())
+            .expect(0);
+        until_logged(&home, "shop", page);
+    }
+    home.ctl(&["wait", "shop"]).expect(0);
+    assert_eq!(items(&home, "stacks")[0]["cluster"], "b");
+    home.ctl(&["stack", "down", "shop"]).expect(0);
+    assert!(items(&other, "stacks").is_empty());
+}

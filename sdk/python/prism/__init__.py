@@ -13,6 +13,7 @@ _EXPORTS = {
     "agents.patches": "patched",
     "agents.pins": "pin",
     "agents.program": "Agent agent info",
+    "agents.queries": "query",
     "agents.steps": "current_step report_usage step stream",
     "agents.subagents": "Budget Child cancel join spawn",
     "agents.work": "Approval CommandResult approval command run_job run_sweep sleep sleep_until",
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
     from .agents.patches import patched as patched
     from .agents.pins import pin as pin
     from .agents.program import Agent as Agent, agent as agent, info as info
+    from .agents.queries import query as query
     from .agents.steps import (
         current_step as current_step,
         report_usage as report_usage,

@@ -20,23 +20,27 @@ from ._dual import BLOCKING, Async, Operation, call_user, in_thread
 from .adapters.failures import dump_error, load_error
 from .adapters.langgraph_errors import close_tool_calls, with_defaults
 from .adapters.langgraph_saver import RUN, PrismSaver
+from .adapters.langgraph_streams import streaming
 from .adapters.langgraph_upgrades import missing_parts
 from .adapters.tasks import GraphRun
 from .agents.attempt import run_step
 from .agents.pins import BOOKKEEPING
 from .agents.scope import Scope, current
 from .agents.session import Json, result_of
-from .agents.waits import Call, perform
+from .agents.waits import Call, perform, waiting
 from .errors import PermanentError, StepCancelled, StepFailed, UsageError, describe
 
 __all__ = ["PrismSaver", "invoke"]
 
 
 @Operation
-def invoke(graph: Any, input: Any, config: RunnableConfig | None = None, **options: Any) -> Async[Any]:
+def invoke(
+    graph: Any, input: Any, config: RunnableConfig | None = None, *, stream: bool = False, **options: Any
+) -> Async[Any]:
     """Invoke a graph once. A replay resumes it or returns its output, where `graph.invoke` would restart.
 
-    The `thread_id` defaults to `main` and must be the same on a replay.
+    The `thread_id` defaults to `main` and must be the same on a replay. With `stream`, all models use
+    their streaming APIs, so that step streams and callbacks get the tokens as they arrive.
     """
     saver = graph.checkpointer
     if not isinstance(saver, PrismSaver):
@@ -47,7 +51,7 @@ def invoke(graph: Any, input: Any, config: RunnableConfig | None = None, **optio
     parent = current()
     # Tasks advance in their recorded order, so each turn may have a task of its own.
     scope = parent.child(parent.claim(f"graph:{thread}", ordered=parent.is_ordered() and _in_task()))
-    return _Invocation(scope, saver, thread, graph, input, options).result()
+    return _Invocation(scope, saver, thread, graph, input, options, stream).result()
 
 
 def _in_task() -> bool:
@@ -64,6 +68,7 @@ class _Invocation:
     graph: Any
     input: Any
     options: dict[str, Any]
+    stream: bool
 
     async def result(self) -> Any:
         scope, name = self.scope, self.scope.path
@@ -153,7 +158,8 @@ class _Invocation:
         try:
             with run.awake():
                 started = await in_thread(self._begin)
-                output = await call_user(lambda: method(None if started else self.input, **self.options))
+                with waiting(run.session, Call("wait", (), _nothing)), streaming(run, force=self.stream):
+                    output = await call_user(lambda: method(None if started else self.input, **self.options))
                 await in_thread(lambda: self.saver._finish(name, output))
         finally:
             RUN.reset(token)

@@ -38,6 +38,7 @@ from pydantic_core import to_jsonable_python
 
 from ._dual import block
 from ._json import digest
+from .adapters.pydantic_ai_streams import live, relaying
 from .adapters.runs import recorded_runs
 from .agents.attempt import run_step
 from .agents.event_loop import TIMEOUT_CALLBACKS
@@ -129,6 +130,10 @@ class PrismDurability(BaseDurabilityCapability[Any]):
     After a crash, a model request in progress is retried and a tool call in progress parks the
     agent. A tool that keeps failing reports its error to the model. `model_policy` and `tool_policy`
     change that. Other options go to the base class.
+
+    The text of a streamed request goes to its step's stream. With `stream`, every request is streamed,
+    and the program gets the events as they arrive. It must use them only for display, because a replay
+    delivers each part whole.
     """
 
     engine_spec = DurabilityEngineSpec(
@@ -144,9 +149,15 @@ class PrismDurability(BaseDurabilityCapability[Any]):
     )
 
     def __init__(
-        self, *, model_policy: StepPolicy | None = None, tool_policy: StepPolicy | None = None, **options: Any
+        self,
+        *,
+        model_policy: StepPolicy | None = None,
+        tool_policy: StepPolicy | None = None,
+        stream: bool = False,
+        **options: Any,
     ) -> None:
         super().__init__(**options)
+        self._stream = stream
         self._model_policy: StepPolicy = {**_MODEL_POLICY, **(model_policy or {})}
         self._tool_policy: StepPolicy = tool_policy or {}
 
@@ -163,6 +174,22 @@ class PrismDurability(BaseDurabilityCapability[Any]):
             resolve_tool=self._policy_of_tool,
         )
         return _StepBackend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+
+    def _model_stream_event_handler(self) -> Any:
+        return relaying(super()._model_stream_event_handler())
+
+    async def _model_request_operation(self, params: Any) -> ModelResponse:
+        """Stream inside the same step, so that an upgrade can add and remove `stream`."""
+        if not self._stream:
+            return await super()._model_request_operation(params)
+        result = await self._model_request_stream_operation(params)
+        return result if isinstance(result, ModelResponse) else result.response
+
+    async def _build_durable_model(self, ctx: RunContext[Any], request_context: Any) -> Any:
+        model = await super()._build_durable_model(ctx, request_context)
+        if self._stream:
+            vars(model)["request_stream"] = live(model.request_stream)
+        return model
 
     def _policy_of_tool(
         self, operation: DurableOperationId, tool: Any, _: str

@@ -12,11 +12,10 @@ import prism
 class CancelledAgent(MemoryAgent):
     """Reports the cancellation to each `receive`, except one for the subject `late`."""
 
-    def _step(self, request):
+    def serve(self, call, request):
         if "receive" in request and request["receive"]["subject"] != "late":
-            error = {"code": "cancelled", "message": "by request"}
-            self._end(self._record(request["name"]), "CANCELLED", error=error)
-        return super()._step(request)
+            raise prism.ApiError("cancelled", "by request")
+        return super().serve(call, request)
 
 
 @prism.step

@@ -129,7 +129,7 @@ class Mutations(unittest.TestCase):
         data = {"result": 1, "$prism.changes": {"step": digest("fetch"), "edits": []}}
         agent = MemoryAgent()
         self.assertEqual([agent.run(lambda: fetch([])) for _ in range(2)], [data] * 2)
-        agent.steps["fetch"]["result"] = unwrapped = {"$prism.changes": {"edits": []}}
+        agent.steps["fetch"].result = unwrapped = {"$prism.changes": {"edits": []}}
         self.assertEqual(agent.run(lambda: fetch([])), unwrapped)
 
     def test_loading_imports_no_module_and_calls_no_function(self):

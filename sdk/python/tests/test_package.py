@@ -19,4 +19,6 @@ class Package(unittest.TestCase):
         program = "import sys; from prism import agent, step, sleep, receive, fiber; print(*sys.modules)"
         root = Path(prism.__file__).parents[1]
         loaded = subprocess.check_output([sys.executable, "-BSc", program], cwd=root, text=True).split()
-        self.assertFalse({"asyncio", "inspect", "http.client", "sqlite3", "ssl"} & set(loaded))
+        self.assertFalse(
+            {"asyncio", "inspect", "prism.testing", "http.client", "sqlite3", "ssl"} & set(loaded)
+        )

@@ -81,6 +81,7 @@ class ParallelTools(unittest.TestCase):
 
         agent = MemoryAgent()
         agent.run(main)
-        last = min(step["sequence"] for name, step in agent.steps.items() if "/tool:" in name)
-        agent.steps = {name: step for name, step in agent.steps.items() if step["sequence"] <= last}
+        last = min(step.sequence for name, step in agent.steps.items() if "/tool:" in name)
+        for name in [name for name, step in agent.steps.items() if step.sequence > last]:
+            del agent.steps[name]
         self.assertEqual([agent.run(main), agent.run(main)], [[1, 2, 3]] * 2)

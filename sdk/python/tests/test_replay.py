@@ -77,10 +77,7 @@ class Order(Case):
             rival = asyncio.create_task(work("rival"))
             return [await task for task in asyncio.as_completed([crawl(rival), rival])]
 
-        self.assertEqual(self.agent.run(main), ["rival", "pages"])
-        started = {**self.agent._start({}), "stashes": {"pages": {"number": 1, "state": 1}}}
-        with patch.object(self.agent, "_start", return_value=started):
-            self.assertEqual(self.agent.run(main), ["rival", "pages"])
+        self.assertEqual(self.replayed(main), ["rival", "pages"])
 
     def test_as_completed_with_a_semaphore(self):
         async def main():
@@ -313,7 +310,8 @@ class Cancellation(Case):
                 turns.stash(1)
 
         self.agent.run(main)
-        self.assertEqual(self.agent.states("receive"), ["WAITING", "CANCELLED"])
+        [cancelled] = dict(self.agent.calls)["cancel_steps"]["steps"]
+        self.assertEqual((self.agent.states("receive"), cancelled in self.agent.steps), (["WAITING"], False))
 
 
 class Options(Case):

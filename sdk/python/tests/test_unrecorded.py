@@ -61,7 +61,8 @@ class Countdowns(Case):
             async def count_down():
                 await asyncio.sleep(0.05)
                 result = await work("countdown")
-                self.agent._end(self.agent._record("rival"), "COMPLETED")
+                if not (rival := self.agent.steps["rival"]).has_outcome:
+                    self.agent.record.conclude(rival, {"result": None})
                 return result
 
             racers = count_down(), prism.sleep.options(name="rival").aio(3600)

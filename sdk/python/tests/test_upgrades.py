@@ -11,6 +11,7 @@ from prism.adapters.failures import dump_error, load_error
 from prism.adapters.runs import RecordedRuns
 from prism.agents.actions import Action, Plan
 from prism.agents.history import History
+from prism.testing import journal
 
 A, B, NEW = (f"chat:{digit * 12}" for digit in "abc")
 
@@ -58,13 +59,14 @@ class EditedPrompts(unittest.TestCase):
 
 
 class InstantAgent(MemoryAgent):
-    """Completes calls at once, and treats every patch as added to old history."""
+    """Answers each call at once, with the call's own fields."""
 
-    def _step(self, request):
-        step = super()._step(request)
-        if step["state"] == "RUNNING" and request.keys() & {"call", "patch"}:
-            self._end(step, "COMPLETED", result=request.get("call", False))
-        return step
+    def serve(self, call, request):
+        if "call" in request and request["name"] not in self.steps:
+            step = journal.begin(self.record, {**request, "call": {"to": "nobody"}})
+            step.input = None
+            self.record.conclude(step, {"result": request["call"]})
+        return super().serve(call, request)
 
 
 class Pins(unittest.TestCase):

@@ -171,7 +171,7 @@ class Pending(Generic[T]):
         return self._decode(result_of(await _wait_for_first(self._scope(), {self._name: self})))
 
     async def _cancel(self) -> bool:
-        session, body = self._origin.session, {"steps": [self._name]}
+        scope, session, body = self._scope(), self._origin.session, {"steps": [self._name]}
         session.require_replay("cancelling an action")
         if self._settled:
             return False
@@ -179,7 +179,7 @@ class Pending(Generic[T]):
         session.cancellations.names.add(self._name)
         session.receivers.remove(self._name)
         interrupt(session, self._name)
-        await perform(self._scope(), Call("other", (), lambda: session.call("cancel_steps", body)))
+        await perform(scope, Call("other", (), lambda: session.call("cancel_steps", body)))
         return True
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import copy
 import functools
 import inspect
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
 
 from .._dual import Async, P, T, call_user, is_async
 from .._hints import bound_hints, field_hints
@@ -16,6 +18,8 @@ from .actions import Action, Duration, Plan, span
 from .fibers import fiber
 from .messages import Message, receive, reply
 from .program import Entry, Server, register, run_entry
+from .queries import queries_of, require_plain
+from .scope import current
 from .session import Json
 from .signature import Signature
 from .subagents import Budget, plan_spawn
@@ -29,8 +33,9 @@ A = TypeVar("A", bound="Actor")
 class Method(Generic[P, T]):
     """An action on a proxy, and an ordinary method on `self`."""
 
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, function: Callable[..., Any], read_only: bool = False) -> None:
         self.function, self.signature = function, Signature(function, method=True)
+        self.read_only = read_only
 
     def __get__(self, instance: object, owner: type) -> Action[P, T]:
         return cast("Action[P, T]", self if instance is None else self.function.__get__(instance, owner))
@@ -54,13 +59,25 @@ class Method(Generic[P, T]):
             raise
 
 
+class _Decorator(Protocol):
+    def __call__(self, function: Callable[Concatenate[Any, P], T], /) -> Method[P, T]: ...
+
+
 @overload
 def method(function: Callable[Concatenate[Any, P], Async[T]]) -> Method[P, T]: ...
 @overload
 def method(function: Callable[Concatenate[Any, P], T]) -> Method[P, T]: ...
-def method(function: Callable[..., Any]) -> Method[Any, Any]:
-    """Expose a method of an `Actor`. Prism checks calls against schemas derived from its hints."""
-    return Method(function)
+@overload
+def method(*, read_only: bool) -> _Decorator: ...
+def method(function: Any = None, *, read_only: bool = False) -> Any:
+    """Expose a method of an `Actor`. Prism checks calls against schemas derived from its hints.
+
+    A `read_only` method answers even while another call waits for a step. It is a plain function, gets
+    a copy of the actor's public attributes and cannot use steps.
+    """
+    if function is None:
+        return functools.partial(method, read_only=read_only)
+    return Method(require_plain(function) if read_only else function, read_only)
 
 
 class _Proxy(str):
@@ -88,7 +105,7 @@ class Actor:
         super().__init_subclass__(**kwargs)
         if reserved := _methods(cls).keys() & vars(Actor).keys():
             raise TypeError(f"{cls.__name__}.{min(reserved)} hides a method of prism.Actor; rename it")
-        register(cls.__name__, _entry(cls))
+        register(cls.__name__, actor_entry(cls))
 
     @_Spawner
     def spawn(cls: Any, name: str, input: object = None, *, budget: Budget | None = None) -> Plan[Any]:
@@ -109,14 +126,15 @@ class Actor:
     @classmethod
     def serve(cls, external: str | None = None, **server: Unpack[Server]) -> None:
         """Run the class as the program's agent. The arguments are those of `Agent.run`."""
-        run_entry(_entry(cls), external, server)
+        run_entry(actor_entry(cls), external, server)
 
 
 def _methods(cls: type) -> dict[str, Method[Any, Any]]:
     return dict(inspect.getmembers(cls, lambda member: isinstance(member, Method)))
 
 
-def _entry(cls: type[Actor]) -> Entry:
+def actor_entry(cls: type[Actor]) -> Entry:
+    """Return the code that serves an actor class."""
     functions = {name: exposed.function for name, exposed in _methods(cls).items()}
     return Entry(
         cls.__module__,
@@ -128,13 +146,32 @@ def _entry(cls: type[Actor]) -> Entry:
 
 async def _serve(cls: type[Actor], input: Any) -> None:
     arguments = Signature(cls.__init__, method=True).arguments(input)
-    actor, methods = await call_user(functools.partial(cls, **arguments)), _methods(cls)
+    methods, session = _methods(cls), current().session
+    unbound = {name: exposed for name, exposed in methods.items() if exposed.read_only}
+    if unbound:
+        queries_of(session).expect(unbound)
+    actor = await call_user(functools.partial(cls, **arguments))
     with fiber("calls") as calls:
         while True:
             for name, value in (calls.state or {}).items():
                 vars(actor)[name] = restore_recorded(bound_hints(cls).get(name, Any), value)
+            while unbound:
+                name, exposed = unbound.popitem()
+                queries_of(session).register(
+                    name, exposed.signature, functools.partial(_read, actor, exposed)
+                )
             await _dispatch(actor, methods, await receive.aio())
             await calls.stash.aio(_state(actor))
+
+
+def _read(actor: Actor, exposed: Method[Any, Any], /, **arguments: Any) -> Any:
+    """Call a read-only method on a copy, because a replay would not repeat its changes."""
+    clone = copy.copy(actor)
+    for name, value in list(vars(clone).items()):
+        if name[0] != "_":
+            with suppress(TypeError):  # In mid-turn, an attribute may hold a client or a lock.
+                vars(clone)[name] = copy.deepcopy(value)
+    return exposed.function(clone, **arguments)
 
 
 def _state(actor: Actor) -> Json:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Optional
@@ -43,6 +44,8 @@ class Attempt:
         self.number: int = step["attempt"]
         self.effect_key: str = step["effect_key"]
         self.tokens, self.cost, self.streamed_bytes = 0, 0.0, 0
+        # Whether adapters stream the model's tokens, and the text that they have streamed.
+        self.relays, self.relayed, self.relaying = True, "", threading.Lock()
         self._effects: Json = {}
 
     def send(self, to: object, body: object, *, subject: str | None = None) -> None:

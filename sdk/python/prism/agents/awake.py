@@ -30,4 +30,5 @@ def keep_awake(session: Session, needed: Callable[[list[str]], bool], until: Cal
                     block(session.send("wait", {"steps": names[:1], "peek": True, "timeout": 1}))
             time.sleep(_CHECK_SECONDS)
 
-    threading.Thread(target=watch, daemon=True).start()
+    if session.suspends:
+        threading.Thread(target=watch, daemon=True).start()

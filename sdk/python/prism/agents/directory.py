@@ -5,7 +5,6 @@ Read and write them inside steps. Code outside steps runs again on a replay, wit
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from .._dual import Operation
 from ..errors import UsageError
-from .scope import current
+from .scope import current, reading_scope
 from .waits import Call, perform
 
 if TYPE_CHECKING:
@@ -22,9 +21,10 @@ if TYPE_CHECKING:
 
 def directory() -> Path:
     """Return the agent's directory."""
-    if current().session.external:
+    session = reading_scope().session
+    if session.external:
         raise UsageError("an external agent has no directory; keep its state in a stash")
-    return Path(os.environ["PRISM_AGENT_DIR"])
+    return Path(session.environ["PRISM_AGENT_DIR"])
 
 
 def connect(file: str) -> sqlite3.Connection:
@@ -34,6 +34,8 @@ def connect(file: str) -> sqlite3.Connection:
     connection = sqlite3.connect(directory() / file, check_same_thread=False)
     # Recovery uses the saved version, never this node's copy.
     connection.execute("PRAGMA synchronous = OFF")
+    if reading_scope().query:
+        connection.execute("PRAGMA query_only = ON")
     return connection
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import threading
 from collections import deque
 from collections.abc import Callable
 from contextvars import Context
@@ -65,10 +66,10 @@ class Dispatcher:
     """The calls that the tasks of one event loop wait for."""
 
     def __init__(self, session: Session, loop: asyncio.AbstractEventLoop) -> None:
-        self.session, self.loop = session, loop
+        self.session, self.loop, self.thread = session, loop, threading.get_ident()
         self.timers = Timers(self)
-        self._turns = event_loop.TurnWatcher(loop, self._advance)
-        self.wake = self._turns.wake
+        self.turns = event_loop.TurnWatcher(loop, self._advance)
+        self.wake = self.turns.wake
         self._outcomes = OutcomeQueue(session)
         self._waiters: dict[Waiter, None] = {}
         self._unsent: dict[Waiter, None] = {}
@@ -183,8 +184,10 @@ class Dispatcher:
         if first is None:
             delay = _FLUSH_AFTER_ERROR_SECONDS if self._after_error else _FLUSH_SECONDS
             queued = self.session.cancellations.queued(passive=not self._handling)
-            if queued and not self._flush and self._turns.has_waited(queued[0][0], delay):
+            if queued and not self._flush and self.turns.has_waited(queued[0][0], delay):
                 self._start_flush()
+            if self.session.queries:
+                self.session.queries.end_turn(self.timers.has_active())
         elif not self._outcomes.is_certain(first):
             if not self._check or self._check.done():
                 self._check = self._spawn(self._outcomes.check(), Context())
@@ -210,7 +213,7 @@ class Dispatcher:
                 return True
             is_new = not waiter.withdrawn and any(n not in self.session.history for n in waiter.call.names)
             may_be_held = is_new and self._is_recorded(self._outcomes.first())
-            if not self._turns.has_waited(waiter, _NEW_STEP_SECONDS if may_be_held else _BARRIER_SECONDS):
+            if not self.turns.has_waited(waiter, _NEW_STEP_SECONDS if may_be_held else _BARRIER_SECONDS):
                 return True
             self._barriers.remove(waiter)
             self._overdue.add(waiter)
@@ -221,7 +224,7 @@ class Dispatcher:
         step = first.reply
         if not isinstance(step, dict) or not is_cancelled(step) or step["name"] in self.session.cancellations:
             return False
-        if self.timers.expire(record=False) or not self._turns.has_waited(first, _CANCEL_SECONDS):
+        if self.timers.expire(record=False) or not self.turns.has_waited(first, _CANCEL_SECONDS):
             return True
         if self._warned is not first:
             self._warned = first
@@ -230,7 +233,7 @@ class Dispatcher:
             )
         # The timeout of a library takes as long as it did the first time.
         lasted = _recorded_seconds(first) if self.timers.has_unrecorded() else 0
-        return not self._turns.has_waited(first, _CANCEL_SECONDS + lasted)
+        return not self.turns.has_waited(first, _CANCEL_SECONDS + lasted)
 
     def _awaits_earlier_step(self, first: Waiter) -> bool:
         """Let a task catch up that waits for something other than a step, such as a thread."""
@@ -239,7 +242,7 @@ class Dispatcher:
             if self.timers.expire_tracked():
                 return True
             extra = min(_recorded_seconds(first), _PATIENCE_FACTOR_MAX) if self.timers.has_tracked() else 0
-            if not self.is_sequential() and not self._turns.has_waited(first, history.patience * (1 + extra)):
+            if not self.is_sequential() and not self.turns.has_waited(first, history.patience * (1 + extra)):
                 return True
             history.skip_gap(position)
         return False
@@ -289,7 +292,7 @@ class Dispatcher:
                 task.exception()  # The program's next call reports it.
             if waiter:
                 self._finished(waiter)
-            self._turns.poll()
+            self.turns.poll()
 
         context.run(event_loop.INTERNAL.set, True)
         context.run(BLOCKING.set, False)

@@ -43,6 +43,8 @@ class TurnWatcher:
         self._subject: object = None
         self._since = 0.0
         self._alarm: asyncio.TimerHandle | None = None
+        # Whether progress waits for the alarm.
+        self.is_patient = False
 
     def wake(self) -> None:
         """Advance after the current turn."""
@@ -61,7 +63,7 @@ class TurnWatcher:
             self._spins += 1
             self.wake()
         else:
-            self._spins = 0
+            self._spins, self.is_patient = 0, False
             self._advance()
 
     def _is_running(self) -> bool:
@@ -84,6 +86,7 @@ class TurnWatcher:
             return True
         if self._alarm:
             self._alarm.cancel()
+        self.is_patient = True
         self._alarm = self._loop.call_at(self._since + seconds, self.wake, context=self._context)
         return False
 
@@ -205,7 +208,7 @@ def _hook(base: Any, timer_method: str) -> None:
         if (function := _timeout_of(callback) or _program_function(sys._getframe(depth))) is not None:
             return dispatcher_of(session).timers.add(current(), function, deadline, callback, args, context)
         # A loop in another thread may belong to a library.
-        is_own = loop in session.dispatchers or threading.current_thread() is threading.main_thread()
+        is_own = loop in session.dispatchers or threading.current_thread() is session.main_thread
         timers = dispatcher_of(session).timers if is_own else None
         handle = native_set_timer(loop, when, callback, *args, context=context)
         if timers and (task := asyncio.current_task()):

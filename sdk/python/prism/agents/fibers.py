@@ -38,12 +38,12 @@ class Fiber(Generic[T]):
 
     async def _cancel(self) -> None:
         """Cancel the fiber's open and future steps, except cleanup steps. They raise `StepCancelled`."""
-        session, path = self._scope.session, self._scope.path
+        caller, session, path = current(), self._scope.session, self._scope.path
         session.require_replay("cancelling a fiber")
         session.cancellations.names.add(path)
         session.receivers.remove_fiber(path)
         interrupt(session, path, fiber=True)
-        await perform(current(), Call("other", (), lambda: session.call("cancel_steps", {"fiber": path})))
+        await perform(caller, Call("other", (), lambda: session.call("cancel_steps", {"fiber": path})))
 
     async def _stash(self, state: T, *, keep: Iterable[Pending[Any]] = ()) -> None:
         """Save `state` and the directory, and drop the fiber's finished steps except `keep`."""

@@ -8,7 +8,7 @@ from typing import Any
 
 from .._changes import is_library
 from .._dual import BLOCKING
-from .scope import PROGRAM_PACKAGES
+from .scope import PROGRAM_PACKAGES, thread_root
 
 _TASKS_PER_STEP = 100
 
@@ -79,10 +79,14 @@ def _has_other_threads() -> bool:
     """Count only timers and threads in the program's code, because libraries keep idle threads."""
     frames: dict[int, Any] = sys._current_frames()
     del frames[threading.get_ident()]
+    threads = threading.enumerate()
+    if root := thread_root(threading.current_thread()):
+        threads = [thread for thread in threads if thread_root(thread) is root]
+        frames = {thread.ident: frames.get(thread.ident) for thread in threads if thread.ident}
     for frame in frames.values():
         while frame:
             module = frame.f_globals.get("__name__", "")
             if module.partition(".")[0] in PROGRAM_PACKAGES or not is_library(frame.f_code.co_filename):
                 return True
             frame = frame.f_back
-    return any(isinstance(thread, threading.Timer) for thread in threading.enumerate())
+    return any(isinstance(thread, threading.Timer) for thread in threads)

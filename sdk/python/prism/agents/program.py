@@ -14,7 +14,7 @@ from .._json import untagged
 from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
 from .cleanups import finish_tasks
-from .scope import PROGRAM_PACKAGES, Scope, current, hosted_root
+from .scope import PROGRAM_PACKAGES, Scope, current, hosted_root, reading_scope
 from .session import Json, Session
 from .signature import Signature
 from .waits import Call, perform
@@ -43,7 +43,10 @@ class Server(TypedDict, total=False):
 
 
 class AgentInfo(NamedTuple):
-    """The agent as it was when this process started. `fence` counts its runs from 1."""
+    """The agent as it was when this process started. `fence` counts its runs from 1.
+
+    `type` and `key` are set in an agent of a deployed type, and in its sub-agents.
+    """
 
     name: str
     namespace: str
@@ -51,23 +54,29 @@ class AgentInfo(NamedTuple):
     input: Any
     cancelled: bool
     open_steps: list[Json]
+    type: str | None = None
+    key: str | None = None
 
 
-_ENTRIES: dict[str, Entry] = {}
+# By name, and then by module.
+ENTRIES: dict[str, dict[str, Entry]] = {}
 
 
 def register(name: str, entry: Entry) -> None:
     """Let sub-agents find `entry` by name."""
-    known = _ENTRIES.get(name, entry).module
-    if known != entry.module:
-        raise UsageError(f"{known} and {entry.module} both define an agent {name}; rename one")
-    _ENTRIES[name] = entry
+    known = ENTRIES.setdefault(name, {})
+    # Only a hosted program has sub-agents to tell apart. A test suite may import many programs.
+    if (others := known.keys() - {entry.module}) and os.environ.get("PRISM_AGENT_SOCKET"):
+        raise UsageError(f"{min(others)} and {entry.module} both define an agent {name}; rename one")
+    known[entry.module] = entry
     PROGRAM_PACKAGES.add(entry.module.partition(".")[0])
 
 
 def info() -> AgentInfo:
     """Describe the running agent."""
-    return AgentInfo._make(map(current().session.started.get, AgentInfo._fields))
+    session = reading_scope().session
+    typed = {field: session.environ.get(f"PRISM_AGENT_{field.upper()}") or None for field in ("type", "key")}
+    return AgentInfo._make(map({**session.started, **typed}.get, AgentInfo._fields))
 
 
 class Agent(Generic[T]):
@@ -90,7 +99,8 @@ class Agent(Generic[T]):
     async def _main(self, input: Any) -> Any:
         result = await call_user(functools.partial(self._function, **self._signature.arguments(input)))
         # Only a parent decodes the result by its hint.
-        is_spawned = os.environ.get("PRISM_AGENT_ENTRY") and not current().session.external
+        session = current().session
+        is_spawned = session.environ.get("PRISM_AGENT_ENTRY") and not session.external
         return self._signature.encode("return", result) if is_spawned and result is not None else result
 
     def _spawn(self, name: str, input: object = None, *, budget: Budget | None = None) -> Plan[Child[T]]:
@@ -125,17 +135,17 @@ def run_entry(entry: Entry, external: str | None, server: Server) -> Any:
     if external is not None:
         session = Session.remote(external, server.get("api"), server.get("token"), server.get("namespace"))
         block(session.start(entry.methods()))
-        return _drive(entry, Scope(session))
+        return drive(entry, Scope(session))
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Prism stops a waiting process with a signal, which would lose buffered output.
         sys.stdout.reconfigure(line_buffering=True)
     if name := os.environ.get("PRISM_AGENT_ENTRY"):
-        if name not in _ENTRIES:
+        if name not in ENTRIES:
             raise UsageError(f"the program has no agent {name}; define or import it before calling run()")
-        entry = _ENTRIES[name]
+        [entry] = ENTRIES[name].values()
     root = hosted_root(entry.methods())
     try:
-        result = _drive(entry, root)
+        result = drive(entry, root)
     except Cancelled:
         sys.exit(0)
     except Exception:
@@ -147,7 +157,8 @@ def run_entry(entry: Entry, external: str | None, server: Server) -> Any:
     return result
 
 
-def _drive(entry: Entry, root: Scope) -> Any:
+def drive(entry: Entry, root: Scope) -> Any:
+    """Run an entry in a session that has started."""
     if not entry.asynchronous:
         return block(_conclude(entry, root))
     import asyncio
@@ -162,6 +173,10 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
     session = root.session
     try:
         with root:
+            if session.started.get("queries"):
+                from .queries import queries_of
+
+                queries_of(session)
             try:
                 result = await entry.main(session.started["input"])
             finally:
@@ -187,6 +202,8 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
         raise
     finally:
         session.ended = True
+        if session.queries:
+            session.queries.note_wait()
 
 
 def _failed_step(error: BaseException) -> str | None:

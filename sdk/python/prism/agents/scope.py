@@ -49,6 +49,8 @@ class Scope:
         self.joined = False
         self.attempt: Attempt | None = None
         self.writer: str | None = None
+        # The read-only method that runs in this scope.
+        self.query: str | None = None
         self.stash = 0
         self.tasks = 0
         self._calls: dict[tuple[str, str], tuple[int, object]] = {}
@@ -71,7 +73,7 @@ class Scope:
 
     def is_ordered(self) -> bool:
         """Return whether code in this scope must take the same decisions in a replay."""
-        return self.session.replays and not self.attempt and not self.session.ended
+        return self.session.replays and not (self.attempt or self.query or self.session.ended)
 
     def qualify(self, label: str) -> str:
         """Return a full name. The stash number keeps it apart from open steps that survived a stash."""
@@ -183,6 +185,11 @@ def hosted_root(methods: Json | None = None) -> Scope:
         return _hosted
 
 
+def thread_root(thread: threading.Thread) -> Scope | None:
+    """Return the root scope of the agent that a thread belongs to. Only `prism.testing` sets it."""
+    return getattr(thread, "prism_root", None)
+
+
 def is_entered() -> bool:
     """Return whether the calling code runs inside a scope."""
     return _CURRENT.get() is not None
@@ -190,7 +197,7 @@ def is_entered() -> bool:
 
 def ordered_session() -> Session | None:
     """Return the session if the calling code belongs to a connected agent, and runs outside its steps."""
-    scope = _CURRENT.get() or _hosted
+    scope = _CURRENT.get() or thread_root(threading.current_thread()) or _hosted
     return scope.session if scope and scope.is_ordered() else None
 
 
@@ -200,9 +207,16 @@ def is_cleanup() -> bool:
     return scope is not None and scope.cleanup
 
 
+def reading_scope() -> Scope:
+    """Return the scope of the calling code, which may be a read-only method."""
+    return _CURRENT.get() or thread_root(threading.current_thread()) or hosted_root()
+
+
 def current() -> Scope:
-    """Return the scope of the calling code."""
-    scope = _CURRENT.get() or hosted_root()
+    """Return the scope of the calling code, for an operation with effects."""
+    scope = reading_scope()
+    if scope.query:
+        raise UsageError(f"{scope.query} is read-only and cannot use steps or actions; use an ordinary call")
     for resolve in RESOLVERS:
         scope = resolve(scope)
     return scope

@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import os
 import sys
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
     from .dispatcher import Dispatcher
+    from .queries import Queries
+    from .waits import Call
 
 Json = dict[str, Any]
 FINISHED = ("COMPLETED", "FAILED", "CANCELLED")
@@ -43,6 +46,10 @@ class Session:
     def __init__(self, transport: Transport, prefix: str = "/v1/", query: str = "") -> None:
         self._transport, self._prefix, self._query = transport, prefix, query
         self.external = bool(query)
+        # `prism.testing` replaces these, because it runs several agents in one process.
+        self.environ: Mapping[str, str] = os.environ
+        self.main_thread = threading.main_thread()
+        self.suspends = True
         self.started: Json = {}
         self.ended = False
         self.receivers = Receivers()
@@ -60,6 +67,9 @@ class Session:
         self.cancellations = Cancellations(self)
         self.thread_order = ThreadOrder()
         self.dispatchers: dict[AbstractEventLoop, Dispatcher] = {}
+        # The calls that the program waits for, each with the thread that it blocks.
+        self.waiting: dict[Call, int | None] = {}
+        self.queries: Queries | None = None
         # The steps that each long poll in progress waits for.
         self._polls: dict[object, list[str]] = {}
         self.timers: set[str] = set()

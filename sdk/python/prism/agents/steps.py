@@ -14,7 +14,7 @@ from .functions import declare, define
 from .policy import Backoff, Duration
 from .previews import preview
 from .scope import PROGRAM_PACKAGES, Scope, current
-from .session import Json
+from .session import Json, Session
 from .signature import Signature
 
 if TYPE_CHECKING:
@@ -138,6 +138,17 @@ async def stream(text: str) -> None:
     attempt, session = current_step(), current().session
     if session.external:
         raise UsageError("an external agent cannot stream; print the text instead")
+    attempt.relays = False
+    if text and attempt.relayed.startswith(text):
+        # An adapter saw this token of a model first.
+        attempt.relayed = attempt.relayed[len(text) :]
+    else:
+        attempt.relayed = ""
+        await append(session, attempt, text)
+
+
+async def append(session: Session, attempt: Attempt, text: str) -> None:
+    """Add text to an attempt's stream."""
     for start in range(0, len(text) or 1, _STREAM_PIECE_CHARS):
         piece, offset = text[start : start + _STREAM_PIECE_CHARS], attempt.streamed_bytes
         attempt.streamed_bytes += len(piece.encode())

@@ -85,6 +85,10 @@ class Timers:
                 found = found or not is_background(task)
         return found
 
+    def has_active(self) -> bool:
+        """Return whether the program has set a timer that has yet to fire."""
+        return bool(self._active)
+
     def has_unrecorded(self) -> bool:
         """Return whether a timer may fire that the journal does not hold."""
         return self.has_tracked() or bool(self._recordable)

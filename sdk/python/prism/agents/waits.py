@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Literal
 
 from .._dual import BLOCKING, Async
@@ -41,22 +42,38 @@ class Call:
         self.passive = False
 
 
+@contextmanager
+def waiting(session: Session, call: Call) -> Iterator[None]:
+    """Mark the time during which the program waits for a call. Read-only methods can run meanwhile."""
+    session.waiting[call] = threading.get_ident() if BLOCKING.get() else None
+    try:
+        if session.queries:
+            session.queries.note_wait()
+        yield
+    finally:
+        if session.queries:
+            session.queries.end_wait(call)
+        else:
+            del session.waiting[call]
+
+
 async def perform(scope: Scope, call: Call) -> Json:
     """Return the call's reply at the same point of the program in every run."""
     session, call.cleanup = scope.session, scope.cleanup
-    if scope.is_ordered():
-        if not BLOCKING.get():
-            from .dispatcher import dispatcher_of
+    with waiting(session, call):
+        if scope.is_ordered():
+            if not BLOCKING.get():
+                from .dispatcher import dispatcher_of
 
-            return await dispatcher_of(session).perform(call)
-        if (
-            call.has_outcome
-            and not scope.joined
-            and threading.current_thread() is not threading.main_thread()
-        ):
-            return await session.thread_order.perform(call, session.history)
-    session.history.reach(call.names)
-    return await call.work()
+                return await dispatcher_of(session).perform(call)
+            if (
+                call.has_outcome
+                and not scope.joined
+                and threading.current_thread() is not session.main_thread
+            ):
+                return await session.thread_order.perform(call, session.history)
+        session.history.reach(call.names)
+        return await call.work()
 
 
 def interrupt(session: Session, name: str, *, fiber: bool = False) -> None:

@@ -48,6 +48,11 @@ fn an_actor_keeps_its_state_between_processes() {
 }
 
 #[test]
+fn a_read_only_call_answers_while_a_turn_waits() {
+    run("queries");
+}
+
+#[test]
 fn calls_are_resent_through_a_daemon_restart() {
     run("daemon_restart");
 }

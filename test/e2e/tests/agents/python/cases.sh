@@ -55,6 +55,18 @@ actor() {
     same "$(agent call counter add '{"amount": 2}')" 4
 }
 
+queries() {
+    history() { same "$(agent call chat history | jq -Rr '. as $text | try fromjson catch $text')" "$1"; }
+    sleeps() { soon has chat '[.state, .instance]' '["WAITING",null]'; }
+    submit_python chat none queries.py --detach
+    agent send chat '{"text": "hi"}' --subject say
+    held_at draft; history hi; release draft
+    sleeps; local before; before=$(api agents/chat/steps)
+    history 'hi drafted'
+    sleeps; same "$(api agents/chat/steps)" "$before"
+    agent approve chat; history 'hi drafted approved'; same "$(effects)" drafted
+}
+
 daemon_restart() {
     scenario patient --detach
     held_at step; crash s1; release step; serve s1

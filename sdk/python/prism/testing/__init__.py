@@ -1,0 +1,7 @@
+"""Runs agents in the test's own process, without a server and with a clock that skips ahead."""
+
+from .errors import Stuck, Unsupported
+from .handles import AgentHandle, OpenApproval, OpenCall, StepInfo
+from .runner import Runner
+
+__all__ = ["AgentHandle", "OpenApproval", "OpenCall", "Runner", "StepInfo", "Stuck", "Unsupported"]

@@ -41,18 +41,8 @@ pub(crate) fn api(given: Option<&str>, mode: Mode) -> Result<(SocketAddr, bool),
 }
 
 /// The address of the gRPC node service.
-pub(crate) fn grpc(
-    given: Option<String>,
-    mode: Mode,
-    uses_vault: bool,
-) -> Result<Option<SocketAddr>, String> {
+pub(crate) fn grpc(given: Option<String>) -> Result<Option<SocketAddr>, String> {
     let Some(text) = given else { return Ok(None) };
-    if mode == Mode::Worker {
-        return Err("--grpc is for servers, because a worker cannot authenticate API clients; for a stand-alone node agent, use `prismd --bootstrap --grpc ADDRESS`".to_owned());
-    }
-    if uses_vault {
-        return Err("--grpc needs client certificates, which a cluster with --issuer=vault does not issue; use the HTTP API with a token".to_owned());
-    }
     let invalid =
         |_| format!("--grpc: {text:?} is not an address: expected IP:PORT, such as 0.0.0.0:50051");
     text.parse().map(Some).map_err(invalid)

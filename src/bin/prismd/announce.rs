@@ -114,8 +114,11 @@ pub(crate) fn worker(settings: &Settings, node: &WorkerNode) {
     prism_telemetry::trace::set_node_name(node.name.as_str());
     notify::ready();
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
+    let grpc = node.grpc.map_or_else(String::new, |address| {
+        format!("\n  grpc     {address} (TLS name {}.node.prism)", node.id)
+    });
     output::print_banner(&format!(
-        "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  {}",
+        "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}{grpc}\n  {}",
         caveats(settings, node.unsandboxed_tasks())
     ));
 }

@@ -174,7 +174,7 @@ pub(crate) struct Args {
     pub(crate) guests: crate::guests::GuestArgs,
     #[command(flatten)]
     pub(crate) services: crate::services::ServiceArgs,
-    /// Serve the gRPC node service on this address with mutual TLS, such as 0.0.0.0:50051; servers only. Clients need a certificate from `prismctl ca issue`
+    /// Serve the gRPC node service on this address with mutual TLS, such as 0.0.0.0:50051. Clients need a certificate from `prismctl ca issue`
     #[arg(long, global = true, env = "PRISM_GRPC", value_name = "ADDRESS")]
     #[arg(help_heading = help::WORKLOADS)]
     pub(crate) grpc: Option<String>,
@@ -192,6 +192,8 @@ pub(crate) struct Args {
     pub(crate) telemetry: crate::telemetry::TelemetryArgs,
     #[command(flatten)]
     pub(crate) timeouts: crate::timeouts::TimeoutArgs,
+    #[command(flatten)]
+    pub(crate) score: crate::score::ScoreArgs,
     #[command(flatten)]
     pub(crate) borrowed: crate::borrowed::BorrowedArgs,
     #[command(flatten)]

@@ -28,6 +28,7 @@ mod offers;
 mod output;
 mod places;
 mod purge;
+mod score;
 mod services;
 mod settings;
 mod signals;
@@ -273,6 +274,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     }));
     config.retention = settings.retention;
     config.timeouts = settings.timeouts;
+    config.score_weights = settings.score_weights;
     config.offers = settings.offers.clone();
     config.cors_origins = settings.cors_origins.clone();
     config.allow_unsandboxed = settings.allow_plain;

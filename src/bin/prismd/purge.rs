@@ -9,7 +9,7 @@ use crate::end::{self, EndError};
 
 /// The entries that a node creates in its data directory, which may be a mount point with unrelated
 /// files. `format` identifies the directory, so it is removed last.
-const NODE_ENTRIES: [&str; 24] = [
+const NODE_ENTRIES: [&str; 25] = [
     "worker",
     "images",
     "supervisor",
@@ -24,6 +24,7 @@ const NODE_ENTRIES: [&str; 24] = [
     "add-context",
     "capabilities.json",
     "cohort.json",
+    "grpc.pem",
     "identity.json",
     "joining.key",
     "network.json",

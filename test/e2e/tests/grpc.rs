@@ -77,3 +77,8 @@ returns ApplyWorkload "$(compose goodbye Stopped)" applied true; soon says ACTUA
 returns DeleteWorkload "$shop" existed true; soon fails NotFound call GetWorkloadStatus "$shop""#,
     );
 }
+
+#[test]
+fn a_worker_serves_its_own_node_and_reports_an_outage() {
+    bash(include_str!("grpc/worker.sh"));
+}

@@ -46,6 +46,7 @@ mod lan;
 mod login;
 mod members;
 mod memory;
+mod node_score;
 mod observability;
 mod operations;
 mod pools;

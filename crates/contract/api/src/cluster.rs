@@ -418,6 +418,13 @@ wire! {
         pub connected: Option<TimeMs>,
         /// Number of assigned and running tasks. Absent in responses of older servers.
         pub tasks: Option<u32>,
+        /// Number of task attempts that the node has finished under the current leader, including
+        /// failed ones. Absent in responses of older servers.
+        pub tasks_handled: Option<u64>,
+        /// The node's reliability score, from 0 to 1. It starts at 1 under each leader, falls when
+        /// the node loses a task or cannot start one, and rises with other outcomes. Absent in
+        /// responses of older servers.
+        pub reliability: Option<f64>,
         /// Number of active sandboxes and workload instances. Absent in responses of older servers.
         pub instances: Option<u32>,
     }

@@ -16,6 +16,9 @@ wire! {
         pub instances: Option<u32>,
         /// Maximum number of active sandboxes.
         pub sandboxes: Option<u32>,
+        /// Maximum number of agents, including sub-agents and finished ones.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub agents: Option<u32>,
     }
 
     /// A namespace's quota. `null` means unlimited.
@@ -30,6 +33,9 @@ wire! {
         pub instances: Option<u32>,
         /// Maximum number of active sandboxes.
         pub sandboxes: Option<u32>,
+        /// Maximum number of agents, including sub-agents and finished ones.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub agents: Option<u32>,
     }
 
     /// A namespace's current usage.
@@ -39,7 +45,7 @@ wire! {
         /// Allocated memory.
         pub memory: Bytes,
         /// Allocated disk space. Includes stopped sandboxes, agents' saved files and, if there is a
-        /// disk quota, snapshots.
+        /// disk quota, snapshots and built images.
         pub disk: Bytes,
         /// Number of allocated task slots.
         pub instances: u32,
@@ -47,6 +53,9 @@ wire! {
         pub sandboxes: u32,
         /// Number of active jobs.
         pub jobs: u32,
+        /// Number of agents, if the quota limits them.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub agents: Option<u32>,
     }
 
     /// Request to change a namespace's retention policy. Omitted fields are unchanged; `default`

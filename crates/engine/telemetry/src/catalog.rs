@@ -3,10 +3,10 @@
 use crate::{Counter, Descriptor, Gauge, Histogram};
 
 /// The metrics of a worker-only node.
-pub const WORKER_GROUPS: &[&[Descriptor]] = &[PROCESS, WORKER, GC];
+pub const WORKER_GROUPS: &[&[Descriptor]] = &[PROCESS, WORKER, GC, GRPC];
 /// The metrics of a server, which is also a worker.
 pub const SERVER_GROUPS: &[&[Descriptor]] = &[
-    PROCESS, WORKER, GC, STATE, STORE, USAGE, LEADER, HISTORY, API, GOSSIP,
+    PROCESS, WORKER, GC, STATE, STORE, USAGE, LEADER, HISTORY, API, GRPC, GOSSIP,
 ];
 /// The gauges that are computed from the cluster state.
 pub const STATE_GAUGES: &[Descriptor] = STATE;
@@ -212,6 +212,14 @@ group! {
         "Requests that were denied, by route and reason.");
     REFUSED: Counter<2> = new("prism_refused_total", ["listener", "reason"],
         "Connections, joins and renewals that were refused, by listener and reason.");
+}
+
+group! {
+    GRPC;
+    GRPC_REQUESTS: Counter<2> = new("prism_grpc_requests_total", ["method", "code"],
+        "Calls to this node's gRPC service, by method and status code.");
+    GRPC_REQUEST_DURATION: Histogram<2> = slow("prism_grpc_request_duration_seconds", ["method", "code"],
+        "Time to answer a call to this node's gRPC service.");
 }
 
 group! {

@@ -36,7 +36,7 @@ const CONCURRENT_REQUESTS_MAX: usize = 16;
 #[derive(Debug)]
 pub struct Vault {
     config: Config,
-    transport: VaultTransport,
+    transport: Arc<VaultTransport>,
     permits: Arc<Semaphore>,
 }
 
@@ -47,12 +47,26 @@ impl Vault {
     /// [`VaultError::Config`] if it is invalid, [`VaultError::File`] if the CA certificates cannot be read.
     pub fn new(config: Config) -> Result<Self, VaultError> {
         config.check()?;
-        let transport = VaultTransport::new(&config)?;
+        let transport = Arc::new(VaultTransport::new(&config)?);
         Ok(Self {
             config,
             transport,
             permits: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)),
         })
+    }
+
+    /// Returns a client for the role `ROLE-api`, which signs the certificates of API clients and gRPC
+    /// listeners. Those need longer lifetimes and more names than the members' role should allow.
+    #[must_use]
+    pub fn api_role(&self) -> Self {
+        Self {
+            config: Config {
+                role: format!("{}-api", self.config.role),
+                ..self.config.clone()
+            },
+            transport: self.transport.clone(),
+            permits: self.permits.clone(),
+        }
     }
 
     /// The signing endpoint for display: `https://HOST:PORT/v1/MOUNT/sign/ROLE`, followed by the namespace, if any.
@@ -89,13 +103,37 @@ impl Vault {
         uri: &'a str,
         ttl: Duration,
     ) -> BoxFuture<'a, Result<SignedCert, VaultError>> {
-        let body = json!({
-            "csr": csr,
-            "uri_sans": uri,
-            "ttl": format!("{}s", ttl.as_secs()),
-            "format": "pem",
-            "exclude_cn_from_sans": true,
-        });
+        self.sign_names(csr, json!({"uri_sans": uri}), ttl)
+    }
+
+    /// Like [`Vault::sign`], but the certificate has only these host names and IP addresses.
+    ///
+    /// # Errors
+    /// See [`Vault::sign`].
+    pub fn sign_host(
+        &self,
+        csr: &str,
+        names: &[String],
+        ttl: Duration,
+    ) -> BoxFuture<'_, Result<SignedCert, VaultError>> {
+        let (addresses, hosts): (Vec<&str>, Vec<&str>) = names
+            .iter()
+            .map(String::as_str)
+            .partition(|name| name.parse::<std::net::IpAddr>().is_ok());
+        let body = json!({"alt_names": hosts.join(","), "ip_sans": addresses.join(",")});
+        self.sign_names(csr, body, ttl)
+    }
+
+    fn sign_names(
+        &self,
+        csr: &str,
+        mut body: serde_json::Value,
+        ttl: Duration,
+    ) -> BoxFuture<'_, Result<SignedCert, VaultError>> {
+        body["csr"] = json!(csr);
+        body["ttl"] = json!(format!("{}s", ttl.as_secs()));
+        body["format"] = json!("pem");
+        body["exclude_cn_from_sans"] = json!(true);
         Box::pin(async move {
             let path = self.config.sign_path();
             let response = self.request(Method::POST, &path, Some(body)).await?;

@@ -199,11 +199,12 @@ async fn handle_connection(
         TlsPurpose::Directory => Box::pin(handle_directory(&mut stream, &listener)).await,
         TlsPurpose::Root => Box::pin(handle_root_key(&mut stream, &listener)).await,
         TlsPurpose::Bootstrap => Box::pin(handle_bootstrap(&mut stream, &listener)).await,
-        TlsPurpose::Raft | TlsPurpose::Api | TlsPurpose::Streams => {
+        TlsPurpose::Raft | TlsPurpose::Api | TlsPurpose::Streams | TlsPurpose::Grpc => {
             drop(slot);
             let (handler, shutdown) = match purpose {
                 TlsPurpose::Raft => ((listener.deps.raft.clone(), Duration::ZERO), &close),
                 TlsPurpose::Streams => ((Some(listener.link_handler()), Duration::ZERO), &stop),
+                TlsPurpose::Grpc => ((Some(listener.grpc_handler()), Duration::ZERO), &stop),
                 _ => ((listener.deps.api.clone(), REMOVED_SERVER_GRACE), &stop),
             };
             Box::pin(serve_peer(stream, &listener, handler, shutdown)).await
@@ -450,7 +451,7 @@ fn record_peer_root(stream: &TlsStream<TcpStream>, peer: &Peer, listener: &Clust
     }
 }
 
-fn peer(stream: &TlsStream<TcpStream>) -> io::Result<Peer> {
+pub(crate) fn peer(stream: &TlsStream<TcpStream>) -> io::Result<Peer> {
     let chain = stream.get_ref().1.peer_certificates();
     match chain.and_then(<[_]>::split_first) {
         Some((leaf, rest)) => Peer::from_chain(leaf, rest).map_err(io::Error::other),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_pki::{IdentityError, Key, Lifetime, NotTrusted, Pin, accept_api};
-use prism_types::{NodeId, Reason, Rejection, TokenId};
+use prism_types::{NodeId, Rejection, TokenId};
 use rustls::ServerConfig;
 
 use crate::admission::{no_issuer, to_rejection};
@@ -133,7 +133,7 @@ impl ClusterListener {
     ///
     /// # Errors
     /// Fails if the CSR is malformed or this server cannot issue certificates.
-    pub fn sign_client(
+    pub async fn sign_client(
         &self,
         request: &[u8],
         id: TokenId,
@@ -141,8 +141,7 @@ impl ClusterListener {
     ) -> Result<Vec<Vec<u8>>, Rejection> {
         self.check_can_sign()?;
         if self.uses_vault() {
-            let why = "this cluster uses Vault, which issues certificates only to servers and workers; nothing was changed; use a token instead: prismctl token create";
-            return Err(Rejection::new(Reason::Unsupported, why));
+            return self.sign_client_with_vault(request, id, until).await;
         }
         let me = self.me();
         let authority = me.authority.as_ref().ok_or_else(no_issuer)?;

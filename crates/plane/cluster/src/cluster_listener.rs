@@ -62,6 +62,8 @@ pub struct ClusterListener {
     pub(crate) rotation: Mutex<RotationWatch>,
     /// Issues member certificates in place of the built-in CA, if set.
     pub(crate) vault: OnceLock<Arc<prism_vault::Vault>>,
+    /// Serves the gRPC clients that workers relay.
+    pub(crate) grpc_service: OnceLock<crate::grpc::RelayService>,
     me: Mutex<Membership>,
     pub(crate) tickets: prism_transport::StreamTickets,
     pub(crate) tls_configs: Mutex<Arc<ServerTlsConfigs>>,
@@ -99,6 +101,7 @@ impl ClusterListener {
             api: Mutex::default(),
             rotation: Mutex::default(),
             vault: OnceLock::new(),
+            grpc_service: OnceLock::new(),
             is_store_member: OnceLock::new(),
             trust,
             connections,

@@ -11,6 +11,7 @@
 //! | `prism/session/1` | any member | worker session ([`prism_transport`]) |
 //! | `prism/streams/1` | any member | bulk data from a worker |
 //! | `prism/where/1` | any member | find the leader; report a server's address |
+//! | `prism/grpc/1` | worker | relay a gRPC client; get the gRPC certificate |
 //! | `prism/raft/1` | server | replicate the store |
 //! | `prism/api/1` | server | forward API requests |
 //! | `prism/root/1` | server | fetch a root CA key during rotation |
@@ -29,6 +30,7 @@ mod connections;
 mod dial;
 mod error;
 mod exchange;
+pub mod grpc;
 #[doc(hidden)]
 pub mod internals;
 mod maintenance;
@@ -39,6 +41,7 @@ mod server_addresses;
 mod streams;
 mod tls;
 mod vault;
+mod vault_api;
 mod vault_root;
 mod worker_listener;
 
@@ -73,6 +76,7 @@ pub(crate) mod alpn {
     pub(crate) const SESSION: &[u8] = b"prism/session/1";
     pub(crate) const STREAMS: &[u8] = b"prism/streams/1";
     pub(crate) const DIRECTORY: &[u8] = b"prism/where/1";
+    pub(crate) const GRPC: &[u8] = b"prism/grpc/1";
     pub(crate) const RAFT: &[u8] = b"prism/raft/1";
     pub(crate) const API: &[u8] = b"prism/api/1";
     pub(crate) const ROOT: &[u8] = b"prism/root/1";

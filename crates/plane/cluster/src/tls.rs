@@ -20,6 +20,7 @@ pub(crate) enum TlsPurpose {
     RenewExpired,
     Session,
     Streams,
+    Grpc,
     Directory,
     Raft,
     Api,
@@ -28,7 +29,8 @@ pub(crate) enum TlsPurpose {
 }
 
 impl TlsPurpose {
-    const ALL: [(Self, &[u8]); 12] = [
+    const ALL: [(Self, &[u8]); 13] = [
+        (Self::Grpc, alpn::GRPC),
         (Self::Streams, alpn::STREAMS),
         (Self::RenewExpired, alpn::RENEW_EXPIRED),
         (Self::Directory, alpn::DIRECTORY),
@@ -55,6 +57,7 @@ pub(crate) struct ServerTlsConfigs {
     /// For protocols open to all members.
     members: [Arc<ServerConfig>; 3],
     streams: Arc<ServerConfig>,
+    grpc: Arc<ServerConfig>,
     renew_expired: Arc<ServerConfig>,
     /// For protocols open only to servers.
     servers: [Arc<ServerConfig>; 3],
@@ -83,6 +86,7 @@ pub(crate) fn tls_configs(
     };
     let members: &'static [Role] = &[Role::Server, Role::Worker];
     let servers: &'static [Role] = &[Role::Server];
+    let workers: &'static [Role] = &[Role::Worker];
     let mutual = |roles, protocol: &[u8]| {
         with_alpn(
             accept(trust.clone(), roles, identity, on_reject()),
@@ -106,6 +110,7 @@ pub(crate) fn tls_configs(
             mutual(members, alpn::DIRECTORY)?,
         ],
         streams: mutual(members, alpn::STREAMS)?,
+        grpc: mutual(workers, alpn::GRPC)?,
         servers: [
             mutual(servers, alpn::RAFT)?,
             mutual(servers, alpn::API)?,
@@ -131,6 +136,7 @@ impl ClusterListener {
             TlsPurpose::Session => tls_configs.members[1].clone(),
             TlsPurpose::Directory => tls_configs.members[2].clone(),
             TlsPurpose::Streams => tls_configs.streams.clone(),
+            TlsPurpose::Grpc => tls_configs.grpc.clone(),
             TlsPurpose::Raft => tls_configs.servers[0].clone(),
             TlsPurpose::Api => tls_configs.servers[1].clone(),
             TlsPurpose::Root => tls_configs.servers[2].clone(),

@@ -22,7 +22,7 @@ use crate::exchange::{JoinGrant, VaultJoinGrant};
 use crate::{MemberError, Membership};
 
 /// The certificate lifetime requested from Vault.
-const CERT_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const CERT_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// A server's additional identity data in a cluster that uses Vault.
 #[derive(Clone, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(crate) fn issuer_mismatch(by_vault: bool) -> Rejection {
 }
 
 /// Encodes a CSR (PKCS #10) as PEM for Vault.
-fn csr_pem(request: &[u8]) -> String {
+pub(crate) fn csr_pem(request: &[u8]) -> String {
     use base64::Engine;
     let body = base64::engine::general_purpose::STANDARD.encode(request);
     format!("-----BEGIN CERTIFICATE REQUEST-----\n{body}\n-----END CERTIFICATE REQUEST-----\n")
@@ -108,9 +108,20 @@ async fn issue_certificate(
     request: &[u8],
     roots: &[Vec<u8>],
 ) -> Result<IssuedCert, Rejection> {
+    issue_for(CERT_LIFETIME, vault, holder, request, roots).await
+}
+
+/// Like [`issue_certificate`], with any lifetime.
+pub(crate) async fn issue_for(
+    lifetime: Duration,
+    vault: &Vault,
+    holder: CertSubject,
+    request: &[u8],
+    roots: &[Vec<u8>],
+) -> Result<IssuedCert, Rejection> {
     let key = request_pin(request).map_err(|why| to_rejection(&why))?;
     let response = vault
-        .sign(&csr_pem(request), &holder.to_string(), CERT_LIFETIME)
+        .sign(&csr_pem(request), &holder.to_string(), lifetime)
         .await;
     let response = response.map_err(|why| signing_failed(&why))?;
     let now = unix_now();
@@ -128,7 +139,7 @@ async fn issue_certificate(
         key,
         roots,
         now,
-        seconds: i64::try_from(CERT_LIFETIME.as_secs()).unwrap_or(i64::MAX),
+        seconds: i64::try_from(lifetime.as_secs()).unwrap_or(i64::MAX),
     };
     expected.check(&response.certificate).map_err(mismatch)
 }

@@ -280,9 +280,14 @@ async fn a_joining_server_must_match_the_clusters_issuer() {
             .contains("/v1/prism/sign/")
     );
     assert_eq!(c.listener.external_issuer(), None);
-    // Client certificates are unsupported with Vault.
-    let why = s.listener.sign_client(b"", TokenId::new(1, 1), now() + 60);
-    assert_eq!(why.unwrap_err().reason, Reason::Unsupported);
+    // Client certificates need a second role, which this Vault lacks.
+    let request = Key::generate().unwrap().request().unwrap();
+    let signed = s
+        .listener
+        .sign_client(&request, TokenId::new(1, 1), now() + 60);
+    let why = signed.await.unwrap_err();
+    assert_eq!(why.reason, Reason::Issuer);
+    assert!(why.message.contains("roles/prism-member-api"), "{why}");
 }
 
 #[tokio::test]

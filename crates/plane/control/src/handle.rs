@@ -21,7 +21,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use crate::Clock;
 use crate::committed::CommittedState;
 use crate::session::WorkerLink;
-use crate::steps::SessionTable;
+use crate::steps::{SessionTable, TaskRecord};
 use crate::waits::{ChangeWaiter, WaitRegistry};
 
 /// A proposal queued for the leader loop, with its reply channel.
@@ -45,10 +45,13 @@ pub(crate) struct ControlShared {
     pub(crate) stopped: AtomicBool,
     /// The fencing token of this leadership term.
     pub(crate) fence: Fence,
+    /// The scheduler's settings, unless they are the defaults.
+    pub(crate) scheduler: std::sync::OnceLock<Config>,
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) restores: mpsc::Sender<crate::restore::RestoreRequest>,
     pub(crate) changed: watch::Sender<u64>,
     pub(crate) waits: Arc<WaitRegistry>,
+    pub(crate) step_taps: Arc<crate::step_taps::StepTaps>,
     pub(crate) retention_holds: crate::retention::RetentionHolds,
     pub(crate) admission: watch::Sender<u64>,
     pub(crate) sessions: Mutex<SessionTable<WorkerLink>>,
@@ -280,6 +283,15 @@ impl Control {
         contact.map(|at| self.shared.clock.to_wall_time(at))
     }
 
+    /// How a node has handled tasks in this leadership term.
+    pub fn task_record(&self, id: NodeId) -> TaskRecord {
+        self.sessions().task_record(id)
+    }
+
+    fn scheduler_config(&self) -> Config {
+        self.shared.scheduler.get().copied().unwrap_or_default()
+    }
+
     /// The monotonic time used for leases and sessions.
     pub(crate) fn steady(&self) -> TimeMs {
         self.shared.clock.steady()
@@ -315,7 +327,7 @@ impl Control {
     ) -> BoxFuture<'a, Result<Explanation, Rejection>> {
         Box::pin(async move {
             let views = self.views();
-            let config = Config::default();
+            let config = self.scheduler_config();
             self.read(|state| {
                 let visibility = Visibility::everything();
                 let by_id = subject.parse().ok().and_then(|id| state.instance(id));
@@ -339,7 +351,7 @@ impl Control {
         count: u32,
         released: &[InstanceId],
     ) -> InstancePreview {
-        let (views, config) = (self.views(), Config::default());
+        let (views, config) = (self.views(), self.scheduler_config());
         self.read(|state| preview_instances(state, &views, &config, spec, count, released))
             .await
     }

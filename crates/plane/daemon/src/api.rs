@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::NodeConfig;
 use crate::error::NodeError;
+use crate::grpc::certificate::{CertificateSource, GrpcCertificate};
 use crate::members::StartingServer;
 use crate::store_backend::StoreBackend;
 
@@ -73,7 +74,7 @@ impl AuthorityHandle {
             .map(|listener| listener.sealing_secrets())
     }
 
-    fn listener(&self) -> Result<&Arc<ClusterListener>, Rejection> {
+    pub(crate) fn listener(&self) -> Result<&Arc<ClusterListener>, Rejection> {
         self.listener.get().ok_or_else(|| {
             let why =
                 "this server has no certificate authority; restart prismd with --serf or a non-loopback --api address";
@@ -91,13 +92,13 @@ impl Authority for AuthorityHandle {
         self.listener()?.root()
     }
 
-    fn sign_client(
-        &self,
-        request: &[u8],
+    fn sign_client<'a>(
+        &'a self,
+        request: &'a [u8],
         id: TokenId,
         until: i64,
-    ) -> Result<Vec<Vec<u8>>, Rejection> {
-        self.listener()?.sign_client(request, id, until)
+    ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, Rejection>> {
+        Box::pin(async move { self.listener()?.sign_client(request, id, until).await })
     }
 
     fn next_root(&self) -> BoxFuture<'_, Result<Vec<u8>, Rejection>> {
@@ -132,9 +133,12 @@ impl Authority for AuthorityHandle {
     }
 }
 
-/// The API's TLS setup. Both fields are `None` without TLS.
+/// The API's TLS setup. All fields are `None` without TLS.
+#[derive(Default)]
 pub(crate) struct ServedTls {
     pub(crate) provider: Option<TlsProvider>,
+    /// The provider of the gRPC listener.
+    pub(crate) grpc: Option<TlsProvider>,
     /// Supplies the pin for clients on this machine.
     pub(crate) pin: Option<crate::credentials::PinSource>,
 }
@@ -233,10 +237,7 @@ pub(crate) async fn prepare_tls(
         authority.attach(listener.clone());
     }
     if !config.serves_tls() {
-        return Ok(ServedTls {
-            provider: None,
-            pin: None,
-        });
+        return Ok(ServedTls::default());
     }
     if let Some(files) = &config.tls {
         let trust = listener.as_ref().map(|listener| listener.client_trust());
@@ -248,6 +249,7 @@ pub(crate) async fn prepare_tls(
         let pin = Box::new(move || Some(files.current.read().2));
         let provider: TlsProvider = Arc::new(move || reloader.current());
         return Ok(ServedTls {
+            grpc: Some(provider.clone()),
             provider: Some(provider),
             pin: Some(pin),
         });
@@ -257,7 +259,19 @@ pub(crate) async fn prepare_tls(
         NodeError::Rejected(Rejection::retryable(Reason::NotLeader, why))
     })?;
     let names = names(config, api, starting.advertised.as_deref());
-    listener.enable_api_tls(names).map_err(NodeError::Member)?;
+    serve_cluster_certificate(config, listener, names, (tasks, stop)).await
+}
+
+/// Prepares TLS with certificates for `names` from the cluster's issuer.
+async fn serve_cluster_certificate(
+    config: &NodeConfig,
+    listener: Arc<ClusterListener>,
+    names: Vec<String>,
+    (tasks, stop): (&mut Vec<JoinHandle<()>>, &CancellationToken),
+) -> Result<ServedTls, NodeError> {
+    listener
+        .enable_api_tls(names.clone())
+        .map_err(NodeError::Member)?;
     listener.api_pin().map_err(NodeError::Rejected)?;
     let own = listener.clone();
     let pin = Box::new(move || own.api_pin().ok());
@@ -265,9 +279,20 @@ pub(crate) async fn prepare_tls(
         let why = "the API has no certificate";
         NodeError::Rejected(Rejection::new(Reason::Internal, why))
     })?;
+    let own = listener.clone();
     let provider: TlsProvider =
-        Arc::new(move || listener.api_tls_config().unwrap_or_else(|| first.clone()));
+        Arc::new(move || own.api_tls_config().unwrap_or_else(|| first.clone()));
+    let mut grpc = provider.clone();
+    // With Vault, the API presents the member certificate, which has no host name to verify.
+    if config.grpc.is_some() && listener.external_issuer().is_some() {
+        let trust = listener.client_trust();
+        let source = CertificateSource::Server(listener, names);
+        let (certificate, renewal) = GrpcCertificate::start(config, source, stop).await;
+        tasks.push(renewal);
+        grpc = certificate.tls_provider(trust, grpc);
+    }
     Ok(ServedTls {
+        grpc: Some(grpc),
         provider: Some(provider),
         pin: Some(pin),
     })

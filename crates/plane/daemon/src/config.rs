@@ -23,7 +23,7 @@ pub struct NodeConfig {
     pub api_tls: bool,
     /// The API certificate. `None` uses one from the cluster's CA.
     pub tls: Option<TlsFiles>,
-    /// Address of the gRPC node service, which only servers offer.
+    /// Address of the gRPC node service.
     pub grpc: Option<SocketAddr>,
     /// The listen address for cluster connections, if any. A server that joins others always listens.
     pub cluster_listen: Option<SocketAddr>,
@@ -53,6 +53,8 @@ pub struct NodeConfig {
     pub forget_workers_after: Option<Duration>,
     /// Failure detection times.
     pub timeouts: ClusterTimeouts,
+    /// The weights of the node score while this server is the leader.
+    pub score_weights: crate::ScoreWeights,
     /// The configured retention policy for finished work, which the cluster persists.
     pub retention: prism_state::Retention,
     /// Whether sandbox files are held in memory when the data directory cannot host them.
@@ -140,6 +142,7 @@ impl NodeConfig {
             remove_servers_after: Some(Duration::from_secs(24 * 3600)),
             forget_workers_after: None,
             timeouts: ClusterTimeouts::default(),
+            score_weights: crate::ScoreWeights::default(),
             retention: prism_state::Retention::default(),
             sandboxes_in_memory: false,
             allow_unsandboxed: false,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use prism_control::LeaderWatch;
 use prism_driver::{Driver, DriverResult};
 use prism_driver_native::EventRouter;
-use prism_gateway::{Gateway, GatewayConfig, TlsProvider};
+use prism_gateway::{Gateway, GatewayConfig, ServerStream, TlsProvider};
 use prism_proxy::ProxyLauncher;
 use prism_runtime::{HostFiles, Runtime};
 use prism_store::BoxFuture;
@@ -88,4 +88,10 @@ pub trait NodeExtension: fmt::Debug + Send + Sync {
         gateway: Gateway,
         tls: TlsProvider,
     ) -> ServiceTask;
+
+    /// Returns the service for the gRPC clients that workers relay to this server.
+    fn serve_relayed_grpc(&self, gateway: Gateway) -> crate::RelayService;
+
+    /// Fails a worker's gRPC client with `UNAVAILABLE` and this message.
+    fn refuse_grpc(&self, client: Box<dyn ServerStream>, message: String) -> ServiceTask;
 }

@@ -1,4 +1,7 @@
-//! Starts the gRPC node service beside the HTTP API.
+//! Starts the gRPC node service on a server or a worker.
+
+pub(crate) mod certificate;
+mod worker;
 
 use std::net::SocketAddr;
 
@@ -7,6 +10,7 @@ use prism_types::NodeId;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
+use crate::api::AuthorityHandle;
 use crate::node::PanicGuard;
 use crate::{NodeConfig, NodeError};
 
@@ -31,16 +35,20 @@ impl GrpcListener {
         Ok(listener)
     }
 
-    /// Returns `None` if the service is disabled.
+    /// Serves the clients of workers, and this server's own. Returns `None` if it has no listener.
     pub(crate) fn serve(
         &mut self,
         config: &NodeConfig,
         id: NodeId,
         gateway: &Gateway,
         tls: Option<TlsProvider>,
+        authority: &AuthorityHandle,
     ) -> Option<JoinHandle<()>> {
-        let (socket, tls) = self.socket.take().zip(tls)?;
         let extension = config.extension.as_ref()?;
+        if let Ok(listener) = authority.listener() {
+            listener.set_grpc_service(extension.serve_relayed_grpc(gateway.clone()));
+        }
+        let (socket, tls) = self.socket.take().zip(tls)?;
         let serving = extension.serve_grpc(config, id, socket, gateway.clone(), tls);
         Some(prism_spawn::task(async move {
             let _vital = PanicGuard("the gRPC service");

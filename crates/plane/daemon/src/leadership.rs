@@ -29,7 +29,7 @@ pub(crate) async fn lead(
     first: Option<(Control, Leader)>,
     leader_tx: watch::Sender<LeaderState>,
     server_id: prism_types::NodeId,
-    node_lease: prism_types::Millis,
+    (node_lease, weights): (prism_types::Millis, crate::ScoreWeights),
     stop: CancellationToken,
 ) -> Result<(), ControlError> {
     let mut elections = store_backend.elections();
@@ -42,7 +42,10 @@ pub(crate) async fn lead(
                 None => return Ok(()),
             },
         };
-        let mut leader = leader.with_node_lease(node_lease).with_server_id(server_id);
+        let mut leader = leader
+            .with_node_lease(node_lease)
+            .with_score_weights(weights)
+            .with_server_id(server_id);
         // Requests must not see the data format from before the first round.
         let mut result = leader.initialise().await;
         if result.is_ok() {

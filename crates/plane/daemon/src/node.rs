@@ -259,7 +259,7 @@ async fn start_on(
         (&mut starting, cluster, &*authority),
     );
     let served = crate::api::prepare_tls(config, server, issuer, (&mut *tasks, &stop)).await?;
-    tasks.extend(grpc.serve(config, identity.id, &gateway, served.provider.clone()));
+    tasks.extend(grpc.serve(config, identity.id, &gateway, served.grpc, &authority));
     let tls = served.provider.filter(|_| config.api_tls);
     let follow = |pin| prism_spawn::task(credentials::follow_pin(publisher, pin, stop.clone()));
     tasks.extend(served.pin.filter(|_| config.api_tls).map(follow));
@@ -443,11 +443,11 @@ async fn start_leader(
     );
     let (store, stop) = (store.clone(), stop_leading.clone());
     let removal = store.wait_until_removed(leader_watch.clone(), peer_dialer, stop.clone());
-    let node_lease = config.timeouts.node_lease;
+    let settings = (config.timeouts.node_lease, config.score_weights);
     let leading = prism_spawn::task(async move {
         let _panic_guard = PanicGuard("the leader");
         tokio::select! {
-            ended = leadership::lead(store, first, leader_tx, node_id, node_lease, stop) => ended,
+            ended = leadership::lead(store, first, leader_tx, node_id, settings, stop) => ended,
             removed = removal => Err(removed),
         }
     });

@@ -32,6 +32,8 @@ pub(crate) struct Dialer {
     pub(crate) object_port: Option<ObjectPort>,
     pub(crate) me: Arc<Mutex<Membership>>,
     pub(crate) trust: Arc<TrustStore>,
+    /// The server with which the worker has a session.
+    pub(crate) session_server: tokio::sync::watch::Sender<Option<SocketAddr>>,
     rejoins: AtomicUsize,
     is_unsaved: AtomicBool,
     pub(crate) data: PathBuf,
@@ -92,6 +94,7 @@ impl Dialer {
             trust: me.trust().map_err(NodeError::Member)?,
             me: Arc::new(Mutex::new(me)),
             object_port: None,
+            session_server: tokio::sync::watch::Sender::default(),
             rejoins: AtomicUsize::new(0),
             is_unsaved: AtomicBool::new(false),
             data,

@@ -29,6 +29,7 @@ pub use handler::query::check_query;
 pub use listener::cors::CorsOrigin;
 pub use listener::leader_router::{GatewayDeps, ServerDialer, ServerStream};
 pub use listener::server::http2::serve_http2;
+pub use listener::server::relayed::{RelayedHttp2, serve_http2_briefly};
 pub use listener::server::{Gateway, serve, serve_tls};
 pub use listener::tls::TlsProvider;
 pub use prism_frontend::{new_token, read_token};

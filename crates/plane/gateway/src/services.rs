@@ -106,12 +106,12 @@ pub trait Authority: Debug + Send + Sync {
     ///
     /// # Errors
     /// Fails if the CSR is malformed or this server cannot issue certificates.
-    fn sign_client(
-        &self,
-        request: &[u8],
+    fn sign_client<'a>(
+        &'a self,
+        request: &'a [u8],
         id: TokenId,
         until: i64,
-    ) -> Result<Vec<Vec<u8>>, Rejection>;
+    ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, Rejection>>;
 
     /// Creates the next root CA and persists its key, or fetches the root from the external issuer.
     /// Returns its certificate (DER).

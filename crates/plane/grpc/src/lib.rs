@@ -7,6 +7,7 @@ mod api;
 mod error;
 mod key;
 mod list;
+mod metrics;
 mod proto;
 mod service;
 mod stacks;
@@ -17,7 +18,7 @@ mod workloads;
 use std::time::Duration;
 
 use axum::extract::Request;
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
 use prism_frontend::ApiConnection;
 use prism_spec::{ContainerSpec, DockerSpec};
@@ -25,6 +26,7 @@ use prism_types::NodeId;
 use tonic::Status;
 use tonic::service::Routes;
 
+pub use metrics::CallObserver;
 use proto::node_service_server::NodeServiceServer;
 
 /// Longest call, including an image pull.
@@ -50,7 +52,7 @@ impl LocalNode {
 }
 
 /// Returns the node service and reflection, for the gateway's HTTP/2 listener.
-pub fn routes(node: LocalNode) -> axum::Router {
+pub fn routes(node: LocalNode, observer: CallObserver) -> axum::Router {
     const VALID: &str = "the generated descriptor is valid";
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -61,6 +63,18 @@ pub fn routes(node: LocalNode) -> axum::Router {
         .add_service(reflection().build_v1alpha().expect(VALID))
         .into_axum_router()
         .layer(from_fn(guard))
+        .layer(from_fn_with_state(observer, metrics::measure))
+}
+
+/// Returns routes that fail every call with `UNAVAILABLE` and this message.
+pub fn unavailable(message: String, observer: CallObserver) -> axum::Router {
+    let refuse = move || {
+        let response: Response = Status::unavailable(message.clone()).into_http();
+        std::future::ready(response)
+    };
+    axum::Router::new()
+        .fallback(refuse)
+        .layer(from_fn_with_state(observer, metrics::measure))
 }
 
 /// Refuses a caller without a certificate before its message is read, and bounds the call.
@@ -83,10 +97,11 @@ mod tests {
     async fn reflection_and_calls_need_a_certificate() {
         use tonic::codegen::Service;
 
-        let mut routes = routes(LocalNode {
+        let node = LocalNode {
             id: NodeId::new(1, 1),
             has_docker: false,
-        });
+        };
+        let mut routes = routes(node, std::sync::Arc::new(|_, _, _| {}));
         for path in [
             "/prism.node.v1.NodeService/HealthCheck",
             "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",

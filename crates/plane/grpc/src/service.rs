@@ -105,11 +105,11 @@ impl NodeService for LocalNode {
             .at(self.id.to_string())
             .call(&api.client)
             .await?;
-        Ok(Response::new(views::health(
-            *self,
-            health,
-            node.drivers.unwrap_or_default(),
-        )))
+        Ok(Response::new(proto::HealthCheckResponse {
+            tasks_handled: node.tasks_handled.unwrap_or_default(),
+            reliability: node.reliability.unwrap_or(1.0),
+            ..views::health(*self, health, node.drivers.unwrap_or_default())
+        }))
     }
 
     async fn get_resources(

@@ -46,6 +46,37 @@ impl Issuer {
         names: &[String],
         validity: Lifetime,
     ) -> Result<IssuedCert, IdentityError> {
+        let subject = CertSubject {
+            cluster: self.cluster,
+            role: Role::Server,
+            id: server,
+        };
+        let common_name = format!("prism api {server}");
+        self.sign_names(request, common_name, Some(subject), names, validity)
+    }
+
+    /// Signs the certificate of a node's gRPC listener. It has no member identity, so neither nodes
+    /// nor `prismctl` accept it as a server's.
+    ///
+    /// # Errors
+    /// See [`Issuer::sign_api`].
+    pub fn sign_host(
+        &self,
+        request: &[u8],
+        names: &[String],
+        validity: Lifetime,
+    ) -> Result<IssuedCert, IdentityError> {
+        self.sign_names(request, "prism grpc".to_owned(), None, names, validity)
+    }
+
+    fn sign_names(
+        &self,
+        request: &[u8],
+        common_name: String,
+        subject: Option<CertSubject>,
+        names: &[String],
+        validity: Lifetime,
+    ) -> Result<IssuedCert, IdentityError> {
         let key = public_key(request)?;
         let until = validity.until.min(self.validity.until);
         if until <= validity.from {
@@ -54,18 +85,15 @@ impl Issuer {
             });
         }
         let validity = Lifetime { until, ..validity };
-        let mut params = params(format!("prism api {server}"), validity)?;
+        let mut params = params(common_name, validity)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let subject = CertSubject {
-            cluster: self.cluster,
-            role: Role::Server,
-            id: server,
-        };
-        let uri = subject.to_string().try_into();
-        params.subject_alt_names = vec![SanType::URI(
-            uri.map_err(IdentityError::create("a subject alternative name"))?,
-        )];
+        if let Some(subject) = subject {
+            let uri = subject.to_string().try_into();
+            params.subject_alt_names = vec![SanType::URI(
+                uri.map_err(IdentityError::create("a subject alternative name"))?,
+            )];
+        }
         for name in names {
             let name = match name.parse::<IpAddr>() {
                 Ok(address) => SanType::IpAddress(address),

@@ -1,10 +1,13 @@
 //! Checks that an externally issued certificate grants exactly what was requested before it is handed out.
 
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::RootCertStore;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::lifetime::CLOCK_SKEW_SECS;
-use crate::trust::{ConnectionSide, certificate_subject};
+use crate::trust::{ConnectionSide, certificate_subject, rejection_reason};
 use crate::{CertSubject, IdentityError, IssuedCert, Lifetime, NotTrusted, Pin, Role, TrustStore};
 
 /// Maximum size of a certificate, in bytes.
@@ -48,6 +51,9 @@ pub enum CertMismatch {
         /// A description of the actual names.
         found: String,
     },
+    /// The certificate lacks a requested host name or address, or has other names.
+    #[error("it must name exactly {0}")]
+    WrongHosts(String),
     /// The certificate is valid for longer than requested.
     #[error("it is valid for another {seconds} s, but {wanted} s were requested")]
     TooLong {
@@ -105,25 +111,59 @@ pub fn check_authority(certificate: &[u8], now: i64) -> Result<(), CertMismatch>
     Ok(())
 }
 
+/// Parses a certificate that must be for `key` and unable to sign others.
+fn parse_leaf(certificate: &[u8], key: Pin) -> Result<X509Certificate<'_>, CertMismatch> {
+    let parsed = parsed(certificate)?;
+    let malformed = |why: x509_parser::error::X509Error| CertMismatch::Malformed(why.to_string());
+    let constraints = parsed.basic_constraints().map_err(malformed)?;
+    let key_usage = parsed.key_usage().map_err(malformed)?;
+    if constraints.is_some_and(|c| c.value.ca)
+        || key_usage
+            .is_some_and(|key_usage| key_usage.value.key_cert_sign() || key_usage.value.crl_sign())
+    {
+        return Err(CertMismatch::IsCa);
+    }
+    if Pin::of(parsed.public_key().raw) != key {
+        return Err(CertMismatch::WrongKey);
+    }
+    Ok(parsed)
+}
+
+/// Checks that a DER certificate is for `key`, has exactly these host names and IP addresses, and
+/// is accepted by TLS clients that trust `roots`.
+pub fn check_host_certificate(
+    certificate: &[u8],
+    key: Pin,
+    names: &[String],
+    roots: &[Vec<u8>],
+    now: i64,
+) -> Result<(), CertMismatch> {
+    let parsed = parse_leaf(certificate, key)?;
+    let der = CertificateDer::from(certificate);
+    let not_trusted = |why: rustls::Error| CertMismatch::NotTrusted(rejection_reason(&why));
+    let leaf = ParsedCertificate::try_from(&der).map_err(not_trusted)?;
+    let has_name = |name: &String| {
+        ServerName::try_from(name.as_str())
+            .is_ok_and(|name| verify_server_name(&leaf, &name).is_ok())
+    };
+    let found = parsed.subject_alternative_name().ok().flatten();
+    let count = found.map_or(0, |found| found.value.general_names.len());
+    if count > names.len() || !names.iter().all(has_name) {
+        return Err(CertMismatch::WrongHosts(names.join(", ")));
+    }
+    let mut trusted = RootCertStore::empty();
+    trusted.add_parsable_certificates(roots.iter().map(|root| CertificateDer::from(&root[..])));
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let algorithms = provider.signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&leaf, &trusted, &[], unix_time(now), algorithms)
+        .map_err(not_trusted)
+}
+
 impl ExpectedCert<'_> {
     /// Verifies a DER certificate as any member would, and checks it against the request. The
     /// returned chain consists of the certificate and its root.
     pub fn check(&self, certificate: &[u8]) -> Result<IssuedCert, CertMismatch> {
-        let parsed = parsed(certificate)?;
-        let malformed =
-            |why: x509_parser::error::X509Error| CertMismatch::Malformed(why.to_string());
-        let constraints = parsed.basic_constraints().map_err(malformed)?;
-        let key_usage = parsed.key_usage().map_err(malformed)?;
-        if constraints.is_some_and(|c| c.value.ca)
-            || key_usage.is_some_and(|key_usage| {
-                key_usage.value.key_cert_sign() || key_usage.value.crl_sign()
-            })
-        {
-            return Err(CertMismatch::IsCa);
-        }
-        if Pin::of(parsed.public_key().raw) != self.key {
-            return Err(CertMismatch::WrongKey);
-        }
+        let parsed = parse_leaf(certificate, self.key)?;
         let wrong_name = |found: String| CertMismatch::WrongName {
             wanted: self.subject,
             found,

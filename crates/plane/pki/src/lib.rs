@@ -27,7 +27,7 @@ pub use authority::{IssuedCert, Issuer, Root, request_pin, validity_of};
 pub use bootstrap_token::BootstrapToken;
 pub use error::IdentityError;
 pub use handshake::{certificate_rejection, handshake_kind, is_certificate_rejection};
-pub use issued::{CertMismatch, ExpectedCert, check_authority};
+pub use issued::{CertMismatch, ExpectedCert, check_authority, check_host_certificate};
 pub use join::{JoinSecret, JoinToken, Pin};
 pub use key::Key;
 pub use lifetime::{Lifetime, renew_at, renewal_retry_secs};

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use prism_control::LeaderWatch;
-use prism_daemon::{DriverContext, NodeConfig, NodeError, NodeExtension, ServiceTask};
+use prism_daemon::{
+    DriverContext, GrpcCall, NodeConfig, NodeError, NodeExtension, RelayService, RelayedClient,
+    ServiceTask,
+};
 use prism_driver::{Driver, DriverResult};
-use prism_gateway::{Gateway, GatewayConfig, TlsProvider};
+use prism_gateway::{Gateway, GatewayConfig, RelayedHttp2, ServerStream, TlsProvider};
 use prism_proxy::ProxyLauncher;
 use prism_runtime::Runtime;
 use prism_types::NodeId;
@@ -18,7 +21,7 @@ use crate::{
     vault_secrets, vm,
 };
 
-/// The [`NodeConfig::extension`] of servers and workers. Workers use only its drivers and proxy.
+/// The [`NodeConfig::extension`] of servers and workers. Workers use only its drivers, proxy and gRPC listener.
 #[derive(Clone, Debug, Default)]
 pub struct ServerExtension {
     /// The dashboard's address behind a proxy.
@@ -123,12 +126,48 @@ impl NodeExtension for ServerExtension {
         gateway: Gateway,
         tls: TlsProvider,
     ) -> ServiceTask {
-        let routes = prism_grpc::routes(prism_grpc::LocalNode {
+        let node = prism_grpc::LocalNode {
             id: node,
             has_docker: config.drivers.docker_host.is_some(),
-        });
+        };
+        let routes = prism_grpc::routes(node, call_observer(|call| call.record()));
         prism_gateway::serve_http2(socket, gateway, tls, routes)
     }
+
+    fn serve_relayed_grpc(&self, gateway: Gateway) -> RelayService {
+        let http2 = RelayedHttp2::new(gateway);
+        Box::new(move |client: RelayedClient| {
+            let node = prism_grpc::LocalNode {
+                id: client.node,
+                has_docker: client.has_docker,
+            };
+            let calls = client.calls;
+            // The queue fills only if the worker has stopped reading.
+            let observer = call_observer(move |call| drop(calls.try_send(call)));
+            let routes = prism_grpc::routes(node, observer);
+            http2.serve(
+                Box::new(client.stream),
+                client.peer,
+                client.certificate,
+                routes,
+            )
+        })
+    }
+
+    fn refuse_grpc(&self, client: Box<dyn ServerStream>, message: String) -> ServiceTask {
+        let routes = prism_grpc::unavailable(message, call_observer(|call| call.record()));
+        prism_gateway::serve_http2_briefly(client, routes)
+    }
+}
+
+fn call_observer(report: impl Fn(GrpcCall) + Send + Sync + 'static) -> prism_grpc::CallObserver {
+    Arc::new(move |method, code, duration| {
+        report(GrpcCall {
+            method: method.to_owned(),
+            code: code.to_owned(),
+            duration,
+        });
+    })
 }
 
 /// Creates the service that calls the node pool providers while this server is the leader.

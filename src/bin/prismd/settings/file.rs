@@ -59,6 +59,8 @@ pub(super) struct File {
     #[serde(flatten)]
     pub(super) timeouts: crate::timeouts::TimeoutArgs,
     #[serde(flatten)]
+    pub(super) score: crate::score::ScoreArgs,
+    #[serde(flatten)]
     pub(super) telemetry: crate::telemetry::TelemetryArgs,
     #[serde(flatten)]
     pub(super) borrowed: crate::borrowed::BorrowedArgs,
@@ -106,6 +108,7 @@ pub(super) fn known_keys() -> impl Iterator<Item = &'static str> {
         .chain(keep::FILE_KEYS)
         .chain(crate::offers::FILE_KEYS)
         .chain(crate::timeouts::FILE_KEYS)
+        .chain(crate::score::FILE_KEYS)
         .chain(crate::telemetry::FILE_KEYS)
         .chain(crate::drivers::FILE_KEYS)
         .chain(crate::services::FILE_KEYS)

@@ -82,7 +82,7 @@ fn docker_is_off_unless_a_setting_enables_it() {
 #[test]
 fn unusable_workload_settings_are_refused_by_name() {
     for line in [
-        "--grpc 127.0.0.1:0 --role=worker --join=a:4200",
+        "--score-weights load=-1",
         "--grpc 50051",
         "--docker-host tcp://127.0.0.1:1",
         "--allow-privileged",

@@ -36,6 +36,15 @@ fn the_vault_guide_issues_and_rotates_certificates() {
 }
 
 #[test]
+fn grpc_works_with_certificates_from_vault() {
+    run(
+        &[VAULT, &["/opt/prism-test/tools/bin/grpcurl"]].concat(),
+        include_str!("vault.sh"),
+        "grpc_works_with_certificates_from_vault",
+    );
+}
+
+#[test]
 fn vault_is_verified_with_the_system_roots() {
     run(
         VAULT,

@@ -60,3 +60,35 @@ secrets_are_read_from_the_same_paths_as_vault_kv() {
         secret_is "$path#key" value-$number
     done
 }
+
+grpc_works_with_certificates_from_vault() {
+    guide 'secrets enable'
+    server --issuer=vault --vault-ca=vault-ca.pem "${flags[@]}" --grpc=127.0.0.1:50051
+    local first=$!
+    fails prism-member-api prismctl ca issue agent
+    guide prism-member-api
+    prismctl ca issue agent
+    # Short certificates renew within the test.
+    vault patch prism/roles/prism-member-api max_ttl=30s not_before_duration=1s
+    fails max_ttl prismctl ca issue other
+    worker w1 --grpc=127.0.0.1:50052
+    answers() {
+        /opt/prism-test/tools/bin/grpcurl -max-time 20 -cacert agent-ca.pem -cert agent.pem -key agent.key \
+            127.0.0.1:$1 prism.node.v1.NodeService/HealthCheck | grep "\"$2\""
+    }
+    soon answers 50051 first
+    soon answers 50052 w1
+    # A server replaces its saved certificate when it starts.
+    kill $first
+    wait $first
+    server --issuer=vault --vault-ca=vault-ca.pem "${flags[@]}" --grpc=127.0.0.1:50051
+    serial() { openssl s_client -alpn h2 -connect 127.0.0.1:$1 < /dev/null 2> /dev/null | openssl x509 -noout -serial; }
+    is_renewed() { local now; now=$(serial $1) && test "$now" != "$2"; }
+    local of_server of_worker
+    of_server=$(serial 50051)
+    of_worker=$(serial 50052)
+    soon is_renewed 50051 "$of_server"
+    soon is_renewed 50052 "$of_worker"
+    soon answers 50051 first
+    soon answers 50052 w1
+}

@@ -68,6 +68,18 @@ impl Leader {
         self
     }
 
+    /// Sets the weights of the node score, for both placements and their explanations. Only the
+    /// first call takes effect.
+    #[must_use]
+    pub fn with_score_weights(mut self, weights: crate::ScoreWeights) -> Self {
+        let config = prism_scheduler::Config {
+            weights,
+            ..self.runner.config.scheduler
+        };
+        self.runner.config.scheduler = *self.control.shared.scheduler.get_or_init(|| config);
+        self
+    }
+
     /// Sets the server on which this leader runs, so that a format upgrade need not wait for its
     /// worker session.
     #[must_use]

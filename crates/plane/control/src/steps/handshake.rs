@@ -162,7 +162,7 @@ impl Handshake {
             },
             credits: 0,
             jobs: self.held.jobs.keys().map(|job| (*job, 0)).collect(),
-            reliability: 1.0,
+            record: super::TaskRecord::default(),
             is_remote: bound,
             reports_only: self.reports_only,
             is_stopping: false,

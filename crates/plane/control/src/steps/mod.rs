@@ -5,6 +5,7 @@
 
 mod catch_up;
 mod delivery;
+mod evictions;
 mod handshake;
 mod host;
 pub mod instance_resume;
@@ -24,6 +25,6 @@ pub use leases::{HeartbeatEffect, LeaseCheck, heartbeat_effect, late_nodes, may_
 pub use outcome::RoundOutcome;
 pub use reports::{REPORT_BATCH, ReportCommand, registration, report_command};
 pub use round::{ROUND_PROPOSALS_MAX, RoundConfig, RoundRunner, first_commands};
-pub use session::{LinkStatus, Session, SessionLink};
+pub use session::{LinkStatus, Session, SessionLink, TaskRecord};
 pub use session_table::SessionTable;
 pub use worker_state::WorkerState;

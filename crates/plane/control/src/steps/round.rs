@@ -11,6 +11,7 @@ use prism_state::{
 };
 use prism_types::{Id, LEASE, Millis, NodeId, NodeState, Rejection, TimeMs};
 
+use super::evictions::{FrozenEvictor, spare_tasks};
 use super::leases::{LeaseTimer, require_expired};
 use super::{LeaseCheck, RoundHost, RoundOutcome, RoundStage};
 
@@ -26,6 +27,8 @@ pub struct RoundConfig {
     pub node_lease: Millis,
     /// Maximum number of parent objects, such as workloads, to reconcile in one round.
     pub max_reconciles: usize,
+    /// The scheduler's weights and limits.
+    pub scheduler: prism_scheduler::Config,
 }
 
 impl Default for RoundConfig {
@@ -33,6 +36,7 @@ impl Default for RoundConfig {
         Self {
             node_lease: LEASE,
             max_reconciles: 16,
+            scheduler: prism_scheduler::Config::default(),
         }
     }
 }
@@ -57,6 +61,7 @@ pub struct RoundRunner {
     /// The monotonic time at which to run the scheduler again even if nothing changes.
     replan_at: Option<TimeMs>,
     lease_timer: LeaseTimer,
+    evictor: FrozenEvictor,
 }
 
 impl RoundRunner {
@@ -70,6 +75,7 @@ impl RoundRunner {
             reconcile_queue,
             replan_at: None,
             lease_timer: LeaseTimer::new(steady),
+            evictor: FrozenEvictor::default(),
         }
     }
 
@@ -132,7 +138,7 @@ impl RoundRunner {
                 queue.wake_at(parent, time);
             }
         }
-        self.replan_at = round.schedule(&mut self.views);
+        self.replan_at = round.schedule(&mut self.views, &self.config.scheduler, &mut self.evictor);
         // Last, because the deadlines in this round's requests were computed before the jump.
         if let Some(by) = round.host.follow_clock() {
             round.now = now.stepped(by);
@@ -211,15 +217,20 @@ impl<H: RoundHost> Round<'_, H> {
     }
 
     /// Schedules pending work. Returns the monotonic time at which another pass may schedule more.
-    fn schedule(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> Option<TimeMs> {
+    fn schedule(
+        &mut self,
+        views: &mut BTreeMap<NodeId, NodeView>,
+        config: &prism_scheduler::Config,
+        evictor: &mut FrozenEvictor,
+    ) -> Option<TimeMs> {
         let any_congested = self.host.refresh_views(views);
         if !prism_scheduler::has_work(self.state) {
             return None;
         }
         let _timer = self.host.timer(RoundStage::Placement);
-        let config = prism_scheduler::Config::default();
-        let plan = prism_scheduler::plan(self.state, views, &config);
-        let replan_at = match prism_scheduler::is_truncated(self.state, &plan, &config) {
+        let mut plan = prism_scheduler::plan(self.state, views, config);
+        spare_tasks(self.state, views, config, &mut plan);
+        let replan_at = match prism_scheduler::is_truncated(self.state, &plan, config) {
             true => Some(self.host.steady_time()),
             false => any_congested.then(|| self.host.steady_time().after(REPLAN_DELAY)),
         };
@@ -229,7 +240,12 @@ impl<H: RoundHost> Round<'_, H> {
                 &Command::Job(JobCommand::Assign(plan)),
             );
         }
-        replan_at
+        let (evictions, check_at) =
+            evictor.check(self.state, views, config, self.host.steady_time());
+        for command in &evictions {
+            self.execute(RoundStage::Controller, command);
+        }
+        replan_at.into_iter().chain(check_at).min()
     }
 }
 

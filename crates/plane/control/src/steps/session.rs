@@ -13,6 +13,24 @@ use crate::LiveNode;
 /// Weight of one outcome in a node's reliability.
 pub(super) const RELIABILITY_STEP: f64 = 0.02;
 
+/// How a node has handled tasks under this leader.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct TaskRecord {
+    /// Number of task attempts that the node has reported as finished.
+    pub handled: u64,
+    /// See [`NodeView::reliability`].
+    pub reliability: f64,
+}
+
+impl Default for TaskRecord {
+    fn default() -> Self {
+        Self {
+            handled: 0,
+            reliability: 1.0,
+        }
+    }
+}
+
 /// The properties of a connection that affect scheduling.
 #[derive(Clone, Copy, Debug)]
 pub struct LinkStatus {
@@ -41,7 +59,7 @@ pub struct Session<L> {
     pub(super) credits: u32,
     /// The jobs whose spec the worker has, each with a lower bound of its revision.
     pub(crate) jobs: BTreeMap<JobId, u32>,
-    pub(super) reliability: f64,
+    pub(super) record: TaskRecord,
     /// Whether the worker is a remote member, which must keep the identity that it joined with.
     pub(crate) is_remote: bool,
     /// See [`super::registration`].
@@ -64,7 +82,7 @@ impl<L: SessionLink> Session<L> {
             load,
             pressure: self.live.readings.pressure,
             backlogged: self.reports_only || self.is_stopping || link.is_congested,
-            reliability: self.reliability,
+            reliability: self.record.reliability,
             supports_leases: link.keeps_leases,
             supports_staging: link.stages,
             current_protocol: self.is_current(),
@@ -92,7 +110,8 @@ impl<L: SessionLink> Session<L> {
                     StopCause::Lost | StopCause::StartFailed => 0.0,
                     _ => 1.0,
                 };
-                self.reliability += RELIABILITY_STEP * (score - self.reliability);
+                self.record.reliability += RELIABILITY_STEP * (score - self.record.reliability);
+                self.record.handled += 1;
             }
         }
     }

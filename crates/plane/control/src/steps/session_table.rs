@@ -7,22 +7,13 @@ use prism_scheduler::NodeView;
 use prism_state::{Node, State};
 use prism_types::{JobId, Millis, NodeId, TimeMs};
 
-use super::session::{RELIABILITY_STEP, Session, SessionLink};
+use super::session::{RELIABILITY_STEP, Session, SessionLink, TaskRecord};
 
-/// Outlives a session, so that reconnecting does not reset a node's last contact or reliability.
-#[derive(Clone, Copy, Debug)]
+/// Outlives a session, so that reconnecting does not reset a node's last contact or task record.
+#[derive(Clone, Copy, Debug, Default)]
 struct NodeHistory {
     last_contact: Option<TimeMs>,
-    reliability: f64,
-}
-
-impl Default for NodeHistory {
-    fn default() -> Self {
-        Self {
-            last_contact: None,
-            reliability: 1.0,
-        }
-    }
+    record: TaskRecord,
 }
 
 /// The worker sessions of one leader. All times come from its monotonic ("steady") clock.
@@ -64,7 +55,7 @@ impl<L: SessionLink> SessionTable<L> {
     /// Opens a session. Returns the link of the one that it replaces, for the caller to close.
     pub fn open(&mut self, node: NodeId, mut session: Session<L>) -> Option<L> {
         let replaced = self.close(node);
-        session.reliability = self.history.entry(node).or_default().reliability;
+        session.record = self.history.entry(node).or_default().record;
         self.stale_views.insert(node);
         self.sessions.insert(node, session);
         replaced
@@ -75,7 +66,7 @@ impl<L: SessionLink> SessionTable<L> {
         let session = self.sessions.remove(&node)?;
         self.stale_views.insert(node);
         self.record_contact(node, session.live.last_heartbeat);
-        self.history.entry(node).or_default().reliability = session.reliability;
+        self.history.entry(node).or_default().record = session.record;
         Some(session.link)
     }
 
@@ -95,6 +86,13 @@ impl<L: SessionLink> SessionTable<L> {
         )
     }
 
+    /// How a node has handled tasks, whether or not it is connected.
+    pub fn task_record(&self, node: NodeId) -> TaskRecord {
+        let live = self.sessions.get(&node).map(|session| session.record);
+        live.or_else(|| Some(self.history.get(&node)?.record))
+            .unwrap_or_default()
+    }
+
     /// The time since the last contact with a node, or since this leader took over.
     pub fn time_since_contact(&self, node: NodeId, steady: TimeMs) -> Millis {
         steady.since(self.last_contact(node).unwrap_or(self.started))
@@ -104,9 +102,9 @@ impl<L: SessionLink> SessionTable<L> {
     pub fn record_loss(&mut self, state: &State, node: NodeId) {
         let tasks = state.node(node).map_or(0, Node::tasks).clamp(1, 1_000);
         let factor = (1.0 - RELIABILITY_STEP).powi(tasks.cast_signed());
-        self.history.entry(node).or_default().reliability *= factor;
+        self.history.entry(node).or_default().record.reliability *= factor;
         if let Some(session) = self.get_mut(&node) {
-            session.reliability *= factor;
+            session.record.reliability *= factor;
         }
     }
 

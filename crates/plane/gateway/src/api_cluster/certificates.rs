@@ -61,7 +61,7 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     let new_id = TokenId::new(ms, entropy);
     let until = i64::try_from(expires.0 / 1000).unwrap_or(i64::MAX);
     // Sign before creating the token. Neither is usable without the other.
-    let mut chain = authority.sign_client(&request, new_id, until)?;
+    let mut chain = authority.sign_client(&request, new_id, until).await?;
     let command = Command::Access(AccessCommand::CreateToken {
         id: new_id,
         name: body.name.clone(),
@@ -79,7 +79,7 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     };
     if id != new_id {
         // An idempotent retry with the same key: sign for the existing token.
-        chain = authority.sign_client(&request, id, until)?;
+        chain = authority.sign_client(&request, id, until).await?;
     }
     let stored = app
         .control

@@ -102,6 +102,7 @@ fn drivers(offers: &NodeOffers) -> Vec<DriverView> {
 fn view(control: &Control, state: &State, node: &Node) -> NodeView {
     let record = node.record();
     let live = control.readings(record.id);
+    let task_record = control.task_record(record.id);
     NodeView {
         id: record.id,
         name: record.name.to_string(),
@@ -123,6 +124,8 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
             .or_else(|| (record.state == NodeState::Offline).then_some(record.since)),
         connected: live.as_ref().map(|l| l.since),
         tasks: Some(node.tasks()),
+        tasks_handled: Some(task_record.handled),
+        reliability: Some(task_record.reliability),
         instances: u32::try_from(node.instances().len()).ok(),
         drivers: Some(drivers(&record.offers)),
         storage_pools: guests::storage_pools(&record.offers),

@@ -3,6 +3,7 @@
 mod api_connection;
 mod frontend;
 pub(crate) mod http2;
+pub(crate) mod relayed;
 
 use std::io;
 use std::net::SocketAddr;
@@ -137,6 +138,7 @@ async fn accept(
         is_forwarded: false,
     });
     let service = crate::listener::cors::allow(service, &config.cors_origins);
+    let service = crate::listener::browser_cors::allow(service, &config.cors_origins);
     let graceful = GracefulShutdown::new();
     loop {
         let (stream, peer) = tokio::select! {

@@ -68,8 +68,13 @@ impl Authority for FakeAuthority {
         Ok(self.0.clone())
     }
 
-    fn sign_client(&self, _: &[u8], _: TokenId, _: i64) -> Result<Vec<Vec<u8>>, Rejection> {
-        Ok(self.roots())
+    fn sign_client<'a>(
+        &'a self,
+        _: &'a [u8],
+        _: TokenId,
+        _: i64,
+    ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, Rejection>> {
+        Box::pin(async { Ok(self.roots()) })
     }
 
     fn next_root(&self) -> BoxFuture<'_, Result<Vec<u8>, Rejection>> {

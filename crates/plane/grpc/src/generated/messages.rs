@@ -286,6 +286,10 @@ pub struct HealthCheckResponse {
     pub node_name: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "6")]
     pub runtimes: ::prost::alloc::vec::Vec<RuntimeStatus>,
+    #[prost(uint64, tag = "7")]
+    pub tasks_handled: u64,
+    #[prost(double, tag = "8")]
+    pub reliability: f64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RuntimeStatus {

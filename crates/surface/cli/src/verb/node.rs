@@ -514,6 +514,7 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
         }
     });
     t.row(["heartbeat", &heartbeat]);
+    add_task_record(&mut t, n);
     if let Some(ms) = n.rtt_ms {
         t.row(["round trip", &rtt(ms)]);
     }
@@ -543,6 +544,16 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
         add_readings(&mut t, readings);
     }
     t
+}
+
+fn add_task_record(t: &mut Table, n: &NodeView) {
+    if let Some((handled, score)) = n.tasks_handled.zip(n.reliability) {
+        t.row([
+            "tasks handled",
+            &format!("{handled} under the current leader"),
+        ]);
+        t.row(["reliability", &format!("{score:.2}")]);
+    }
 }
 
 fn add_readings(t: &mut Table, r: &NodeReadings) {

@@ -95,6 +95,14 @@ pub(super) fn host(cx: &PageContext, node: &NodeView) -> Facts {
                 .unwrap_or_default(),
         )
         .text("Labels", format::join(labels));
+    if let Some((handled, score)) = node.tasks_handled.zip(node.reliability) {
+        facts = facts
+            .text(
+                "Tasks handled",
+                format!("{handled} under the current leader"),
+            )
+            .text("Reliability", format!("{score:.2}"));
+    }
     if let Some(pool) = &node.pool {
         facts = facts.cell(
             "Pool",

@@ -19,7 +19,7 @@ use crate::listener::connections;
 use crate::listener::tls::TlsProvider;
 
 /// Concurrent requests per connection.
-const STREAMS_MAX: u32 = 64;
+pub(super) const STREAMS_MAX: u32 = 64;
 
 /// Serves `service` over HTTP/2 and TLS until shutdown. A request has an
 /// [`prism_frontend::ApiConnection`] extension only if its client presented a certificate.

@@ -43,7 +43,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "prism-scheduler",
-        &["prism-types", "prism-spec", "prism-state"],
+        &["prism-types", "prism-agents", "prism-spec", "prism-state"],
     ),
     ("prism-services", &["prism-types", "prism-spec"]),
     (

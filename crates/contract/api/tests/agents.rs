@@ -130,7 +130,7 @@ fn the_example_of_each_program_route_parses() {
             .iter()
             .filter_map(|route| Some((route.agent_call()?, route.path))),
     );
-    assert_eq!(calls.len(), 8);
+    assert_eq!(calls.len(), 9);
     for (name, path) in calls {
         let content = &document["paths"][path]["post"]["requestBody"]["content"];
         let example = content["application/json"]["example"].to_string();

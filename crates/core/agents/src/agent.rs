@@ -27,6 +27,9 @@ pub struct AgentRecord {
     /// The agent that spawned this one.
     #[serde(rename = "pa", default, skip_serializing_if = "is_default")]
     pub parent: Option<AgentId>,
+    /// The type and version of a top-level agent that was created by key.
+    #[serde(rename = "ty", default, skip_serializing_if = "is_default")]
+    pub membership: Option<Box<crate::TypeMembership>>,
     /// The digest of the program, whose image and files are pinned to fixed versions.
     #[serde(rename = "pr")]
     pub program: Digest,
@@ -54,6 +57,9 @@ pub struct AgentRecord {
     /// The method schemas, as a JSON object.
     #[serde(rename = "me", default, skip_serializing_if = "is_default")]
     pub methods: Option<Box<Payload>>,
+    /// The names of the read-only methods.
+    #[serde(rename = "qs", default, skip_serializing_if = "is_default")]
+    pub queries: Option<Arc<BTreeSet<Text>>>,
     /// Limits on `usage`.
     #[serde(rename = "b", default, skip_serializing_if = "is_default")]
     pub budget: Option<Box<Budget>>,
@@ -114,6 +120,9 @@ pub struct AgentRecord {
     /// The last number given to a step or message.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub sequence: u64,
+    /// The highest sequence number of a step that a stash has dropped.
+    #[serde(rename = "dr", default, skip_serializing_if = "is_default")]
+    pub dropped: u64,
     /// The numbers of dependent records.
     #[serde(rename = "k", default, skip_serializing_if = "is_default")]
     pub counts: RecordCounts,
@@ -216,12 +225,18 @@ pub struct AgentRun {
     /// How far the replay is.
     #[serde(rename = "rp", default, skip_serializing_if = "is_default")]
     pub replay: ReplayStage,
+    /// Whether the run went idle with a query waiting. It then replays no further steps by itself.
+    #[serde(rename = "qi", default, skip_serializing_if = "is_default")]
+    pub idled: bool,
     /// Whether an upgrade or a drain needs a new process.
     #[serde(rename = "r", default, skip_serializing_if = "is_default")]
     pub replace: bool,
     /// The deadline for open steps. New steps are held meanwhile.
     #[serde(rename = "b", default, skip_serializing_if = "is_default")]
     pub stop_by: Option<TimeMs>,
+    /// When the idle process was frozen. It has saved its directory and uses no wall time.
+    #[serde(rename = "fz", default, skip_serializing_if = "is_default")]
+    pub frozen: Option<TimeMs>,
     /// Whether the process must stop now.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub stopping: bool,
@@ -321,6 +336,16 @@ impl AgentRecord {
         self.run
             .as_ref()
             .map_or(ReplayStage::Done, |run| run.replay)
+    }
+
+    /// Whether the agent has a frozen process that it does not need now.
+    pub fn is_frozen(&self) -> bool {
+        self.frozen_since().is_some()
+    }
+
+    pub(crate) fn frozen_since(&self) -> Option<TimeMs> {
+        let run = self.run.as_ref()?;
+        run.frozen.filter(|_| run.stopping || !self.needs_run())
     }
 
     /// The instance of the current run.

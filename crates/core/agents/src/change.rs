@@ -59,6 +59,9 @@ pub enum Record {
     /// The last version given to any shared key.
     #[serde(rename = "v")]
     KeyVersion(u64),
+    /// An agent type.
+    #[serde(rename = "y")]
+    Type(Arc<crate::AgentType>),
 }
 
 /// Identifies a [`Record`], and prints as its store key.
@@ -82,6 +85,8 @@ pub enum RecordKey {
     Key(Name, Text),
     /// The version counter.
     KeyVersion,
+    /// An agent type, by namespace and name.
+    Type(Name, Name),
 }
 
 impl AgentChange {
@@ -106,7 +111,7 @@ impl RecordKey {
             | Self::Timer(id, _)
             | Self::Subscription(id, _)
             | Self::Request(id, _) => Some(*id),
-            Self::Key(..) | Self::KeyVersion => None,
+            Self::Key(..) | Self::KeyVersion | Self::Type(..) => None,
         }
     }
 }
@@ -124,6 +129,7 @@ impl fmt::Display for RecordKey {
             Self::Request(id, request) => write!(f, "{id}/r/{request}"),
             Self::Key(namespace, key) => write!(f, "keys/{namespace}/{key}"),
             Self::KeyVersion => f.write_str("key-version"),
+            Self::Type(namespace, name) => write!(f, "types/{namespace}/{name}"),
         }
     }
 }
@@ -141,6 +147,7 @@ impl Record {
             Self::Request(r) => RecordKey::Request(r.agent, r.id),
             Self::Key(r) => RecordKey::Key(r.namespace.clone(), r.key.clone()),
             Self::KeyVersion(_) => RecordKey::KeyVersion,
+            Self::Type(r) => RecordKey::Type(r.namespace.clone(), r.name.clone()),
         }
     }
 
@@ -161,9 +168,18 @@ impl Record {
             Self::Message(r) => one(Some(&r.body)),
             Self::Request(r) => one(r.outcome.iter().flatten().find_map(StepResult::payload)),
             Self::Key(r) => one(Some(&r.value)),
-            Self::Timer(_) | Self::Subscription(_) | Self::KeyVersion(_) => one(None),
+            Self::Timer(_) | Self::Subscription(_) | Self::KeyVersion(_) | Self::Type(_) => {
+                one(None)
+            }
         };
-        payloads.into_iter().flatten()
+        let of_type = match self {
+            Self::Type(r) => Some(r.payloads()),
+            _ => None,
+        };
+        payloads
+            .into_iter()
+            .flatten()
+            .chain(of_type.into_iter().flatten())
     }
 
     /// Estimates the record's size in memory.
@@ -179,6 +195,11 @@ impl Record {
                 .flat_map(|entry| &entry.command)
                 .map(|word| word.len() + size_of::<String>())
                 .chain(r.warnings().iter().map(|warning| warning.len()))
+                .chain(
+                    r.queries
+                        .iter()
+                        .flat_map(|all| all.iter().map(|it| it.len())),
+                )
                 .sum(),
             Self::Step(r) => {
                 r.name.len()

@@ -65,6 +65,10 @@ impl AgentTable {
             (counts == agent.counts, "wrong record counts"),
             (follows_parent, "missed a change of its parent"),
             (
+                agent.membership.is_some() == self.type_of(agent).is_some(),
+                "its type is missing",
+            ),
+            (
                 agent.run.is_some() || counts.running_steps == 0,
                 "a step runs without a process",
             ),
@@ -87,6 +91,7 @@ impl AgentTable {
         let must_wait = match step.wait.as_deref() {
             Some(StepWait::Message { subject, .. }) => !self
                 .messages(agent.id)
+                .filter(|message| !agent.is_query_call(message))
                 .any(|message| subject.is_none() || message.subject == *subject),
             Some(StepWait::Call { to: other, .. } | StepWait::Join(other)) => self
                 .agent(*other)

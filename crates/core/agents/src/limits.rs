@@ -5,6 +5,10 @@ pub use prism_types::agent::{DEPTH_MAX, NAME_BYTES_MAX, PAYLOAD_MAX};
 
 /// Agents in a cluster.
 pub const AGENTS_MAX: usize = 1_000_000;
+/// Agent types in a namespace.
+pub const TYPES_MAX: usize = 1_000;
+/// Versions that a type retains for rollbacks.
+pub const VERSIONS_KEPT: usize = 10;
 /// Direct children of an agent, including finished ones.
 pub const CHILDREN_MAX: u32 = 1_000;
 /// Steps in a journal.
@@ -47,6 +51,10 @@ pub const ARCHIVE_AFTER: Millis = Millis(30_000);
 pub const ARCHIVE_RECORDS_MAX: usize = 500;
 /// How long the reply to an outside call is kept.
 pub const CALL_RETENTION: Millis = Millis(3_600_000);
+/// How long the reply to an outside call of a read-only method is kept. Clients poll such methods.
+pub const QUERY_RETENTION: Millis = Millis(60_000);
+/// Read-only methods of an agent.
+pub const QUERY_METHODS_MAX: usize = 100;
 /// How long the outcome of an approval is kept for late answers.
 pub const APPROVAL_RETENTION: Millis = Millis(7 * Millis::DAY.0);
 /// Changes after which a command leaves further work to the next tick.

@@ -49,6 +49,15 @@ pub enum ProgramCall {
         /// The new directory version, if it changed.
         directory: Option<BlobRef>,
     },
+    /// Like `Suspend`, but the host keeps the process, frozen. A later `Suspend` stops it.
+    Freeze {
+        /// The steps that the program is blocked on.
+        awaited: Vec<Text>,
+        /// The new directory version, if it changed.
+        directory: Option<BlobRef>,
+    },
+    /// Reports that a frozen process continues.
+    Thaw,
     /// Completes the agent.
     Complete {
         /// The result.
@@ -73,6 +82,10 @@ pub enum ProgramCall {
     Interrupt(Text, Text),
     /// Fails a queued call that does not match the agent's methods.
     RefuseCall(Id, StepError),
+    /// Replaces the names of the read-only methods.
+    DeclareQueries(Vec<Text>),
+    /// Answers a call of a read-only method, without a step.
+    AnswerQuery(Id, Result<Payload, StepError>),
 }
 
 /// A request for a step.

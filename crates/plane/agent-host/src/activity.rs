@@ -70,14 +70,14 @@ impl RunActivity {
 
     /// Returns the awaited steps if the program is blocked in suspendable waits and nothing else.
     pub fn awaited_steps(&self) -> Option<Vec<String>> {
-        if self.calls.is_empty() || !self.steps.is_empty() {
+        if !self.steps.is_empty() {
             return None;
         }
         let mut names = BTreeSet::<&String>::new();
         for steps in self.calls.values() {
             names.extend(steps.as_ref()?);
         }
-        Some(names.into_iter().cloned().collect())
+        (!names.is_empty()).then(|| names.into_iter().cloned().collect())
     }
 
     /// Whether the directory may hold writes of a step whose outcome is about to be recorded.
@@ -104,6 +104,8 @@ fn suspendable_steps(call: &AgentCall) -> Option<Vec<String>> {
         AgentCall::Wait(wait) if wait.timeout.is_none() && wait.suspend != Some(false) => {
             Some(wait.steps.clone())
         }
+        // A query wakes the agent without a step.
+        AgentCall::Query(query) if query.waits() => Some(Vec::new()),
         _ => None,
     }
 }
@@ -119,6 +121,7 @@ mod tests {
     #[test]
     fn only_suspendable_waits_allow_a_suspension() {
         let mut activity = RunActivity::default();
+        begin(&mut activity, "query", "{}");
         assert_eq!(activity.awaited_steps(), None);
         begin(&mut activity, "step", r#"{"name":"a","receive":{}}"#);
         begin(&mut activity, "wait", r#"{"steps":["a","b"]}"#);

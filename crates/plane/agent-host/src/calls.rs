@@ -19,7 +19,11 @@ pub(crate) const HELD_SAVE_DELAY: Duration = Duration::from_secs(5);
 pub(crate) fn outlives_client(call: &AgentCall) -> bool {
     !matches!(
         call,
-        AgentCall::Start(_) | AgentCall::Step(_) | AgentCall::Wait(_) | AgentCall::Stream(_)
+        AgentCall::Start(_)
+            | AgentCall::Step(_)
+            | AgentCall::Wait(_)
+            | AgentCall::Stream(_)
+            | AgentCall::Query(_)
     )
 }
 
@@ -69,7 +73,9 @@ impl HostedRun {
             AgentCall::CancelSteps(cancel) => self.cancel_steps(cancel).await,
             AgentCall::Wait(wait) => self.wait_for_first(wait).await,
             AgentCall::Stream(body) => self.append_stream(body).await.map(|()| AgentReply::Done),
-            AgentCall::Start(_) | AgentCall::Fail(_) => self.long_poll(call, |_| false).await,
+            AgentCall::Start(_) | AgentCall::Fail(_) | AgentCall::Query(_) => {
+                self.long_poll(call, |_| false).await
+            }
             AgentCall::Stash(_) | AgentCall::Checkpoint | AgentCall::Complete(_) => {
                 self.save_with(call).await
             }

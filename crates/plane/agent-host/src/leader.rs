@@ -1,5 +1,6 @@
 //! Sends a run's calls to the leader, and resends them through leader changes.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prism_agents::BlobRef;
@@ -74,16 +75,19 @@ impl HostedRun {
         }
     }
 
-    /// Repeats a call while the leader holds it or returns a step for which `repeat` is true.
+    /// Repeats a call while the leader holds it, has no query yet, or returns a step for which
+    /// `repeat` is true.
     pub async fn long_poll(
         &self,
         call: AgentCall,
         repeat: impl Fn(&StepView) -> bool,
     ) -> Result<AgentReply, Rejection> {
+        let awaits_query = matches!(&call, AgentCall::Query(query) if query.waits());
         let call = program_call(call);
         loop {
             match program_reply(self.send(&call).await?)? {
                 Some(AgentReply::Step(step)) if repeat(&step) => {}
+                Some(AgentReply::Query(next)) if awaits_query && next.call.is_none() => {}
                 Some(reply) => return Ok(reply),
                 None => {}
             }
@@ -93,7 +97,11 @@ impl HostedRun {
 
     pub async fn status(&self) -> Result<RunStatus, Rejection> {
         match self.send(&HostCall::Status).await? {
-            HostReply::Status(status) => Ok(status),
+            HostReply::Status(status) => {
+                let keep_warm_ms = status.keep_warm.map_or(0, |time| time.0);
+                self.keep_warm_ms.store(keep_warm_ms, Ordering::Relaxed);
+                Ok(status)
+            }
             _ => Err(unexpected_reply()),
         }
     }

@@ -130,6 +130,11 @@ impl SecretMask {
             AgentCall::Stash(stash) => _ = self.json(&mut stash.state),
             AgentCall::Complete(complete) => _ = self.json(complete.result.as_mut()?),
             AgentCall::Fail(fail) => self.text(&mut fail.message),
+            AgentCall::Query(query) => {
+                let reply = query.reply.as_mut()?;
+                reply.error.iter_mut().for_each(|error| self.text(error));
+                self.json(reply.result.as_mut()?);
+            }
             AgentCall::Start(_)
             | AgentCall::Wait(_)
             | AgentCall::CancelSteps(_)
@@ -252,6 +257,8 @@ mod tests {
                 "step",
                 r#"{"name":"a","spawn":{"name":"b","command":[$],"input":$}}"#,
             ),
+            ("query", r#"{"reply":{"call":"c","result":$}}"#),
+            ("query", r#"{"reply":{"call":"c","error":$}}"#),
             ("stash", r#"{"number":1,"state":$}"#),
             ("complete", r#"{"result":$}"#),
             ("fail", r#"{"message":$}"#),

@@ -1,8 +1,8 @@
 //! Converts the API's actions to those of the state machine.
 
 use prism_agents::{
-    AgentName, Budget, ChildEntry, KeyWrite, NewChild, NewMessage, StepAction, StepError, StepKind,
-    Text,
+    AgentName, Budget, ChildEntry, KeyWrite, NewChild, NewMessage, Payload, StepAction, StepError,
+    StepKind, Text,
 };
 use prism_api::agent::{
     Action, ApprovalAction, BudgetBody, CallAction, ReplyAction, SendAction, SetAction, Span,
@@ -58,7 +58,10 @@ impl AgentService {
                 timeout: millis(receive.timeout),
             },
             Action::Call(call) => self.call_action(store, call).await?,
-            Action::Reply(reply) => self.reply_action(context, reply).await?,
+            Action::Reply(reply) => {
+                let (call, outcome) = self.reply_outcome(context, reply).await?;
+                StepAction::Reply { call, outcome }
+            }
             Action::Approval(request) => approval(store, request).await?,
             Action::Spawn(spawn) => StepAction::Spawn(Box::new(child(store, spawn).await?)),
             Action::Join(target) => StepAction::Join(target.agent.parse()?),
@@ -82,7 +85,10 @@ impl AgentService {
         let to: AgentName = call.to.parse()?;
         let callee = self
             .control
-            .read(|s| s.agents().named(store.namespace, &to).cloned())
+            .read(|s| {
+                s.agent_recipient(store.namespace, &to, self.control.now())
+                    .ok()
+            })
             .await;
         if let Some(callee) = &callee {
             match self.check_call(callee, &call.method, &call.body).await {
@@ -102,7 +108,11 @@ impl AgentService {
     }
 
     /// An invalid result fails the call, so that the caller does not wait for its deadline.
-    async fn reply_action(&self, context: &CallContext, reply: &ReplyAction) -> Result<StepAction> {
+    pub(crate) async fn reply_outcome(
+        &self,
+        context: &CallContext,
+        reply: &ReplyAction,
+    ) -> Result<(Id, Result<Payload, StepError>)> {
         let call = parse_id("reply.call", &reply.call)?;
         let outcome = match &reply.result {
             None => Err(StepError::new(
@@ -119,7 +129,7 @@ impl AgentService {
                 Err(error) => Err(error.into()),
             },
         };
-        Ok(StepAction::Reply { call, outcome })
+        Ok((call, outcome))
     }
 }
 

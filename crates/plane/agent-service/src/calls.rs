@@ -70,6 +70,7 @@ impl AgentService {
                     .await;
             }
             AgentCall::Wait(wait) => return self.wait(context, wait).await,
+            AgentCall::Query(query) => return Box::pin(self.query(context, query)).await,
             AgentCall::Stash(stash) => self.stash(context, stash, directory).await?,
             AgentCall::CancelSteps(cancel) => self.cancellation(cancel, directory).await?,
             AgentCall::Checkpoint => ProgramCall::Checkpoint(directory),

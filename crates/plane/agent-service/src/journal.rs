@@ -67,10 +67,12 @@ impl AgentService {
         let steps = self.control.read(read).await;
         let open = steps.iter().filter(|step| step.is_open());
         let open_steps = Vec::from_iter(open.map(|step| views::step(step, None)));
+        let queries = agent.queries.iter().flat_map(|names| names.iter());
         Ok(StartReply {
             features: self.control.read(crate::replays::features).await,
             open_steps,
             history: history(&steps),
+            queries: Vec::from_iter(queries.map(ToString::to_string)),
             name: agent.name.to_string(),
             namespace: agent.namespace.to_string(),
             fence,

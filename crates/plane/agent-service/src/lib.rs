@@ -17,6 +17,7 @@ mod journal;
 mod long_poll;
 mod methods;
 mod payloads;
+mod queries;
 mod replays;
 mod rights;
 mod schema;

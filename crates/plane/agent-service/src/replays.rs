@@ -48,7 +48,10 @@ pub(crate) fn has_replay_format(state: &State) -> bool {
 
 /// The optional features that the response to `start` advertises. An agent host that lacks them drops the field.
 pub(crate) fn features(state: &State) -> Vec<String> {
-    Vec::from_iter(has_replay_format(state).then(|| "replay".to_owned()))
+    match has_replay_format(state) {
+        true => vec!["replay".to_owned(), "queries".to_owned()],
+        false => Vec::new(),
+    }
 }
 
 pub(crate) fn options(step: &StepCall) -> ReplayOptions {

@@ -5,8 +5,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, Json, StartBody, StartReply,
-    StashBody, StashReply, StepBody, StepCall, StepView, StreamBody, WaitBody,
+    CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, Json, QueryBody, QueryReply,
+    StartBody, StartReply, StashBody, StashReply, StepBody, StepCall, StepView, StreamBody,
+    WaitBody,
 };
 
 /// Bounds error messages, which can quote the request.
@@ -35,6 +36,8 @@ pub enum AgentCall {
     Stream(StreamBody),
     /// Cancels steps or a fiber.
     CancelSteps(CancelStepsBody),
+    /// Serves read-only methods, and returns [`AgentReply::Query`].
+    Query(QueryBody),
 }
 
 // Costs are the only floats, and JSON has no NaN.
@@ -53,6 +56,7 @@ impl AgentCall {
         "complete",
         "fail",
         "stream",
+        "query",
     ];
 
     /// Parses the JSON body of the call `name`.
@@ -90,6 +94,11 @@ impl AgentCall {
             "complete" => Self::Complete(parse_body(body)?),
             "fail" => Self::Fail(parse_body(body)?),
             "stream" => Self::Stream(parse_body(body)?),
+            "query" => {
+                let query: QueryBody = parse_body(body)?;
+                query.check().map_err(invalid)?;
+                Self::Query(query)
+            }
             _ => {
                 let (name, known) = (one_line(name), Self::NAMES.join(", "));
                 let message = format!("unknown call `{name}`; use one of {known}");
@@ -111,6 +120,7 @@ impl AgentCall {
             Self::Complete(_) => "complete",
             Self::Fail(_) => "fail",
             Self::Stream(_) => "stream",
+            Self::Query(_) => "query",
         }
     }
 }
@@ -126,6 +136,8 @@ pub enum AgentReply {
     Stash(StashReply),
     /// The reply to all other calls.
     Done,
+    /// The reply to `query`.
+    Query(QueryReply),
 }
 
 impl Eq for AgentReply {}
@@ -137,6 +149,7 @@ impl AgentReply {
             Self::Start(start) => Json::of(start),
             Self::Step(step) => Json::of(step),
             Self::Stash(stash) => Json::of(stash),
+            Self::Query(query) => Json::of(query),
             Self::Done => Json::of(&EmptyBody {}),
         };
         json.into_string().into_bytes()

@@ -6,15 +6,18 @@
 mod action;
 mod call;
 mod divergence;
+mod feed;
 mod json;
 mod manage;
 mod policy;
 pub mod preview;
 mod program;
+mod query;
 mod span;
 mod step;
 mod stream;
 mod token;
+mod types;
 mod view;
 
 pub use action::{
@@ -24,6 +27,7 @@ pub use action::{
 };
 pub use call::{AgentCall, AgentReply, parse_body};
 pub use divergence::{DivergenceView, DivergentStep};
+pub use feed::FeedEvent;
 pub use json::Json;
 pub use manage::{
     ApprovalAnswer, ApprovalDecision, ApprovalState, ApprovalView, CallBody, CallState, CallView,
@@ -34,12 +38,17 @@ pub use program::{
     CompleteBody, EmptyBody, FailBody, HistoryEntry, MethodSchemas, StartBody, StartReply,
     StashBody, StashReply, StashView, StreamBody, WaitBody,
 };
+pub use query::{QueryBody, QueryCall, QueryReply};
 pub use span::Span;
 pub use step::{
     FinishBody, FinishError, OnCrash, StepBody, StepCall, StepError, StepState, StepUsage, StepView,
 };
 pub use stream::{STREAM_STATE_HEADER, StreamState};
 pub use token::{AgentTokenBody, AgentTokenKind};
+pub use types::{
+    AgentTypeDeployed, AgentTypeRollbackBody, AgentTypeSchedule, AgentTypeState, AgentTypeVersion,
+    AgentTypeView,
+};
 pub use view::{
     AgentApplied, AgentFile, AgentState, AgentStateView, AgentUsage, AgentView, BudgetBody,
     BudgetView,

@@ -52,12 +52,15 @@ wire! {
         pub stashes: BTreeMap<String, StashView>,
         /// Steps that have not finished.
         pub open_steps: Vec<StepView>,
-        /// Optional parts of the API that the servers and the node support: `replay`.
+        /// Optional parts of the API that the servers and the node support: `replay` and `queries`.
         #[serde(default)]
         pub features: Vec<String>,
         /// Steps with a recorded outcome, in the order in which they finished.
         #[serde(default)]
         pub history: Vec<HistoryEntry>,
+        /// Names of the read-only methods that a run has declared.
+        #[serde(default)]
+        pub queries: Vec<String>,
     }
 
     /// A step whose outcome a replay returns.

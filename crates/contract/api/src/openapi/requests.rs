@@ -159,6 +159,8 @@ fn agent_example(op: Op) -> Value {
         }
         Op::AgentPut => json!({"agent": "nap", "command": ["sleep", "600"]}),
         Op::AgentUpgrade => json!({"agent": "nap", "command": ["sleep", "900"]}),
+        Op::AgentTypePut => json!({"agent": "chat", "command": ["sleep", "600"]}),
+        Op::AgentTypeRollback => json!({"version": 1}),
         Op::AgentResume => json!({"budget": {"cost": 20}}),
         Op::AgentSend | Op::TopicPublish => json!({"body": {"focus": "tides"}}),
         Op::AgentCallCreate => json!({"method": "review", "body": {"draft": 2}}),
@@ -172,6 +174,7 @@ fn agent_example(op: Op) -> Value {
         Op::AgentFinish => json!({"name": "search", "result": 3, "usage": {"tokens": 120}}),
         Op::AgentWait => json!({"steps": ["search"], "timeout": "10s"}),
         Op::AgentCancelSteps => json!({"steps": ["fetch"]}),
+        Op::AgentQuery => json!({"methods": ["status"]}),
         Op::AgentStash => json!({"number": 1, "state": {"page": 2}}),
         Op::AgentComplete => json!({"result": {"sources": 3}}),
         Op::AgentFail => json!({"message": "no source was found"}),

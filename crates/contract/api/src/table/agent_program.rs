@@ -4,8 +4,8 @@
 use prism_types::Noun;
 
 use crate::agent::{
-    CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, StartBody, StartReply,
-    StashBody, StashReply, StepBody, StepView, WaitBody,
+    CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, QueryBody, QueryReply,
+    StartBody, StartReply, StashBody, StashReply, StepBody, StepView, WaitBody,
 };
 use crate::route::{Param, ParamKind, Route};
 use crate::row::{WITHIN, param, post};
@@ -53,6 +53,10 @@ declare_routes! {
 
     /// Save a fiber's state and drop its finished steps
     AgentStash(StashBody) -> StashReply = call("/api/v1/agents/{name}/stash");
+
+    /// Declare read-only methods, wait at most 30 seconds for a call of one, or answer that call
+    AgentQuery(QueryBody) -> QueryReply = call("/api/v1/agents/{name}/query")
+        .long_poll();
 
     /// Complete an agent with a result
     AgentComplete(CompleteBody) -> EmptyBody = call("/api/v1/agents/{name}/complete")

@@ -6,7 +6,7 @@ use prism_types::{AgentId, Id, Millis, Reason, Rejection};
 
 use super::finish::{Outcome, bounded};
 use super::{Draft, Result};
-use crate::limits::CALL_RETENTION;
+use crate::limits::{CALL_RETENTION, QUERY_RETENTION};
 use crate::name::check_name;
 use crate::table::WaitKey;
 use crate::{
@@ -39,7 +39,9 @@ impl Draft<'_> {
     ) -> Result<()> {
         check_name("method", method)?;
         let caller = &self.table.agents[&step.agent];
-        self.check_cycle(caller.id, to, StepKind::Call)?;
+        if !self.agent(to).is_query(method) {
+            self.check_cycle(caller.id, to, StepKind::Call)?;
+        }
         let message = self.post(
             to,
             Some(&caller.name),
@@ -94,9 +96,13 @@ impl Draft<'_> {
         match self.get(&RecordKey::Request(callee, call)) {
             Some(Record::Request(request)) if request.outcome.is_none() => {
                 self.remove(RecordKey::Message(callee, request.message));
+                let retention = match &request.method {
+                    Some(method) if self.agent(callee).is_query(method) => QUERY_RETENTION,
+                    _ => CALL_RETENTION,
+                };
                 self.put(Record::Request(Arc::new(RequestRecord {
                     outcome: Some(bounded(outcome)),
-                    due: self.now.after(CALL_RETENTION),
+                    due: self.now.after(retention),
                     ..Arc::unwrap_or_clone(request)
                 })));
                 true

@@ -14,6 +14,7 @@ use crate::{
 
 impl Draft<'_> {
     pub fn create(&mut self, new: &NewAgent) -> Result {
+        self.check_not_type(new)?;
         if let Some(parent) = new.name.parent() {
             return reject(
                 Reason::Invalid,
@@ -98,7 +99,7 @@ impl Draft<'_> {
         reject(Reason::Conflict, format!("agent {} {problem}", new.name))
     }
 
-    fn insert(&mut self, new: &NewAgent) -> Result<()> {
+    pub fn insert(&mut self, new: &NewAgent) -> Result<()> {
         check_limit(
             self.table.agents.len(),
             AGENTS_MAX,
@@ -117,6 +118,7 @@ impl Draft<'_> {
             namespace: new.namespace.clone(),
             name: new.name.clone(),
             parent: None,
+            membership: None,
             program: new.program,
             epochs: ProgramEpochs {
                 current: 1,
@@ -129,6 +131,7 @@ impl Draft<'_> {
             entry: None,
             input: new.input.clone().map(Box::new),
             methods: new.methods.clone().map(Box::new),
+            queries: None,
             budget: new.budget.boxed(),
             usage: Usage::default(),
             phase: AgentPhase::Active,
@@ -149,6 +152,7 @@ impl Draft<'_> {
             archives: Box::default(),
             result: None,
             sequence: 0,
+            dropped: 0,
             counts: RecordCounts::default(),
             created: self.now,
             updated: self.now,

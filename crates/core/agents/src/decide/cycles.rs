@@ -36,7 +36,7 @@ impl Draft<'_> {
             }
             for step in self.table.open_steps(id) {
                 visited += 1;
-                if let Some(next) = target(step)
+                if let Some(next) = self.target(step)
                     && step.kind == kind
                 {
                     reached_from.entry(next).or_insert_with(|| {
@@ -86,7 +86,7 @@ impl Draft<'_> {
             }
             for step in self.open_steps(id) {
                 if step.awaited == agent.fence {
-                    let next = target(&step)?;
+                    let next = self.target(&step)?;
                     pending.push(next);
                     waits.insert(id, (step, next));
                 }
@@ -94,11 +94,13 @@ impl Draft<'_> {
         }
         Some(waits)
     }
-}
 
-fn target(step: &StepRecord) -> Option<AgentId> {
-    match step.wait.as_deref()? {
-        StepWait::Call { to, .. } | StepWait::Join(to) => Some(*to),
-        _ => None,
+    /// The agent that must make progress for the step to finish. A waiting agent answers queries.
+    fn target(&self, step: &StepRecord) -> Option<AgentId> {
+        match step.wait.as_deref()? {
+            StepWait::Call { to, method, .. } if self.table.agent(*to)?.is_query(method) => None,
+            StepWait::Call { to, .. } | StepWait::Join(to) => Some(*to),
+            _ => None,
+        }
     }
 }

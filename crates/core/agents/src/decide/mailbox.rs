@@ -10,8 +10,8 @@ use crate::name::check_name;
 use crate::query::{LAST_ID, of_agent};
 use crate::table::WaitKey;
 use crate::{
-    AgentName, MessageRecord, NewMessage, Payload, Record, RecordKey, StepRecord, StepResult,
-    StepWait, Subscription, Text,
+    AgentName, AgentPhase, MessageRecord, NewMessage, Payload, Record, RecordKey, StepRecord,
+    StepResult, StepWait, Subscription, Text,
 };
 
 impl<'a> Draft<'a> {
@@ -21,7 +21,7 @@ impl<'a> Draft<'a> {
         from: Option<&AgentName>,
         new: &NewMessage,
     ) -> Result<u64> {
-        let to = self.find(namespace, &new.to)?;
+        let to = self.find_or_create(namespace, &new.to)?;
         self.post(to, from, new.subject.as_ref(), &new.body, None)
     }
 
@@ -41,7 +41,9 @@ impl<'a> Draft<'a> {
         if agent.is_finished() {
             return self.wrong_state(to, "receive messages");
         }
-        let receiver = self.receiver(to, subject);
+        let is_query = call.is_some() && subject.is_some_and(|method| agent.is_query(method));
+        let wakes = is_query && agent.phase == AgentPhase::Waiting;
+        let receiver = self.receiver(to, subject).filter(|_| !is_query);
         if receiver.is_none() {
             if agent.counts.messages >= MAILBOX_MAX {
                 return reject(
@@ -53,6 +55,9 @@ impl<'a> Draft<'a> {
                 );
             }
             self.check_memory(&agent.namespace)?;
+        }
+        if wakes {
+            self.set_phase(to, AgentPhase::Active, None);
         }
         let id = self.next_sequence(to);
         let message = Arc::new(MessageRecord {
@@ -97,7 +102,9 @@ impl<'a> Draft<'a> {
             {
                 continue;
             }
-            match self.receiver(message.agent, message.subject.as_ref()) {
+            let is_query = self.agent(message.agent).is_query_call(&message);
+            let receiver = self.receiver(message.agent, message.subject.as_ref());
+            match receiver.filter(|_| !is_query) {
                 Some(step) => self.end_wait(step, Ok(StepResult::Message(message))),
                 None => self.put(Record::Message(message)),
             }
@@ -118,7 +125,7 @@ impl<'a> Draft<'a> {
         subject: Option<&Text>,
     ) -> Option<Arc<MessageRecord>> {
         let remaining = |number: u64| match self.get(&RecordKey::Message(id, number))? {
-            Record::Message(message) => Some(message),
+            Record::Message(message) if !self.agent(id).is_query_call(&message) => Some(message),
             _ => None,
         };
         match subject {

@@ -12,17 +12,22 @@ mod cycles;
 mod draft;
 mod files;
 mod finish;
+mod freezes;
 mod journal;
 mod keys;
 mod lifecycle;
 mod mailbox;
 mod program;
+mod queries;
 mod races;
 mod replay;
 mod restored;
 mod resume;
+mod rollout;
 mod runs;
 mod timers;
+mod type_schedule;
+mod types;
 mod usage;
 
 use prism_types::{Reason, Rejection, TimeMs};
@@ -40,6 +45,10 @@ pub fn decide(table: &AgentTable, command: &AgentCommand, now: TimeMs) -> Result
     let mut draft = Draft::new(table, now);
     let reply = dispatch(&mut draft, command)?;
     draft.run_cascades();
+    draft.follow_types(matches!(
+        command,
+        AgentCommand::EndRun(_, _, crate::RunEnd::Lost)
+    ));
     let changes = draft.into_changes()?;
     Ok(Decision { changes, reply })
 }
@@ -75,7 +84,7 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         C::Answer(id, answer) => return d.answer(d.known(*id)?, answer),
         C::SetKey(namespace, write) => return d.set_key(namespace, write).map(CommandReply::Key),
         C::StartRun(id, instance) => return d.start_run(d.known(*id)?, *instance),
-        C::Upgrade(id, upgrade) => d.upgrade(d.known(*id)?, upgrade)?,
+        C::Upgrade(id, upgrade) => d.upgrade(d.without_type(*id)?, upgrade)?,
         C::SetRunners(id, all) => d.update(d.known(*id)?, |it| it.runners = Some(all.clone())),
         C::Pause(id) => d.pause(d.known(*id)?)?,
         C::Resume(id, resume) => d.resume(d.known(*id)?, resume)?,
@@ -100,6 +109,7 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         C::Archive(blob, archive) => d.archive(*blob, archive)?,
         C::Unarchive(blob, archive) => d.unarchive(*blob, archive)?,
         C::ClockStepped(by) => d.step_clock(*by),
+        C::Type(command) => return d.type_command(command),
         C::Tick => d.tick(),
     }
     Ok(CommandReply::Done)

@@ -39,6 +39,7 @@ impl Draft<'_> {
                 return Ok(CommandReply::Done);
             }
             (P::Suspend { .. }, _) if stopping => return Ok(CommandReply::Suspended(true)),
+            (P::Freeze { .. }, _) if stopping => return Ok(CommandReply::Suspended(false)),
             _ if run.is_none() => return self.fenced(id),
             // Accept outcomes and reports until another run has replaced this one.
             (P::Finish(_) | P::Files(_) | P::ReportCpu(_), _) => {}
@@ -60,11 +61,9 @@ impl Draft<'_> {
             P::CancelSteps(cancel) => return self.cancel_steps(id, cancel),
             P::TimeOut(name) => self.stop_overdue(self.require_step(id, name)?),
             P::Stash(stash) => return self.stash(id, stash),
-            P::Suspend { awaited, directory } => {
-                return self
-                    .suspend(id, awaited, *directory)
-                    .map(CommandReply::Suspended);
-            }
+            P::Suspend { awaited, directory } => return self.release(id, awaited, *directory),
+            P::Freeze { awaited, directory } => return self.freeze(id, awaited, *directory),
+            P::Thaw => self.thaw(id),
             P::Checkpoint(directory) => self.commit_directory(id, *directory),
             P::Complete { result, directory } => {
                 self.commit_directory(id, *directory);
@@ -76,6 +75,8 @@ impl Draft<'_> {
             P::ReportCpu(total) => self.charge_cpu(id, *total),
             P::Interrupt(step, cause) => self.interrupt_command(id, step, cause)?,
             P::RefuseCall(call, error) => _ = self.reply(id, *call, &Err(error.clone())),
+            P::DeclareQueries(methods) => self.declare_queries(id, methods)?,
+            P::AnswerQuery(call, outcome) => self.answer_query(id, *call, outcome),
         }
         Ok(CommandReply::Done)
     }
@@ -167,7 +168,12 @@ impl Draft<'_> {
 
     /// Suspends the agent until one of the named steps finishes, and returns whether it did. The
     /// directory is committed in either case.
-    fn suspend(&mut self, id: AgentId, names: &[Text], directory: Option<BlobRef>) -> Result<bool> {
+    pub fn suspend(
+        &mut self,
+        id: AgentId,
+        names: &[Text],
+        directory: Option<BlobRef>,
+    ) -> Result<bool> {
         let mut steps = self.awaited_steps(id, names)?;
         // A receive can lose one wait while another still needs it.
         for step in steps.iter_mut().filter(|step| step.is_set_aside()) {
@@ -176,13 +182,20 @@ impl Draft<'_> {
         }
         self.commit_directory(id, directory);
         let agent = self.agent(id);
-        let idle = agent.phase == AgentPhase::Active && agent.counts.running_steps == 0;
+        let is_frozen = agent.phase == AgentPhase::Waiting && agent.is_frozen();
+        let idle =
+            (agent.phase == AgentPhase::Active || is_frozen) && agent.counts.running_steps == 0;
         let blocks =
             |step: &StepRecord| step.state == StepState::Waiting || step.is_backing_off(self.now);
         if agent.external || !idle || !steps.iter().all(blocks) {
             return Ok(false);
         }
-        let awaited = agent.fence;
+        let awaited = self.agent(id).fence;
+        self.forget_awaited(id);
+        if !self.queued_queries(id).is_empty() {
+            self.update_run(id, |run| run.idled = true);
+            return Ok(false);
+        }
         for step in steps {
             self.put_step(StepRecord { awaited, ..step });
         }

@@ -2,12 +2,16 @@
 
 mod access;
 mod attention;
+mod browser;
 mod cancellation;
+mod feed;
 mod jobs;
 mod messages;
+mod queries;
 mod rights;
 mod steps;
 mod tokens;
+mod types;
 
 use prism_api::Role;
 use serde_json::{Value, json};

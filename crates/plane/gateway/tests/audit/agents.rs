@@ -26,6 +26,12 @@ pub async fn lifecycle() -> Vec<Op> {
     a.check(Op::AgentUpgrade, "a", spec).await;
     a.check(Op::AgentCancel, "a", "").await;
     a.check(Op::AgentDelete, "a", "").await;
+    for program in ["old", "new"] {
+        let spec = format!(r#"{{"agent": "chat", "command": ["{program}"]}}"#);
+        a.check(Op::AgentTypePut, "chat", &spec).await;
+    }
+    a.check(Op::AgentTypeRollback, "chat", "").await;
+    a.check(Op::AgentTypeDelete, "chat", "").await;
     a.finish().await
 }
 
@@ -64,6 +70,7 @@ pub async fn program_calls() -> Vec<Op> {
         .await;
     a.check(Op::AgentStash, RUN, r#"{"number": 1, "state": 1}"#)
         .await;
+    a.check(Op::AgentQuery, RUN, r#"{"methods": ["m"]}"#).await;
     a.check(Op::AgentComplete, RUN, "").await;
     start_agent(&a, "b").await;
     a.check(Op::AgentFail, "b?fence=1", r#"{"message": "stopped"}"#)

@@ -9,6 +9,7 @@ use crate::route::{Op, Route};
 mod access;
 mod agent_messages;
 mod agent_program;
+mod agent_types;
 mod agents;
 mod builds;
 mod cluster;
@@ -64,6 +65,7 @@ parts! {
     agents,
     agent_messages,
     agent_program,
+    agent_types,
     running_work,
     access,
     usage,

@@ -91,6 +91,8 @@ pub enum AgentCommand {
     /// Compensates for a wall-clock jump: shifts the grace deadlines and usage timestamps of runs
     /// by this many milliseconds.
     ClockStepped(i64),
+    /// A command on agent types.
+    Type(crate::AgentTypeCommand),
     /// Does a bounded part of the work that is due.
     Tick,
 }
@@ -197,6 +199,8 @@ pub enum CommandReply {
     Answered(ApprovalAnswer),
     /// The key after the write.
     Key(KeyResult),
+    /// A type's current version, and whether the command changed the type.
+    Deployed(u32, bool),
 }
 
 /// The effect of an accepted command.

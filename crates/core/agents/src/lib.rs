@@ -30,6 +30,7 @@ mod result;
 mod status;
 mod step;
 mod table;
+mod types;
 
 pub use action::{KeyWrite, NewChild, NewMessage, StepAction};
 pub use agent::{AgentRecord, AgentRun, ChildEntry, JobWant, ProcessWant, RecordCounts};
@@ -57,3 +58,8 @@ pub use result::{ApprovalAnswer, ApprovalOutcome, KeyResult, StepError, StepResu
 pub use status::{AgentCause, AgentPhase, AgentReason, AgentState};
 pub use step::{OnCrash, StepKind, StepRecord, StepState, StepWait};
 pub use table::AgentTable;
+pub use types::{
+    AgentType, AgentTypeCommand, KeyedCall, NewVersion, RolloutHalt, RolloutPlan, ScheduleFiring,
+    Trial, TrialTally, TypeMembership, TypeRollout, TypeSchedule, TypeTemplate, TypeVersion,
+    VersionCount,
+};

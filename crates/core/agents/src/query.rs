@@ -85,7 +85,7 @@ impl AgentTable {
         self.states.get(&state).copied().unwrap_or(0)
     }
 
-    /// The number of agents with this program.
+    /// The number of agents and versions of types with this program.
     pub fn program_users(&self, program: &Digest) -> usize {
         self.programs.get(program).copied().unwrap_or(0)
     }
@@ -190,7 +190,9 @@ impl AgentTable {
 
     /// When [`crate::AgentCommand::Tick`] has work. The time may be in the past.
     pub fn next_timer(&self) -> Option<TimeMs> {
-        self.deadlines.first().map(|(at, _)| *at)
+        let schedule = self.types.due.first().map(|(at, _)| *at);
+        let deadline = self.deadlines.first().map(|(at, _)| *at);
+        deadline.into_iter().chain(schedule).min()
     }
 
     /// Visits every blob that a record names, with its namespace. A blob may be visited twice.
@@ -200,6 +202,8 @@ impl AgentTable {
             for blob in record.payloads().filter_map(Payload::blob) {
                 if let Record::Key(key) = &record {
                     visit(&key.namespace, BlobKind::Payload, blob);
+                } else if let Record::Type(of) = &record {
+                    visit(&of.namespace, BlobKind::Payload, blob);
                 } else if let Some(agent) = agent() {
                     visit(&agent.namespace, BlobKind::Payload, blob);
                 }
@@ -237,6 +241,7 @@ impl AgentTable {
             .chain(self.requests.values().cloned().map(Record::Request))
             .chain(keys.cloned().map(Record::Key))
             .chain(self.record(&RecordKey::KeyVersion))
+            .chain(self.types().cloned().map(Record::Type))
     }
 
     /// A stored record.
@@ -256,6 +261,9 @@ impl AgentTable {
             RecordKey::Key(namespace, key) => Record::Key(self.key(&namespace, &key)?.clone()),
             RecordKey::KeyVersion if self.key_version == 0 => return None,
             RecordKey::KeyVersion => Record::KeyVersion(self.key_version),
+            RecordKey::Type(namespace, name) => {
+                Record::Type(self.type_named(&namespace, &name)?.clone())
+            }
         })
     }
 

@@ -33,15 +33,18 @@ pub struct AgentTable {
     /// The last version given to any shared key. With one counter, a key that is deleted and created
     /// again never repeats a version.
     pub(crate) key_version: u64,
+    pub(crate) types: crate::types::TypeIndex,
 
     // The remaining fields are indexes, derived from the records above.
     /// Pairs of parent and child.
     pub(crate) children: BTreeSet<(AgentId, AgentId)>,
-    /// The number of agents that use each program.
+    /// The number of agents and versions of types that use each program.
     pub(crate) programs: BTreeMap<Digest, usize>,
     pub(crate) states: BTreeMap<AgentState, usize>,
     /// Agents that have or need a run.
     pub(crate) active: BTreeSet<AgentId>,
+    /// Agents with a frozen process, by the time of the freeze.
+    pub(crate) frozen: BTreeSet<(TimeMs, AgentId)>,
     /// Finished top-level agents that are not being deleted, by finish time.
     pub(crate) finished: BTreeSet<(TimeMs, AgentId)>,
     /// Idle agents, by the time from which their journals may be moved out of memory.
@@ -97,6 +100,11 @@ impl AgentTable {
         table
     }
 
+    /// The agents that have a frozen process, starting with the one that has been idle longest.
+    pub fn frozen(&self) -> impl ExactSizeIterator<Item = &Arc<AgentRecord>> {
+        self.frozen.iter().map(|(_, id)| &self.agents[id])
+    }
+
     /// Applies one change of a [`crate::Decision`].
     pub fn apply(&mut self, change: &AgentChange) {
         let Some(key) = change.key() else { return };
@@ -149,6 +157,10 @@ impl AgentTable {
             }
             Record::Key(_) => {}
             Record::KeyVersion(version) => self.key_version = *version,
+            Record::Type(r) => {
+                self.link_type(r, add);
+                deadline = r.is_sweeping().then_some(TimeMs(0));
+            }
         }
         if let Some(at) = deadline {
             update_set(&mut self.deadlines, (at, key.clone()), add);
@@ -160,6 +172,7 @@ impl AgentTable {
         let name = match record {
             Record::Agent(agent) => &agent.namespace,
             Record::Key(key) => &key.namespace,
+            Record::Type(record) => &record.namespace,
             _ => match key.agent().and_then(|id| self.agents.get(&id)) {
                 Some(agent) => &agent.namespace,
                 None => return,
@@ -200,6 +213,7 @@ impl AgentTable {
         update_map(&mut self.agents, id, agent, add);
         update_count(&mut self.programs, agent.program, add);
         update_count(&mut self.states, agent.state(), add);
+        self.link_member(agent, add);
         if let Some(parent) = agent.parent {
             update_set(&mut self.children, (parent, id), add);
         } else if agent.is_finished() && !agent.deleting {
@@ -207,6 +221,9 @@ impl AgentTable {
         }
         if agent.run.is_some() || agent.needs_run() {
             update_set(&mut self.active, id, add);
+        }
+        if let Some(at) = agent.frozen_since() {
+            update_set(&mut self.frozen, (at, id), add);
         }
         if let Some(at) = agent.archive_at() {
             update_set(&mut self.archivable, (at, id), add);
@@ -244,7 +261,7 @@ impl AgentTable {
 }
 
 /// Inserts the entry if `add` is true, and removes it otherwise.
-fn update_map<K: Ord, V: Clone>(map: &mut BTreeMap<K, V>, key: K, value: &V, add: bool) {
+pub(crate) fn update_map<K: Ord, V: Clone>(map: &mut BTreeMap<K, V>, key: K, value: &V, add: bool) {
     if add {
         map.insert(key, value.clone());
     } else {
@@ -253,7 +270,7 @@ fn update_map<K: Ord, V: Clone>(map: &mut BTreeMap<K, V>, key: K, value: &V, add
 }
 
 /// Inserts the key if `add` is true, and removes it otherwise.
-fn update_set<K: Ord>(set: &mut BTreeSet<K>, key: K, add: bool) {
+pub(crate) fn update_set<K: Ord>(set: &mut BTreeSet<K>, key: K, add: bool) {
     if add {
         set.insert(key);
     } else {
@@ -262,7 +279,7 @@ fn update_set<K: Ord>(set: &mut BTreeSet<K>, key: K, add: bool) {
 }
 
 /// Increments the key's count if `add` is true, and decrements it otherwise.
-fn update_count<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, add: bool) {
+pub(crate) fn update_count<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, add: bool) {
     let count = counts.entry(key).or_default();
     *count = if add { *count + 1 } else { *count - 1 };
     if *count == 0 {

@@ -21,6 +21,8 @@ pub struct AgentSpec {
     pub methods: Option<String>,
     /// Limits for the agent, its descendants and their jobs.
     pub budget: Budget,
+    /// Set if the spec defines an agent type.
+    pub as_type: Option<crate::AgentTypeSpec>,
 }
 
 /// The part of a spec that agents share. It is stored once, by digest.
@@ -38,6 +40,9 @@ pub struct AgentProgram {
     /// Idle time after which the process is suspended. `None` keeps it running.
     #[serde(default, skip_serializing_if = "is_default")]
     pub idle_after: Option<Millis>,
+    /// How long an idle process is kept frozen, unless it is the default; see [`Self::time_frozen`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keep_warm: Option<Millis>,
     /// Files that are not saved, in the syntax of `.gitignore`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignore: Vec<String>,
@@ -83,6 +88,7 @@ impl AgentSpec {
         "methods",
         "budget",
         "rights",
+        "type",
         "grace",
     ];
 
@@ -112,6 +118,8 @@ impl AgentSpec {
         "constraints",
         "priority",
         "idle_after",
+        "keep_warm",
+        "isolation",
         "ignore",
     ];
 
@@ -137,6 +145,23 @@ impl AgentSpec {
 }
 
 impl AgentProgram {
+    pub(crate) const IDLE_AFTER_DEFAULT: Millis = Millis(5_000);
+
+    /// The default depends on `idle_after` instead of being stored, so that it changes no digest
+    /// and older servers can read the request.
+    pub(crate) fn default_keep_warm(idle_after: Option<Millis>) -> Millis {
+        match idle_after {
+            Some(Self::IDLE_AFTER_DEFAULT) => Millis(600_000),
+            _ => Millis(0),
+        }
+    }
+
+    /// How long an idle process is kept frozen before it is stopped.
+    pub fn time_frozen(&self) -> Millis {
+        self.keep_warm
+            .unwrap_or_else(|| Self::default_keep_warm(self.idle_after))
+    }
+
     /// The key under which the program is stored.
     pub fn digest(&self) -> Digest {
         digest(self)
@@ -150,13 +175,17 @@ impl AgentProgram {
             spec.resolved.local_image,
             spec.needs_staging(),
         );
-        digest(&(
+        let needs = digest(&(
             &spec.namespace,
             spec.resources,
             spec.requests,
             &spec.attached,
             image,
-        ))
+        ));
+        match spec.is_guest() {
+            true => digest(&(needs, spec.kind.name())),
+            false => needs,
+        }
     }
 
     /// Time for open steps before a stop, and for cleanup.

@@ -1,6 +1,7 @@
 //! Decodes a document tree into a draft spec, validating fields and applying defaults. Does no I/O.
 
 mod agent;
+mod agent_type;
 mod attachments;
 mod build;
 mod common;

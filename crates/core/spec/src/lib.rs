@@ -6,6 +6,7 @@
 mod after;
 mod agent;
 mod agent_rights;
+mod agent_type;
 mod attachments;
 mod beam;
 mod best;
@@ -59,6 +60,7 @@ mod workload;
 pub use after::{AfterCondition, after_target, required_target};
 pub use agent::{AgentDraft, AgentProgram, AgentSpec, parse_agent_draft, parse_agent_request};
 pub use agent_rights::{AgentRights, NamePatterns};
+pub use agent_type::AgentTypeSpec;
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::env_name as parameter_variable;
 pub use best::BestRef;

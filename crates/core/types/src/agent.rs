@@ -2,9 +2,11 @@
 
 mod budget;
 mod name;
+mod policy;
 
 pub use budget::{Budget, Usage};
 pub use name::AgentName;
+pub use policy::UpgradePolicy;
 
 /// Segments in an agent's name.
 pub const DEPTH_MAX: usize = 8;
@@ -15,6 +17,8 @@ pub const PAYLOAD_MAX: u64 = 16 << 20;
 
 /// The directory of the socket in an agent's sandbox.
 pub const SOCKET_DIR: &str = "/run/prism-agent";
+/// Where an agent's program sees its directory.
+pub const DIRECTORY: &str = "/agent";
 /// The socket's name in its directory.
 pub const SOCKET_NAME: &str = "agent.sock";
 /// As a command's first argument, makes the supervisor run the rest without the socket. An older

@@ -22,15 +22,18 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         .last_node
         .filter(|_| agent.fence > 0)
         .and_then(|no| state.node_by_no(no));
-    let budget = agent.budget.as_deref().copied().unwrap_or_default();
-    let units = |millionths: u64| millionths as f64 / 1e6;
     AgentView {
         id: agent.id,
         name: agent.name.to_string(),
         namespace: agent.namespace.to_string(),
         owner: owner.map(|owner| owner.name.to_string()),
         owner_token: owner.map(|owner| owner.token),
-        parent: agent.name.parent().map(|name| name.to_string()),
+        parent: agent
+            .parent
+            .and(agent.name.parent())
+            .map(|name| name.to_string()),
+        agent_type: state.agents().type_of(agent).map(|of| of.name.to_string()),
+        version: agent.membership.as_ref().map(|member| member.version),
         state: agent_state(agent),
         reason: cause.map(|cause| cause.reason.to_string()),
         message: cause.map(|cause| message(state, agent, cause)),
@@ -67,12 +70,7 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
                 .collect(),
         ),
         approvals: Vec::new(),
-        budget: BudgetView {
-            cpu_ms: budget.cpu_time.map(|time| time.0),
-            wall_ms: budget.wall_time.map(|time| time.0),
-            tokens: budget.tokens,
-            cost: budget.cost.map(units),
-        },
+        budget: budget(agent),
         usage: AgentUsage {
             cpu_ms: agent.usage.cpu_time.0,
             wall_ms: agent.usage.wall_time.0,
@@ -85,6 +83,20 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         input: None,
         result: None,
     }
+}
+
+fn budget(agent: &AgentRecord) -> BudgetView {
+    let budget = agent.budget.as_deref().copied().unwrap_or_default();
+    BudgetView {
+        cpu_ms: budget.cpu_time.map(|time| time.0),
+        wall_ms: budget.wall_time.map(|time| time.0),
+        tokens: budget.tokens,
+        cost: budget.cost.map(units),
+    }
+}
+
+fn units(millionths: u64) -> f64 {
+    millionths as f64 / 1e6
 }
 
 /// Explains a cause, with its step's preview. The stored message has none, because it also goes

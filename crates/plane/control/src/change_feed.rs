@@ -71,10 +71,12 @@ fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a
         Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Key(key)))) => {
             (Noun::Agents, Some(&key.namespace))
         }
-        Change::Agent(AgentStateChange::Table(AgentChange::Remove(RecordKey::Key(
-            namespace,
-            _,
-        )))) => (Noun::Agents, Some(namespace)),
+        Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Type(record)))) => {
+            (Noun::Agents, Some(&record.namespace))
+        }
+        Change::Agent(AgentStateChange::Table(AgentChange::Remove(
+            RecordKey::Key(namespace, _) | RecordKey::Type(namespace, _),
+        ))) => (Noun::Agents, Some(namespace)),
         Change::Agent(AgentStateChange::Table(change)) => {
             let agent = state.agents().agent(change.key()?.agent()?);
             (Noun::Agents, agent.map(|agent| &agent.namespace))

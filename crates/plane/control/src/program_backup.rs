@@ -44,7 +44,10 @@ pub(crate) fn users(state: &State, trees: &Digests) -> Option<String> {
     });
     let names = Vec::from_iter(agents.by_ref().take(5).map(|agent| agent.name.to_string()));
     match (names.len(), agents.count()) {
-        (0, _) => None,
+        (0, _) => state.agent_type_using(true, |spec| {
+            let mut digests = spec.tree_digests().into_iter();
+            digests.any(|digest| trees.contains(&(spec.namespace.clone(), digest.to_owned())))
+        }),
         (1, _) => Some(format!("agent {}", names[0])),
         (_, 0) => Some(format!("agents {}", names.join(", "))),
         (_, more) => Some(format!("agents {} and {more} more", names.join(", "))),

@@ -280,6 +280,7 @@ async fn a_lost_removal_is_retried_and_succeeds() {
             disk: None,
             instances: Some(7),
             sandboxes: None,
+            agents: None,
         };
         client
             .call(routes::NamespacePut.at("short-lived").json(&quota))

@@ -14,6 +14,8 @@ paths = session.get(api + "/openapi.json").json()["paths"]
 def agent_url(path, operation):
     """Brings an agent into the state that the operation's example needs."""
     url = api + path.removeprefix("/api/v1")
+    if "/agent-types/" in path:
+        return url.format(name="chat")
     if operation in ("AgentPut", "AgentUpgrade") or "/agents/" not in path:
         return url.format(name="nap", key="plan")
     name, approval = operation.lower(), None

@@ -14,7 +14,7 @@ words! {
         Pending = "PENDING",
         /// The program is running.
         Running = "RUNNING",
-        /// The agent has no process, and wakes when an awaited step finishes.
+        /// The agent has a frozen process or none, and wakes when an awaited step finishes.
         Waiting = "WAITING",
         /// A user or a budget has paused the agent.
         Paused = "PAUSED",
@@ -58,6 +58,10 @@ wire! {
         pub owner_token: Option<TokenId>,
         /// Name of the parent agent.
         pub parent: Option<String>,
+        /// The type of a top-level agent named `TYPE/KEY`.
+        pub agent_type: Option<String>,
+        /// The version of that type whose program the agent has.
+        pub version: Option<u32>,
         /// Current state.
         pub state: AgentState,
         /// Machine-readable reason for the state.

@@ -24,10 +24,18 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
         "topics": names,
         "keys": names,
     });
+    let schedule = json!({"cron": text(), "time_zone": text(), "key": text()});
+    let as_type = json!({
+        "upgrade": workload::keyword("waiting|pinned"),
+        "max_failure_percent": super::count(0, 100),
+        "schedule": object(&["cron"], schedule),
+    });
     let own = json!({
+        "type": object(&[], as_type),
         "agent": text(),
         "name": text(),
-        "kind": workload::keyword("process|container"),
+        "kind": workload::keyword("process|container|microvm"),
+        "isolation": workload::keyword("sandbox|microvm"),
         "external": boolean(),
         "input": {},
         "methods": {"type": "object", "additionalProperties": method},
@@ -35,6 +43,7 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
         "rights": object(&[], rights),
         "ignore": {"type": "array", "items": text()},
         "idle_after": string_or_number(),
+        "keep_warm": string_or_number(),
     });
     let (mut schema, of_workload) = (object(&[], own), workload::schema(defs));
     for &name in AgentSpec::FIELDS.iter().chain(AgentSpec::PROCESS_FIELDS) {

@@ -63,7 +63,7 @@ declare_routes! {
         "`true` only creates a new namespace; `false` only updates an existing one",
     ), param("merge", ParamKind::Flag, "Leave omitted and null fields unchanged"),
         param("require_microvm", ParamKind::Flag, "Whether all work must run in microVMs or VMs; unchanged if omitted"),
-        param("unlimited", ParamKind::Choices(&["cpu", "memory", "disk", "instances", "sandboxes"]), "With `merge`, the limits to remove")])
+        param("unlimited", ParamKind::Choices(&["cpu", "memory", "disk", "instances", "sandboxes", "agents"]), "With `merge`, the limits to remove")])
         .optional()
         .needs_disk()
         .etag();

@@ -17,11 +17,11 @@ const REPLY_WAIT: Param = param(
 );
 
 declare_routes! {
-    /// Send a message to an agent
+    /// Send a message to an agent; a new `TYPE/KEY` is created
     AgentSend(MessageBody) -> MessageSent = post("/api/v1/agents/{name}/messages", Noun::Agents)
         .large();
 
-    /// Call a method of an agent
+    /// Call a method of an agent; a new `TYPE/KEY` is created
     AgentCallCreate(CallBody) -> CallView = post("/api/v1/agents/{name}/calls", Noun::Agents)
         .query(&[WITHIN, REPLY_WAIT])
         .large()

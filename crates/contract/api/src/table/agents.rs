@@ -25,6 +25,9 @@ declare_routes! {
                 ParamKind::Text,
                 "Filter by part of the name, or by ID",
             ),
+            param("type", ParamKind::Text, "Only the top-level agents of this type"),
+            param("version", ParamKind::Integer(u32::MAX as u64), "Only agents that have this version of their type"),
+            param("reason", ParamKind::Text, "Filter by the reason for the state, such as `crash_loop`"),
             param(
                 "parent",
                 ParamKind::Text,
@@ -144,6 +147,16 @@ declare_routes! {
             ACCESS_TOKEN,
         ])
         .output();
+
+    /// Follow an agent's state, streamed text, step outcomes and approvals
+    AgentFeed() -> Untyped = get("/api/v1/agents/{name}/feed", Noun::Agents)
+        .query(&[
+            WITHIN,
+            param("follow", ParamKind::Flag, "`false` closes the feed once it has caught up. Default: `true`"),
+            LAST_EVENT,
+            ACCESS_TOKEN,
+        ])
+        .answers(crate::route::events::<crate::agent::FeedEvent>());
 
     /// Get the text that a step has streamed
     AgentStreamGet() -> Untyped = get("/api/v1/agents/{name}/stream", Noun::Agents)

@@ -27,6 +27,7 @@ const OPERATIONS: &[&str] = &[
     Op::JobRemove.name(),
     Op::SweepRemove.name(),
     Op::AgentDelete.name(),
+    Op::AgentTypeDelete.name(),
     Op::NamespaceRemove.name(),
 ];
 

@@ -52,7 +52,8 @@ impl Draft<'_> {
                 schemas,
                 timeout,
             } => {
-                let to = self.find(&self.agent(step.agent).namespace, to)?;
+                let namespace = self.agent(step.agent).namespace.clone();
+                let to = self.find_or_create(&namespace, to)?;
                 self.check_schemas(to, schemas.as_ref())?;
                 self.call(step, to, method, body, *timeout)?;
             }

@@ -41,6 +41,7 @@ impl Draft<'_> {
                     }
                     self.put_step(step);
                 }
+                Some(Record::Type(record)) => self.tick_type(Arc::unwrap_or_clone(record)),
                 Some(Record::Timer(timer)) => self.fire(Arc::unwrap_or_clone(timer)),
                 Some(Record::Request(request)) if request.due == *at => match request.outcome {
                     Some(_) => self.remove(key.clone()),

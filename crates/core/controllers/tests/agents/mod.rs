@@ -3,6 +3,7 @@
 mod jobs;
 mod records;
 mod runs;
+mod types;
 mod usage;
 
 use std::sync::Arc;

@@ -10,10 +10,9 @@ use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::{
     AgentDraft, AgentProgram, AgentRights, AgentSpec, ContainerSpec, InstanceSpec, KindSpec,
-    NamePatterns, ProcessSpec, ProgramSpec, RestartPolicy, WorkloadDraft, WorkloadSpec, limits,
+    MicroVmSpec, NamePatterns, ProcessSpec, ProgramSpec, RestartPolicy, WorkloadDraft,
+    WorkloadSpec, limits,
 };
-
-const IDLE_AFTER_DEFAULT: Millis = Millis(5_000);
 
 pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
     let (name, root) = name(top)?;
@@ -26,21 +25,24 @@ pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
     }
     let external = top.optional("external", |c| c.boolean())? == Some(true);
     let instance = Arc::new(instance(top, &root, external)?);
+    let idle_after = top
+        .optional("idle_after", idle_after)?
+        .unwrap_or(Some(AgentProgram::IDLE_AFTER_DEFAULT));
     let spec = AgentSpec {
         name,
         program: AgentProgram {
             instance: Arc::clone(&instance),
             external,
             priority: common::priority(top)?,
-            idle_after: top
-                .optional("idle_after", idle_after)?
-                .unwrap_or(Some(IDLE_AFTER_DEFAULT)),
+            idle_after,
+            keep_warm: keep_warm(top, idle_after)?,
             ignore: top.optional("ignore", patterns)?.unwrap_or_default(),
             rights: top.optional("rights", rights)?.map(Box::new),
         },
         input: top.optional("input", payload)?,
         methods: top.optional("methods", methods)?,
         budget: top.optional("budget", budget)?.unwrap_or_default(),
+        as_type: top.optional("type", super::agent_type::agent_type)?,
     };
     let (local, files) = (project::local(top)?, workload::uploaded_files(top)?);
     let inputs = WorkloadDraft::new(
@@ -81,7 +83,7 @@ fn instance(top: &Cursor<'_>, name: &Name, external: bool) -> Result<InstanceSpe
             pids: limits::WORKLOAD_PIDS_DEFAULT,
         })
     } else {
-        kind::built_in(top, top.optional("kind", kind_name)?)?
+        kind::built_in(top, isolated_kind(top)?)?
     };
     let mut spec = workload::instance(top, name, kind)?;
     spec.name = None;
@@ -118,12 +120,32 @@ fn instance(top: &Cursor<'_>, name: &Name, external: bool) -> Result<InstanceSpe
     }
 }
 
+/// `isolation: microvm` is another way to write `kind: microvm`.
+fn isolated_kind(top: &Cursor<'_>) -> Result<Option<&'static str>, SpecError> {
+    let (kind, isolation) = (top.optional("kind", kind_name)?, common::isolation(top)?);
+    if isolation.is_guest() {
+        return Ok(Some(MicroVmSpec::KIND));
+    }
+    if !isolation.is_isolated() {
+        let message = "an agent is always isolated; use sandbox or microvm";
+        top.reject_fields(&["isolation"], message)?;
+    }
+    if kind == Some(MicroVmSpec::KIND) {
+        top.reject_fields(
+            &["isolation"],
+            "this conflicts with kind: microvm; remove one",
+        )?;
+    }
+    Ok(kind)
+}
+
 fn kind_name(c: &Cursor<'_>) -> Result<&'static str, SpecError> {
-    match c.text("process or container", 64)? {
+    match c.text("process, container or microvm", 64)? {
+        MicroVmSpec::KIND => Ok(MicroVmSpec::KIND),
         ProcessSpec::KIND => Ok(ProcessSpec::KIND),
         ContainerSpec::KIND => Ok(ContainerSpec::KIND),
         other => Err(c.error(format!(
-            "an agent cannot have the kind {}; use process or container",
+            "an agent cannot have the kind {}; use process, container or microvm",
             quoted(other)
         ))),
     }
@@ -134,6 +156,16 @@ fn idle_after(c: &Cursor<'_>) -> Result<Option<Millis>, SpecError> {
         Some("never") => Ok(None),
         _ => c.duration().map(Some),
     }
+}
+
+fn keep_warm(top: &Cursor<'_>, idle_after: Option<Millis>) -> Result<Option<Millis>, SpecError> {
+    let time = top.optional("keep_warm", |c| c.duration())?;
+    let time = time.filter(|time| *time != AgentProgram::default_keep_warm(idle_after));
+    if time.is_some() && idle_after.is_none() {
+        let message = "with idle_after: never, the process is never frozen; remove one of the two";
+        top.reject_fields(&["keep_warm"], message)?;
+    }
+    Ok(time)
 }
 
 fn patterns(list: &Cursor<'_>) -> Result<Vec<String>, SpecError> {

@@ -32,13 +32,13 @@ pub(super) fn schedule(table: &Cursor<'_>) -> Result<ScheduleSpec, SpecError> {
     Ok(spec)
 }
 
-fn time_zone(c: &Cursor<'_>) -> Result<String, SpecError> {
+pub(super) fn time_zone(c: &Cursor<'_>) -> Result<String, SpecError> {
     let name = c.text("a time zone name", TEXT_MAX)?;
     crate::schedule::time_zone(name).map_err(|why| c.error(why))?;
     Ok(name.to_owned())
 }
 
-fn policy<T: Copy + Display>(c: &Cursor<'_>, all: &[T]) -> Result<T, SpecError> {
+pub(super) fn policy<T: Copy + Display>(c: &Cursor<'_>, all: &[T]) -> Result<T, SpecError> {
     let names: Vec<String> = all.iter().map(T::to_string).collect();
     let expected = names.join(" or ");
     let text = c.text(&expected, TEXT_MAX)?;

@@ -20,6 +20,9 @@ impl AgentSpec {
         fields.extend(without_nulls(
             json!({"agent": self.name, "budget": non_default(&budget)}),
         ));
+        if let Some(settings) = &self.as_type {
+            fields.insert("type".to_owned(), settings.to_request());
+        }
         let mut body = Value::Object(fields).to_string();
         for (name, json) in [("input", &self.input), ("methods", &self.methods)] {
             if let Some(json) = json {
@@ -40,6 +43,7 @@ impl AgentProgram {
             "rights": self.rights,
             "ignore": non_default(&self.ignore),
             "idle_after": self.idle_after.map_or(json!("never"), duration),
+            "keep_warm": self.keep_warm.map(duration),
         })));
         body.retain(|name, _| {
             AgentSpec::FIELDS.contains(&name.as_str())

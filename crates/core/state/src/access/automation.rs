@@ -1,5 +1,6 @@
 //! Finds the webhooks, schedules and agents that act on behalf of tokens.
 
+use prism_agents::AgentTypeCommand;
 use prism_types::{Name, Noun, TimeMs, TokenId};
 
 use crate::{
@@ -100,7 +101,26 @@ impl State {
         webhooks
             .chain(schedules)
             .chain(agents)
+            .chain(self.agent_type_automation())
             .chain(self.backup_hooks())
+    }
+
+    fn agent_type_automation(&self) -> impl Iterator<Item = OwnedAutomation> {
+        self.agents.types().filter_map(|record| {
+            let (owner, namespace) = (self.agent_type_owner(record)?, &record.namespace);
+            let pause = AgentTypeCommand::Pause(namespace.clone(), record.name.clone());
+            Some(OwnedAutomation {
+                resource: Noun::Agents,
+                id: record.id.to_string(),
+                pause: AgentStateCommand::Table(prism_agents::AgentCommand::Type(pause)).into(),
+                namespace: Some(namespace.clone()),
+                name: format!("{}/*", record.name),
+                owner: owner.name.to_string(),
+                tokens: vec![owner.token],
+                paused: record.paused,
+                lacks_right: false,
+            })
+        })
     }
 
     fn schedule_lacks_right(&self, schedule: &ScheduleRecord, owner: TokenId) -> bool {

@@ -19,6 +19,13 @@ pub struct Quota {
     pub instances: Option<u32>,
     /// Active sandboxes.
     pub sandboxes: Option<u32>,
+    /// Stored agents, including sub-agents and finished ones. Postcard writes no bytes for it.
+    #[serde(
+        default,
+        with = "prism_types::named::only",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub agents: Option<u32>,
 }
 
 impl std::fmt::Display for Quota {
@@ -29,6 +36,7 @@ impl std::fmt::Display for Quota {
             self.disk.map(|max| format!("disk {max}")),
             self.instances.map(|max| format!("instances {max}")),
             self.sandboxes.map(|max| format!("sandboxes {max}")),
+            self.agents.map(|max| format!("agents {max}")),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         match parts.is_empty() {

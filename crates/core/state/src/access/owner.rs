@@ -94,11 +94,13 @@ impl State {
     /// Returns changes that delete the owner records of missing resources. Older leaders leave such
     /// records behind, as do backups for tokens.
     pub(crate) fn orphaned_owners(&self) -> impl Iterator<Item = Change> {
-        let exists = |id: Id| {
+        let versions = BTreeSet::from_iter(self.version_owner_keys());
+        let exists = move |id: Id| {
             self.jobs.contains_key(&JobId(id))
                 || self.instances.contains_key(&InstanceId(id))
                 || self.workloads.contains_key(&WorkloadId(id))
                 || self.agents.agent(AgentId(id)).is_some()
+                || versions.contains(&id)
                 || self.tokens.contains_key(&TokenId(id))
                 || self.join_tokens.contains_key(&TokenId(id))
         };

@@ -43,6 +43,8 @@ impl Area for Agents {
     fn restore_conflicts(&self, state: &State, conflicts: &mut RestoreConflicts) {
         let first = state.agents.agents().next().map(|it| it.name.to_string());
         conflicts.add("agent", state.agents.agents().len(), first);
+        let first = state.agents.types().next().map(|it| it.name.to_string());
+        conflicts.add("agent type", state.agents.types().count(), first);
         let namespaces = || state.namespaces.0.keys();
         let keys = || namespaces().flat_map(|name| state.agents.keys(name, ""));
         let first = keys().next().map(|it| it.key.to_string());
@@ -52,6 +54,10 @@ impl Area for Agents {
     fn restore(&self, builder: &mut RestoreBuilder, target: &State) -> Result<(), Rejection> {
         builder.end_agent_runs()?;
         builder.hold_agents()?;
+        builder.apply(super::decide::types::skip_missed(
+            &builder.state,
+            builder.now,
+        ));
         builder.apply(super::decide::runs::skip_fences(&builder.state, target));
         Ok(())
     }
@@ -63,6 +69,13 @@ impl Area for Agents {
     }
 
     fn check_namespace_unused(&self, d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+        if let Some(record) = d.state.agents.types().find(|it| it.namespace == *name) {
+            let message = format!(
+                "namespace {name} still has the agent type {}; remove it with `prismctl agent undeploy`",
+                record.name
+            );
+            return Err(Rejection::new(Reason::WrongState, message));
+        }
         super::decide::removal::check_finished(d.state, name)
     }
 
@@ -85,6 +98,10 @@ impl State {
             let key = record.key();
             let is_complete = match &record {
                 Record::Agent(agent) => self.agent_program(agent).is_some(),
+                Record::Type(of) => {
+                    let mut versions = of.versions.iter();
+                    versions.all(|it| self.version_program(of, it.number).is_some())
+                }
                 _ => key.agent().is_none_or(|id| self.agents.agent(id).is_some()),
             };
             if !is_complete {
@@ -136,7 +153,7 @@ impl RestoreBuilder {
         let jobs = table.job_steps().filter_map(|step| step.job());
         let commands =
             Vec::from_iter(agents.chain(jobs.map(AgentStateCommand::SyncJob).map(Command::Agent)));
-        if !commands.is_empty() {
+        if !commands.is_empty() || table.types().next().is_some() {
             // An older server would ignore the marks, and this server is the only one so far.
             self.state.meta.data_format = self.state.data_format().max(DataFormat::Volumes);
         }

@@ -21,6 +21,8 @@ pub enum AgentStateCommand {
     Create(Box<NewAgent>, Arc<AgentProgram>),
     /// Replaces an agent's program. The caller becomes its owner.
     Upgrade(AgentId, Box<Upgrade>, Arc<AgentProgram>),
+    /// Stores a version of an agent type. The caller becomes the type's owner.
+    Deploy(Box<prism_agents::NewVersion>, Arc<AgentProgram>),
     /// Adds the pending instance of an agent's next run.
     StartRun(AgentId),
     /// Stops an agent's instance.
@@ -50,6 +52,8 @@ pub struct NewAgentToken {
     pub name: String,
     /// Submitter for the agent's program, viewer for a client.
     pub role: crate::Role,
+    /// Set for an end user's browser.
+    pub browser: Option<crate::BrowserGrant>,
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
     /// The requested expiry.
@@ -75,6 +79,7 @@ impl AreaCommand for AgentStateCommand {
             Self::Table(command) => decide::command(d, command),
             Self::Create(new, program) => decide::programs::create(d, new, program),
             Self::Upgrade(id, to, program) => decide::programs::upgrade(d, *id, to, program),
+            Self::Deploy(new, program) => decide::types::deploy(d, new, program),
             Self::StartRun(id) => decide::runs::start(d, *id),
             Self::StopRun(id) => decide::runs::stop(d, *id),
             Self::EndRun(id) => decide::runs::end(d, *id),
@@ -97,6 +102,8 @@ impl AreaCommand for AgentStateCommand {
                 let id = named(&new.namespace, &new.name).unwrap_or(new.id);
                 return (Subject::Agent(id), Some(new.namespace.clone()));
             }
+            Self::Deploy(new, _) => Subject::Namespace(new.namespace.clone()),
+            Self::Table(AgentCommand::Type(command)) => type_subject(command),
             Self::CreateToken(new) => Subject::Agent(new.agent),
             Self::Upgrade(id, ..)
             | Self::RevokeTokens(id, _)
@@ -125,5 +132,17 @@ impl AreaCommand for AgentStateCommand {
             | Self::SyncJob(_) => Subject::Cluster,
         };
         with_namespace(state, subject)
+    }
+}
+
+fn type_subject(command: &prism_agents::AgentTypeCommand) -> Subject {
+    use prism_agents::AgentTypeCommand::{Call, Deploy, Fire, Open, Pause, Remove, Rollback};
+    match command {
+        Rollback(namespace, ..)
+        | Pause(namespace, _)
+        | Remove(namespace, ..)
+        | Open(namespace, _) => Subject::Namespace(namespace.clone()),
+        Call(call) => Subject::Namespace(call.namespace.clone()),
+        Deploy(_) | Fire(_) => Subject::Cluster,
     }
 }

@@ -51,8 +51,17 @@ impl State {
 
     /// The token of an agent's owner, if it is still valid and its user was not demoted.
     pub fn agent_owner_token(&self, id: AgentId, now: TimeMs) -> Option<TokenId> {
-        let token = self.token(self.owner(id.0)?.token)?;
-        let namespace = &self.agents.agent(id)?.namespace;
+        self.valid_owner_token(id.0, &self.agents.agent(id)?.namespace, now)
+    }
+
+    /// Like [`Self::agent_owner_token`], for any resource of a namespace.
+    pub fn valid_owner_token(
+        &self,
+        id: prism_types::Id,
+        namespace: &prism_types::Name,
+        now: TimeMs,
+    ) -> Option<TokenId> {
+        let token = self.token(self.owner(id)?.token)?;
         let is_demoted =
             token.user.is_some() && !self.permissions(token).can_submit(Some(namespace));
         (!is_demoted && token.expires.is_none_or(|at| at > now)).then_some(token.id)
@@ -89,10 +98,15 @@ impl State {
         agent: &AgentRecord,
         need: AgentNeed<'_>,
     ) -> Result<(), Rejection> {
-        let root = agent.name.as_str().split('/').next();
+        // The agents of one type share their first segment, but each has its own tree.
+        let root = self.agent_lineage(agent).last().unwrap_or(agent);
+        let is_own = |name: &str| {
+            let rest = name.strip_prefix(root.name.as_str());
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
         for rights in self.agent_rights(agent) {
             let (field, patterns, name) = match need {
-                AgentNeed::Agent(name) if name.split('/').next() == root => break,
+                AgentNeed::Agent(name) if is_own(name) => break,
                 AgentNeed::Agent(name) => ("agents", &rights.agents, name),
                 AgentNeed::Secret(name) => ("secrets", &rights.secrets, name),
                 AgentNeed::Spawn(name) => ("spawn", &rights.spawn, name),

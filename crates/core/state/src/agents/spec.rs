@@ -46,7 +46,7 @@ pub(crate) fn run_spec(template: &AgentProgram, agent: &AgentRecord, fence: u64)
     spec.grace = Some(template.grace().min(KILL_AFTER));
     spec.agent = Some(Box::new(AgentIdentity {
         id: agent.id,
-        name: agent.name.clone(),
+        name: agent.name.portable(),
         fence,
         entry: child
             .and_then(|child| child.entry.as_deref())

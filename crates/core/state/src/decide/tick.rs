@@ -59,7 +59,8 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
         }
     }
     if d.state.agents.next_timer().is_some_and(|at| at <= now) {
-        crate::agents::decide::notify(d, &prism_agents::AgentCommand::Tick);
+        let command = crate::agents::decide::types::tick_command(d.state, now);
+        crate::agents::decide::notify(d, &command);
     }
     crate::allowances::command::tick(d);
     drain::tick(d);

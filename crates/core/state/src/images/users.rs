@@ -63,6 +63,9 @@ impl State {
         if let Some(agent) = self.agent_using(uses) {
             return Some(format!("agent {}", agent.name));
         }
+        if let Some(version) = self.agent_type_using(false, uses) {
+            return Some(version);
+        }
         if let Some(spec) = self
             .scheduled_specs()
             .find(|it| key(&it.namespace, &it.image) == own)

@@ -71,6 +71,8 @@ pub enum DataAction<'a> {
     RemoveJob(JobId),
     /// Deletes an agent with its descendants.
     RemoveAgent(AgentId),
+    /// Deletes the agent type with this ID, and its agents.
+    RemoveAgentType(AgentId),
     /// Deletes a namespace.
     RemoveNamespace(&'a Name, &'a [KnownSnapshot]),
 }
@@ -97,6 +99,7 @@ pub fn data_impact(state: &State, action: &DataAction<'_>) -> Vec<DataImpact> {
         DataAction::RemoveSnapshot(it) => vec![DataImpact::of_snapshot(DataEffect::Delete, it)],
         DataAction::RemoveJob(id) => removal::job(state, id),
         DataAction::RemoveAgent(id) => removal::agent(state, id),
+        DataAction::RemoveAgentType(id) => removal::agent_type(state, id),
         DataAction::RemoveNamespace(name, snapshots) => removal::namespace(state, name, snapshots),
     })
 }

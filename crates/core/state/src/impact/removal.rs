@@ -102,6 +102,15 @@ pub(super) fn agent(state: &State, id: AgentId) -> Vec<DataImpact> {
     entries
 }
 
+pub(super) fn agent_type(state: &State, id: AgentId) -> Vec<DataImpact> {
+    let count = state.agents().member_count(id);
+    let of = state.agents().type_by_id(id).filter(|_| count > 0);
+    Vec::from_iter(of.map(|of| {
+        let name = format!("{} of type {}", counted(count, "agent"), of.name);
+        DataImpact::new(Delete, DataKind::AgentState, name, "").within(&of.namespace)
+    }))
+}
+
 pub(super) fn namespace(
     state: &State,
     name: &Name,

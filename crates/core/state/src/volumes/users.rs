@@ -78,6 +78,12 @@ impl State {
                 );
             }
         }
+        for of in self.agents.types() {
+            if let Some(program) = self.version_program(of, of.serving().number) {
+                let name = format!("{}/*", of.name);
+                add("agent", &name, mounted(&program.instance.attached));
+            }
+        }
         users
     }
 

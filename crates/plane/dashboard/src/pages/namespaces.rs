@@ -133,7 +133,8 @@ async fn edit(cx: PageContext) -> PageResult {
         .with("memory", quota.memory)
         .with("disk", quota.disk)
         .with("tasks", quota.instances)
-        .with("sandboxes", quota.sandboxes);
+        .with("sandboxes", quota.sandboxes)
+        .with("agents", quota.agents);
     let page = QuotaForm {
         form,
         ..QuotaForm::default()
@@ -172,6 +173,7 @@ async fn put(cx: &PageContext, form: &FormData, is_new: bool) -> PageResult<Name
         disk: form.optional("disk")?,
         instances: form.optional("tasks")?,
         sandboxes: form.optional("sandboxes")?,
+        agents: form.optional("agents")?,
     };
     let request = routes::NamespacePut.at(name).query("new", is_new);
     request.exact_json(&quota).call(cx).await

@@ -36,7 +36,7 @@ impl Tone {
             | "ROLLED_BACK"
             | "ROLLING_BACK"
             | "SUSPECT" => Self::Warning,
-            "FAILED" | "LOST" | "OFFLINE" | "UNHEALTHY" => Self::Bad,
+            "FAILED" | "HALTED" | "LOST" | "OFFLINE" | "UNHEALTHY" => Self::Bad,
             _ => Self::Muted,
         }
     }

@@ -169,6 +169,9 @@ async fn of_removal(app: &App, request: &ApiRequest, op: Op) -> Entries {
             DataAction::RemoveSandbox(sandboxes::find_with_files(app, request).await?.id)
         }
         Op::AgentDelete => DataAction::RemoveAgent(agents::find(app, request).await?.id),
+        Op::AgentTypeDelete => {
+            DataAction::RemoveAgentType(agents::types::find(app, request).await?.id)
+        }
         _ => return Err(ApiError::invalid(format!("{} has no preview", op.name()))),
     };
     visible(app, request, action).await

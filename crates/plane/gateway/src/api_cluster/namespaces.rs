@@ -42,6 +42,7 @@ fn view(app: &App, state: &State, record: &NamespaceRecord) -> NamespaceView {
             disk: quota.disk,
             instances: quota.instances,
             sandboxes: quota.sandboxes,
+            agents: quota.agents,
         },
         require_microvm: Some(record.require_microvm),
         hosts: Some(
@@ -67,6 +68,9 @@ fn view(app: &App, state: &State, record: &NamespaceRecord) -> NamespaceView {
             instances: used.instances,
             sandboxes: used.sandboxes,
             jobs: used.jobs,
+            agents: quota
+                .agents
+                .map(|_| state.agents().count_in(&record.name) as u32),
         },
         retention: Some(retention_view(app, limits)),
         kept_jobs: Some(kept_jobs as u64),
@@ -213,6 +217,7 @@ pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Re
             "memory" => quota.memory = None,
             "disk" => quota.disk = None,
             "instances" => quota.instances = None,
+            "agents" => quota.agents = None,
             _ => quota.sandboxes = None,
         }
     }
@@ -225,6 +230,7 @@ pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Re
             disk: body.disk.or(quota.disk),
             instances: body.instances.or(quota.instances),
             sandboxes: body.sandboxes.or(quota.sandboxes),
+            agents: body.agents.or(quota.agents),
         };
     }
     let new = request

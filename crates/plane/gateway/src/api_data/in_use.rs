@@ -22,10 +22,16 @@ fn user(state: &State, uses: impl Fn(&WorkloadRecord, &RevisionRecord) -> bool) 
     })
 }
 
-fn agent_user(state: &State, uses: impl Fn(&InstanceSpec) -> bool) -> Option<String> {
+/// See [`State::agent_type_using`] for `only_current`.
+fn agent_user(
+    state: &State,
+    only_current: bool,
+    uses: impl Fn(&InstanceSpec) -> bool,
+) -> Option<String> {
     state
-        .agent_using(uses)
+        .agent_using(&uses)
         .map(|agent| format!("agent {}", agent.name))
+        .or_else(|| state.agent_type_using(only_current, &uses))
 }
 
 /// `key` is that of a persistent managed volume.
@@ -42,7 +48,7 @@ pub(crate) fn volume_user(state: &State, key: &str) -> Option<String> {
             || workload.namespace.as_str() == namespace
                 && uses_image_volume(state, workload, revision, name)
     })
-    .or_else(|| agent_user(state, mounts))
+    .or_else(|| agent_user(state, false, mounts))
 }
 
 /// The volumes of a slot that was scaled away are not in use.
@@ -78,7 +84,7 @@ pub(crate) fn image_user(state: &State, matches: impl Fn(&str) -> bool) -> Optio
             && (spec.written_image().is_some_and(&matches)
                 || pinned_image(spec).is_some_and(|name| matches(&name)))
     };
-    user(state, |_, revision| uses(&revision.spec)).or_else(|| agent_user(state, uses))
+    user(state, |_, revision| uses(&revision.spec)).or_else(|| agent_user(state, false, uses))
 }
 
 /// Only the target and the stable revision count, so that a secret can be removed once it is out
@@ -97,7 +103,7 @@ pub(crate) fn secret_user(state: &State, namespace: &Name, name: &str) -> Option
             || Some(revision.number) == workload.stable_revision;
         can_start && !workload.deleting && uses(&revision.spec)
     })
-    .or_else(|| agent_user(state, uses))
+    .or_else(|| agent_user(state, true, uses))
 }
 
 /// A schedule that uses the image, by its pinned reference or its name.

@@ -51,7 +51,7 @@ fn spec_cases() -> Vec<RightsCase> {
     add(Op::SweepExtend, sweep.clone(), &[]);
     add(Op::SweepSubmit, sweep, &[&plain]);
     add(Op::SandboxCreate, json!({"name": NAME}), &[&port]);
-    for op in [Op::AgentPut, Op::AgentUpgrade] {
+    for op in [Op::AgentPut, Op::AgentUpgrade, Op::AgentTypePut] {
         add(op, json!({"agent": NAME, "command": ["x"]}), &[]);
     }
     for op in [Op::WorkloadApply, Op::WorkloadPlan] {

@@ -55,7 +55,7 @@ impl LogHistory {
             Some(agent) => (
                 agent.id.0,
                 self.store.agent_log_id(agent.id.0),
-                agent.name.to_string(),
+                spec.agent_name()?.to_owned(),
             ),
             None => (
                 record.replica?.workload.0,

@@ -121,6 +121,9 @@ pub struct QuotaArgs {
     /// Maximum number of active sandboxes
     #[arg(long, value_name = "N", value_parser = limit::<u32>)]
     sandboxes: Option<Limit<u32>>,
+    /// Maximum number of agents, including sub-agents and finished ones
+    #[arg(long, value_name = "N", value_parser = limit::<u32>)]
+    agents: Option<Limit<u32>>,
     /// Refuse work that does not run in a microVM or VM; `=false` allows it again
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     require_microvm: Option<bool>,
@@ -240,6 +243,7 @@ impl QuotaArgs {
             disk: self.disk.map_or(old.disk, |limit| limit.0),
             instances: self.instances.map_or(old.instances, |limit| limit.0),
             sandboxes: self.sandboxes.map_or(old.sandboxes, |limit| limit.0),
+            agents: self.agents.map_or(old.agents, |limit| limit.0),
         }
     }
 }
@@ -250,6 +254,7 @@ const UNLIMITED: QuotaView = QuotaView {
     disk: None,
     instances: None,
     sandboxes: None,
+    agents: None,
 };
 
 impl NamespaceCommand {
@@ -304,6 +309,7 @@ async fn update_quota(server: &Server, name: &Name, quota: &QuotaArgs) -> Result
         ("disk", quota.disk.is_some()),
         ("instances", quota.instances.is_some()),
         ("sandboxes", quota.sandboxes.is_some()),
+        ("agents", quota.agents.is_some()),
     ];
     let current = server.call(routes::NamespaceGet.at(name.as_str())).await?;
     let request = quota.request(name, false).query("merge", true);
@@ -371,6 +377,9 @@ fn fields(response: &Value) -> Table {
         t.row(["name", n.name.as_str()]);
         for (name, text) in columns(&n) {
             t.row([name, &text]);
+        }
+        if let Some((used, max)) = n.used.agents.zip(n.quota.agents) {
+            t.row(["agents", &format!("{used} of {max}")]);
         }
         t.row(["jobs", &n.used.jobs.to_string()]);
         let granted = grants(&n);

@@ -71,6 +71,7 @@ impl WorkApplyArgs {
         use WorkType::{Agent, Job, Sandbox, Stack, Sweep, Workload};
         let (create, work): (&[&str], _) = match kind {
             FileKind::Work(kind) => (kinds::row(kind).create, Some(kind)),
+            FileKind::AgentType => (&["agent", "deploy"], None),
             FileKind::Pool => (&["pool", "apply"], None),
         };
         let mut words = vec![OsString::from("prismctl")];
@@ -89,7 +90,11 @@ impl WorkApplyArgs {
         let limit = self.time_limit.map(|limit| format!("={}ms", limit.0));
         for (flag, value, applies) in [
             ("--time-limit", limit, is_service || work == Some(Agent)),
-            ("--queue", self.queue.then(String::new), work.is_some()),
+            (
+                "--queue",
+                self.queue.then(String::new),
+                kind != FileKind::Pool,
+            ),
             (
                 "--accept-data-loss",
                 self.loss.is_set().then(String::new),
@@ -99,7 +104,11 @@ impl WorkApplyArgs {
             match value {
                 Some(value) if applies => words.push(format!("{flag}{value}").into()),
                 Some(_) => {
-                    let plural = work.map_or("pools", WorkType::plural);
+                    let plural = match kind {
+                        FileKind::Work(kind) => kind.plural(),
+                        FileKind::AgentType => "agent types",
+                        FileKind::Pool => "pools",
+                    };
                     return Err(Failure::usage(format!("{flag} does not apply to {plural}")));
                 }
                 None => {}

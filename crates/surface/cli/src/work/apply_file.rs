@@ -14,6 +14,7 @@ use crate::{kinds, spec_file};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileKind {
     Work(WorkType),
+    AgentType,
     Pool,
 }
 
@@ -91,6 +92,7 @@ fn kind_of(name: &str, bytes: &[u8]) -> Result<FileKind, Failure> {
     // Other specs can have `services` and `pool` as fields.
     let named = WorkType::ALL.iter().filter(has_key);
     match named.min_by_key(|kind| **kind == WorkType::Stack) {
+        Some(WorkType::Agent) if has("type") => Ok(FileKind::AgentType),
         Some(kind) => Ok(FileKind::Work(*kind)),
         None if has("include") => Ok(FileKind::Work(WorkType::Stack)),
         None if has("pool") => Ok(FileKind::Pool),

@@ -91,6 +91,9 @@ fn shared_kernel_work(state: &State, name: &Name) -> Option<String> {
     if let Some(agent) = state.agent_using(shares) {
         return Some(format!("agent {}", agent.name));
     }
+    if let Some(version) = state.agent_type_using(false, shares) {
+        return Some(version);
+    }
     if let Some(spec) = state.scheduled_specs().find(|spec| job_shares(spec)) {
         return Some(format!("schedule {}", spec.name));
     }

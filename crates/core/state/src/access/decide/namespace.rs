@@ -19,6 +19,9 @@ pub(crate) fn put(
     new: Option<bool>,
     require_microvm: Option<bool>,
 ) -> Result<Reply, Rejection> {
+    if quota.agents.is_some() {
+        d.state.require_format_4("quotas on agents")?;
+    }
     let existing = d.state.namespace(name);
     match (existing, new) {
         (Some(_), Some(true)) => {

@@ -6,6 +6,7 @@ pub(crate) mod programs;
 mod quota;
 pub(crate) mod removal;
 pub(crate) mod runs;
+pub(crate) mod types;
 
 use prism_agents::{
     AgentChange, AgentCommand, AgentReason, AgentRecord, AgentState, CommandReply, Decision,
@@ -32,8 +33,10 @@ pub(crate) fn command(
     match command {
         AgentCommand::Create(_)
         | AgentCommand::Upgrade(..)
+        | AgentCommand::Type(prism_agents::AgentTypeCommand::Deploy(_))
         | AgentCommand::StartRun(..)
         | AgentCommand::EndRun(..) => return Err(incomplete()),
+        AgentCommand::Type(command) => types::admit(d, command)?,
         AgentCommand::SetKey(namespace, _) | AgentCommand::Publish { namespace, .. } => {
             state.find_namespace(namespace.as_str(), &Visibility::everything())?;
         }
@@ -77,6 +80,7 @@ pub(crate) fn command(
 /// the builder's uncommitted changes.
 fn run(d: &mut ChangeBuilder<'_>, command: &AgentCommand) -> Result<CommandReply, Rejection> {
     let decision = prism_agents::decide(&d.state.agents, command, d.now)?;
+    types::check_quota(d.state, &decision)?;
     Ok(accept(d, decision))
 }
 
@@ -97,6 +101,10 @@ fn accept(d: &mut ChangeBuilder<'_>, decision: Decision) -> CommandReply {
             AgentChange::Transition(Some(_), agent) => entered_state(d, agent),
             AgentChange::Put(Record::Step(step)) => announce_approval(d, step),
             AgentChange::Remove(RecordKey::Agent(id)) => removed(d, *id),
+            AgentChange::Put(Record::Agent(agent)) => types::follow_owner(d, agent),
+            AgentChange::Put(Record::Type(_)) | AgentChange::Remove(RecordKey::Type(..)) => {
+                types::announce(d, &change)
+            }
             _ => {}
         }
         d.push(AgentStateChange::Table(change));
@@ -122,6 +130,8 @@ fn emit(d: &mut ChangeBuilder<'_>, agent: &AgentRecord, kind: &str, what: &str) 
 fn created(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
     let owner = match agent.parent {
         Some(parent) => d.state.owner(parent.0).cloned(),
+        // The sender of the first message does not own the agent. See `types::follow_owner`.
+        None if agent.membership.is_some() => None,
         None => d.actor.clone(),
     };
     d.changes

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_agents::{AgentCommand, Digest, NewAgent, Upgrade};
+use prism_agents::{AgentChange, AgentCommand, Digest, NewAgent, Record, RecordKey, Upgrade};
 use prism_spec::AgentProgram;
 use prism_types::{AgentId, Reason, Rejection};
 
@@ -64,7 +64,7 @@ pub(crate) fn upgrade(
     super::run(d, &AgentCommand::Upgrade(id, Box::new(to))).map(Reply::Agent)
 }
 
-fn admit(
+pub(super) fn admit(
     d: &mut ChangeBuilder<'_>,
     digest: Digest,
     program: &Arc<AgentProgram>,
@@ -73,6 +73,9 @@ fn admit(
     state.find_namespace(spec.namespace.as_str(), &Visibility::everything())?;
     if !program.ignore.is_empty() {
         state.require_format_4("agents with `ignore`")?;
+    }
+    if program.keep_warm.is_some() {
+        state.require_format_4("agents with `keep_warm`")?;
     }
     if let Some(rights) = &program.rights {
         state.require_format_4("agents with `rights`")?;
@@ -93,10 +96,13 @@ fn admit(
         }
     }
     if !program.external {
-        state.check_shared_kernel(
-            &spec.namespace,
-            "agents cannot run in microVMs, so use another namespace",
-        )?;
+        match spec.is_guest() {
+            true => state.require_format_4("agents in microVMs")?,
+            false => state.check_shared_kernel(
+                &spec.namespace,
+                "run the agent with --isolation microvm (`isolation: microvm`)",
+            )?,
+        }
         token::check_instance_host_access(d, spec)?;
         namespace::admit_instance(state, spec)?;
     }
@@ -113,14 +119,29 @@ fn admit(
     Ok(())
 }
 
-/// Removes the programs that no agent uses after these changes.
+/// Removes the programs that no agent or type uses after these changes.
 pub(crate) fn unused(state: &State, changes: &[Change]) -> Vec<Change> {
     let (mut after, mut gained) = (BTreeMap::new(), BTreeMap::<Digest, isize>::new());
+    let mut types = BTreeMap::new();
     for change in changes {
         match change {
+            Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Type(new)))) => {
+                types.insert((&new.namespace, &new.name), Some(new));
+            }
+            Change::Agent(AgentStateChange::Table(AgentChange::Remove(RecordKey::Type(
+                namespace,
+                name,
+            )))) => _ = types.insert((namespace, name), None),
             Change::Agent(AgentStateChange::Table(change)) => after.extend(changed_agent(change)),
             Change::Agent(AgentStateChange::Program(digest, _)) => _ = gained.insert(*digest, 0),
             _ => {}
+        }
+    }
+    for ((namespace, name), new) in types {
+        for (record, count) in [(state.agents.type_named(namespace, name), -1), (new, 1)] {
+            for version in record.into_iter().flat_map(|record| &record.versions) {
+                *gained.entry(version.template.program).or_default() += count;
+            }
         }
     }
     for (id, new) in after {

@@ -32,7 +32,9 @@ pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: AgentId) -> Result<Reply, Rej
     let CommandReply::Started(fence) = super::run(d, &AgentCommand::StartRun(id, run))? else {
         return Err(needless());
     };
-    let spec = Arc::new(crate::agents::spec::run_spec(program, agent, fence));
+    let mut spec = crate::agents::spec::run_spec(program, agent, fence);
+    state.add_type_variables(agent, &mut spec);
+    let spec = Arc::new(spec);
     let record = InstanceRecord {
         affinity: agent
             .last_node

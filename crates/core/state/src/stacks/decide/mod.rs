@@ -165,12 +165,14 @@ fn release_secret(d: &mut ChangeBuilder<'_>, namespace: &Name, name: &str) -> bo
             && !workload.deleting
             && revision.spec.resolved.secret_versions.contains_key(name)
     });
-    let agent = d.state.agent_using(|spec| {
+    let uses = |spec: &prism_spec::InstanceSpec| {
         spec.namespace == *namespace && spec.attached.secrets.iter().any(|used| used.name == name)
-    });
+    };
+    let agent = d.state.agent_using(uses);
     d.state.secret(namespace, name).is_none()
         || (!is_used
             && agent.is_none()
+            && d.state.agent_type_using(true, uses).is_none()
             && crate::access::decide::secret::remove(d, namespace, name).is_ok())
 }
 

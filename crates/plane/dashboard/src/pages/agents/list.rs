@@ -17,13 +17,14 @@ const MESSAGE_CHARS: usize = 160;
 #[template(path = "agents/list.html")]
 struct ListPage {
     approvals: Approvals,
+    types: Option<Table>,
     agents: Table,
 }
 
 pub(super) async fn list(cx: PageContext) -> PageResult {
     let request = routes::AgentList
         .query("search", cx.query("search").unwrap_or_default().trim())
-        .forward(&cx, &["state", "label", "parent"]);
+        .forward(&cx, &["state", "label", "parent", "type"]);
     let agents: Page<AgentView> = request.paged(&cx).call(&cx).await?;
     let approvals = Approvals::fetch(&cx, None).await?;
     let filters = Filters::new(&cx)
@@ -32,6 +33,7 @@ pub(super) async fn list(cx: PageContext) -> PageResult {
         .select("state", "State", AgentState::ALL);
     let page = ListPage {
         approvals,
+        types: super::types::table(&cx).await?,
         agents: table(&cx, "Agents", &agents.items)
             .filters(filters)
             .empty("No agents found. Start one with prismctl agent run.")
@@ -39,7 +41,9 @@ pub(super) async fn list(cx: PageContext) -> PageResult {
     };
     let title = match cx.query("parent") {
         Some(parent) => format!("Sub-agents of {parent}"),
-        None => "Agents".to_owned(),
+        None => cx
+            .query("type")
+            .map_or("Agents".to_owned(), |of| format!("Agents of type {of}")),
     };
     Layout::new(title)
         .asset(STYLE)
@@ -62,7 +66,12 @@ pub(super) fn table(cx: &PageContext, label: &str, agents: &[AgentView]) -> Tabl
     let mut table = Table::new(cx, label, columns);
     for agent in agents {
         let row = vec![
-            Cell::link(&agent.name, agent_url(cx, agent, "", &[])),
+            Cell::link(&agent.name, agent_url(cx, agent, "", &[])).note(
+                agent
+                    .version
+                    .map(|number| format!("version {number}"))
+                    .unwrap_or_default(),
+            ),
             Cell::state(agent.state),
             Cell::count(agent.steps),
             Cell::count(agent.usage.tokens),

@@ -11,6 +11,7 @@ mod steps;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod types;
 mod usage;
 
 use axum::Router;
@@ -25,6 +26,8 @@ use crate::{PageContext, PageResult};
 const STYLE: &str = "css/agents.css";
 /// Replaces the `/` of a sub-agent's name in paths, because proxies decode or refuse `%2F`.
 const SEPARATOR: &str = ":";
+/// Replaces the separator inside a key. No name contains it.
+const ESCAPED_SEPARATOR: &str = "!";
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -49,6 +52,7 @@ pub(crate) fn routes() -> Router {
 
 /// The path of the page of the agent with this name.
 pub(super) fn agent_path(name: &str) -> String {
+    let name = name.replace(SEPARATOR, ESCAPED_SEPARATOR);
     let segments: Vec<String> = name.split('/').map(segment).collect();
     format!("/ui/agents/{}", segments.join(SEPARATOR))
 }
@@ -62,7 +66,9 @@ fn agent_url(cx: &PageContext, agent: &AgentView, suffix: &str, query: &[(&str, 
 
 /// The name or ID in the page's path.
 fn selected(cx: &PageContext) -> String {
-    cx.param("id").replace(SEPARATOR, "/")
+    cx.param("id")
+        .replace(SEPARATOR, "/")
+        .replace(ESCAPED_SEPARATOR, SEPARATOR)
 }
 
 async fn fetch_agent(cx: &PageContext) -> PageResult<AgentView> {

@@ -121,6 +121,9 @@ fn facts(cx: &PageContext, agent: &AgentView) -> Facts {
     if let Some(step) = &agent.step {
         facts = facts.cell("Stopped at", steps::link(cx, agent, step));
     }
+    if let Some(link) = super::types::link(cx, agent) {
+        facts = facts.cell("Type", link);
+    }
     if let Some(parent) = &agent.parent {
         let url = cx.url_in(&agent_path(parent), &agent.namespace);
         facts = facts.cell("Parent", Cell::link(parent, url));

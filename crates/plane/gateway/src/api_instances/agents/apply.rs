@@ -109,7 +109,7 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
 }
 
 /// Parses the spec and resolves its namespace. `existing` is the namespace of the agent being upgraded.
-async fn parse(
+pub(super) async fn parse(
     app: &App,
     request: &ApiRequest,
     name: &str,
@@ -125,6 +125,10 @@ async fn parse(
             ApiError::new(Reason::Internal, format!("the spec could not be read: {e}"))
         })??
     };
+    if spec.as_type.is_some() && request.route.op != prism_api::Op::AgentTypePut {
+        let message = "this spec defines an agent type; use `prismctl agent deploy`";
+        return Err(ApiError::invalid(message).detail("field", "type"));
+    }
     if spec.name.as_str() != name {
         let message = format!(
             "the body specifies agent {}, but the path specifies another",
@@ -146,12 +150,12 @@ async fn parse(
     Ok(spec)
 }
 
-fn input(spec: &AgentSpec) -> ApiResult<Option<Json>> {
+pub(super) fn input(spec: &AgentSpec) -> ApiResult<Option<Json>> {
     let input = spec.input.clone().map(Json::new).transpose();
     input.map_err(|why| ApiError::invalid(format!("input: {why}")).detail("field", "input"))
 }
 
-async fn store_methods(app: &App, spec: &AgentSpec) -> ApiResult<Option<Payload>> {
+pub(super) async fn store_methods(app: &App, spec: &AgentSpec) -> ApiResult<Option<Payload>> {
     let methods = spec
         .methods
         .as_deref()
@@ -167,7 +171,11 @@ async fn store_methods(app: &App, spec: &AgentSpec) -> ApiResult<Option<Payload>
 }
 
 /// Resolves the secrets, disk size and image, and copies the files to every server.
-async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<AgentSpec> {
+pub(super) async fn pin(
+    app: &App,
+    request: &ApiRequest,
+    mut spec: AgentSpec,
+) -> ApiResult<AgentSpec> {
     if spec.program.external {
         return Ok(spec);
     }
@@ -208,7 +216,7 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
     Ok(spec)
 }
 
-async fn admit_and_propose(
+pub(super) async fn admit_and_propose(
     app: &App,
     request: &ApiRequest,
     id: AgentId,
@@ -232,9 +240,15 @@ async fn admit_and_propose(
     let inherits_host_access = |s: &State| {
         s.data_format() >= prism_state::DataFormat::Volumes
             && !request.rights(s).is_empty()
-            && s.agents()
-                .agent(id)
-                .is_some_and(|agent| s.agent_rights(agent).next().is_none())
+            && match s.agents().type_by_id(id) {
+                Some(of) => s
+                    .version_program(of, of.current)
+                    .is_some_and(|it| it.rights.is_none()),
+                None => s
+                    .agents()
+                    .agent(id)
+                    .is_some_and(|it| s.agent_rights(it).next().is_none()),
+            }
     };
     if app.control.read(inherits_host_access).await {
         request.effect.warn("the agent's jobs inherit your token's host access; limit the agent with `rights` in its spec, such as `rights: {}`");
@@ -243,7 +257,7 @@ async fn admit_and_propose(
 }
 
 /// Runs the admission checks. Returns whether the spec creates or grows a volume.
-async fn admit(
+pub(super) async fn admit(
     app: &App,
     request: &ApiRequest,
     id: AgentId,

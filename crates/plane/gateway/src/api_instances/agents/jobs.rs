@@ -123,8 +123,10 @@ async fn parse(app: &App, request: &JobRequest<'_>) -> ApiResult<prism_spec::Sub
     let agent = &request.agent;
     let mut fields: BTreeMap<String, Json> = parse_body(request.spec.as_str().as_bytes())?;
     let program = app.control.read(|s| s.agent_program(agent).cloned()).await;
+    let is_guest = program.as_ref().is_some_and(|it| it.instance.is_guest());
     let inherited = program.filter(|program| !program.external && !fields.contains_key("image"));
     let mut defaults = vec![("namespace", Json::of(&agent.namespace))];
+    defaults.extend(is_guest.then(|| ("isolation", Json::of(&"microvm"))));
     if !fields.contains_key("name") {
         let field = if request.kind == WireKind::Job {
             "job"
@@ -163,9 +165,10 @@ fn image(spec: &InstanceSpec) -> Option<&str> {
     }
 }
 
+/// Skips a key that is not a name.
 pub(super) fn last_segment(name: &AgentName) -> Name {
-    let segment = name.as_str().rsplit('/').next().unwrap_or_default();
-    segment
-        .parse()
-        .expect("each segment of an agent's name is a name")
+    name.as_str()
+        .rsplit('/')
+        .find_map(|segment| segment.parse().ok())
+        .expect("the first segment of an agent's name is a name")
 }

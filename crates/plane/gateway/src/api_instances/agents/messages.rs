@@ -12,6 +12,7 @@ use prism_api::agent::{
 use prism_state::State;
 use prism_types::Id;
 
+use super::recipient::{self, Recipient};
 use super::{find, missing, path_id, path_text, propose, unexpected};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
@@ -19,7 +20,7 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::{response, watch};
 
 pub(crate) async fn send(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let agent = find(app, request).await?;
+    let agent = recipient::find(app, request).await?.agent;
     let MessageBody { subject, body } = parse_body(&request.body)?;
     let message = NewMessage {
         to: agent.name.clone(),
@@ -64,7 +65,7 @@ pub(crate) async fn publish(app: &App, request: &ApiRequest) -> ApiResult<Respon
 }
 
 pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let agent = find(app, request).await?;
+    let Recipient { agent, is_new } = recipient::find(app, request).await?;
     let CallBody {
         method,
         body,
@@ -85,7 +86,15 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             .await?,
         timeout: timeout.map_or(CALL_TIMEOUT, |span| span.0),
     };
+    let command = match is_new {
+        true => recipient::by_name(&agent, command),
+        false => command,
+    };
     match propose(app, request, command).await? {
+        CommandReply::Called(id) if is_new => {
+            let agent = find(app, request).await?;
+            await_reply(app, request, &agent, id).await
+        }
         CommandReply::Called(id) => await_reply(app, request, &agent, id).await,
         other => Err(unexpected(other)),
     }

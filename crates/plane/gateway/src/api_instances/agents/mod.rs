@@ -3,7 +3,9 @@
 pub(crate) mod apply;
 pub(crate) mod approvals;
 pub(crate) mod attention;
+pub(crate) mod deploy;
 pub(crate) mod directory;
+pub(crate) mod feed;
 mod jobs;
 pub(crate) mod keys;
 pub(crate) mod lifecycle;
@@ -11,8 +13,10 @@ pub(crate) mod messages;
 pub(crate) mod output;
 pub(crate) mod program;
 pub(crate) mod read;
+mod recipient;
 pub(crate) mod step_stream;
 pub(crate) mod tokens;
+pub(crate) mod types;
 
 use std::sync::Arc;
 

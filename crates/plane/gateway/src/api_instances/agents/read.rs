@@ -54,7 +54,8 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                     agent.id < after
                 }
             }) && request.query.matches_state(agent.state().as_str())
-                && (agent.name.as_str().contains(&search) || searched_id == Some(agent.id))
+                && (contains(agent, &search) || searched_id == Some(agent.id))
+                && matches_selectors(s, request, agent)
                 && filter.matches_owner(s, agent.id.0)
                 && s.agent_program(agent).is_some_and(|program| {
                     filter.matches(&program.instance.labels, &agent.namespace)
@@ -70,6 +71,35 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
     response::json(&list::page(items, limit, &tag, |agent| {
         agent.id.to_string()
     }))
+}
+
+/// Keys can have capital letters. `search` has none.
+fn contains(agent: &AgentRecord, search: &str) -> bool {
+    search.is_empty() || agent.name.as_str().to_lowercase().contains(search)
+}
+
+/// Applies the filters `type`, `version` and `reason`.
+fn matches_selectors(state: &State, request: &ApiRequest, agent: &AgentRecord) -> bool {
+    let (query, version) = (
+        &request.query,
+        agent.membership.as_ref().map(|it| it.version),
+    );
+    let has_type = |name: &str| {
+        state
+            .agents()
+            .type_of(agent)
+            .is_some_and(|of| of.name.as_str() == name)
+    };
+    let has_reason = |name: &str| {
+        agent
+            .cause()
+            .is_some_and(|cause| cause.reason.as_str() == name)
+    };
+    query.text("type").is_none_or(has_type)
+        && query
+            .number("version")
+            .is_none_or(|number| version.map(u64::from) == Some(number))
+        && query.text("reason").is_none_or(has_reason)
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

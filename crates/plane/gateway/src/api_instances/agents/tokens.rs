@@ -5,7 +5,9 @@ use axum::http::Response;
 use prism_agents::AgentRecord;
 use prism_api::agent::{AgentTokenBody, AgentTokenKind, parse_body};
 use prism_api::{Role, TokenCreated};
-use prism_state::{AgentStateCommand, Command, DataFormat, NewAgentToken, Reply, State};
+use prism_state::{
+    AgentStateCommand, BrowserGrant, Command, DataFormat, NewAgentToken, Reply, State,
+};
 use prism_types::{Millis, Reason, TokenId};
 
 use super::{check_owner, find, missing};
@@ -17,11 +19,17 @@ use crate::handler::list::to_list;
 use crate::handler::response;
 use crate::middleware::auth;
 
+const BROWSER_LIFETIME: Millis = Millis(3_600_000);
+
 pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let body: AgentTokenBody = parse_body(&request.body)?;
+    let (kind, browser) = (body.kind, browser_grant(&body)?);
+    if kind != AgentTokenKind::Program {
+        super::recipient::open(app, request).await?;
+    }
     let agent = find(app, request).await?;
-    let AgentTokenBody { kind, expires_in } = parse_body(&request.body)?;
     check_owner(app, request, &agent, true).await?;
-    let lifetime = expires_in.map(|span| span.0);
+    let lifetime = body.expires_in.map(|span| span.0);
     if lifetime == Some(Millis(0)) {
         return Err(
             ApiError::invalid("expires_in must be greater than zero").detail("field", "expires_in")
@@ -29,6 +37,8 @@ pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Respons
     }
     let (prefix, role, lifetime) = if kind == AgentTokenKind::Client {
         ("client", Role::Viewer, lifetime.or(Some(Millis::DAY)))
+    } else if kind == AgentTokenKind::Browser {
+        ("browser", Role::Viewer, lifetime.or(Some(BROWSER_LIFETIME)))
     } else if agent.external {
         ("agent", Role::Submitter, lifetime)
     } else {
@@ -46,6 +56,7 @@ pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Respons
         agent: agent.id,
         name: format!("{prefix}:{}", agent.name),
         role: auth::state_role(role),
+        browser,
         hash: secret.hash,
         expires: lifetime.map(|lifetime| app.control.now().after(lifetime)),
     }));
@@ -67,6 +78,18 @@ pub(crate) async fn create(app: &App, request: &ApiRequest) -> ApiResult<Respons
         verbs: to_list(stored.scope.verbs.as_ref()),
         expires: stored.expires,
     })
+}
+
+fn browser_grant(body: &AgentTokenBody) -> ApiResult<Option<BrowserGrant>> {
+    let approves = body.approve.unwrap_or(false);
+    if approves && body.kind != AgentTokenKind::Browser {
+        let message = format!(
+            "a {} token cannot answer approvals; create a browser token",
+            body.kind
+        );
+        return Err(ApiError::invalid(message).detail("field", "approve"));
+    }
+    Ok((body.kind == AgentTokenKind::Browser).then_some(BrowserGrant { approves }))
 }
 
 pub(crate) async fn revoke(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {

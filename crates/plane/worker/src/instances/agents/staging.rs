@@ -8,14 +8,13 @@ use prism_driver::{DiskSource, StagedEnv, StagedInstance, Volume};
 use prism_lifecycle::SavedInstance;
 use prism_spec::{ImageRef, InstanceSpec, TASK_DIR};
 use prism_types::AgentId;
-use prism_types::agent::SOCKET_DIR;
+use prism_types::agent::{DIRECTORY, SOCKET_DIR};
 
 use super::sandbox::AgentSandbox;
 use crate::instances::operations::blocking;
 use crate::session::WorkerShared;
 use crate::staging::program_owner;
 
-const DIRECTORY: &str = "/agent";
 const PYTHON_DIR: &str = "/run/prism-python";
 
 /// Adds the variables of an agent's program and commands.
@@ -24,7 +23,7 @@ pub(crate) fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {
         return;
     };
     let values = &mut env.values;
-    values.set("PRISM_AGENT", &agent.name);
+    values.set("PRISM_AGENT", spec.agent_name().unwrap_or_default());
     values.set("PRISM_AGENT_DIR", DIRECTORY);
     values.set("PRISM_AGENT_DB", format!("{DIRECTORY}/agent.db"));
     values.set("PRISM_AGENT_SOCKET", format!("{SOCKET_DIR}/{SOCKET_NAME}"));
@@ -52,6 +51,11 @@ pub(crate) async fn prepare(
     let host = &shared.agents.host;
     let mut config = run_config(shared, record).await?;
     config.root = root_layout(shared, record, staged).await?;
+    if record.spec.is_guest()
+        && let Some(root) = &config.root
+    {
+        check_guest_workdir(root)?;
+    }
     let upper = config.root.as_ref().map(|root| root.upper.clone());
     host.prepare(config).await.map_err(|e| e.message)?;
     // The host has restored changes to the working directory.
@@ -72,6 +76,17 @@ pub(crate) async fn prepare(
     }
     add_variables(&record.spec, &mut staged.env);
     staged.lease = Some(shared.agents.lease.acquire(prism_types::Millis(0)).await);
+    Ok(())
+}
+
+/// The node sees only a guest's `/work`, which replaces the image's.
+fn check_guest_workdir(root: &RootLayout) -> Result<(), String> {
+    if root.saves_workdir() && !std::path::Path::new(&root.workdir).starts_with(TASK_DIR) {
+        return Err(format!(
+            "a microVM cannot save the working directory {}; set `workdir` to {TASK_DIR} or {DIRECTORY}",
+            root.workdir
+        ));
+    }
     Ok(())
 }
 

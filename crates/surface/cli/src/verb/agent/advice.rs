@@ -8,6 +8,7 @@ use crate::output::text::{escape, fit, quoted};
 const DETAILS_COLUMNS: usize = 2_000;
 
 fn command_in(subcommand: &str, agent: &str, namespace: &str) -> String {
+    let agent = quoted(agent);
     match namespace {
         "default" => format!("prismctl agent {subcommand} {agent}"),
         _ => format!("prismctl --namespace {namespace} agent {subcommand} {agent}"),
@@ -39,10 +40,15 @@ pub(super) fn next_step(agent: &AgentView) -> Option<String> {
             "check whether the step took effect, then run one of:\n{resume} --result JSON   # it did\n{resume} --retry   # run only this step\n{}   # run it and all later steps",
             command("release", agent)
         ),
-        AgentState::Parked if agent.reason.as_deref() == Some("orphaned") => format!(
-            "{} -- COMMAND   # or upgrade it with its spec file",
-            command("upgrade", agent)
-        ),
+        AgentState::Parked if agent.reason.as_deref() == Some("orphaned") => {
+            match &agent.agent_type {
+                Some(of) => command_in("deploy", of, &agent.namespace) + " -- COMMAND",
+                None => format!(
+                    "{} -- COMMAND   # or upgrade it with its spec file",
+                    command("upgrade", agent)
+                ),
+            }
+        }
         AgentState::Parked | AgentState::Failed if agent.needs_decision => {
             format!(
                 "decide the step with one of:\n{resume} --retry\n{resume} --result JSON\n{resume} --fail"

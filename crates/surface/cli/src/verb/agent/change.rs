@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use prism_api::agent::ResumeBody;
+use prism_api::agent::{AgentState, AgentView, ResumeBody};
 use prism_api::{ApiRequest, Op, routes};
 use prism_types::{Millis, Reason, parse_duration};
 
 use super::budget::BudgetArgs;
+use super::select::{self, SelectorArgs};
 use super::{advice, follow, get, show};
 use crate::exit::Failure;
 use crate::impact::ImpactReport;
@@ -27,18 +28,22 @@ pub struct AgentNames {
     agents: Vec<String>,
 }
 
-/// Resume a paused, parked or failed agent.
+/// Resume paused, parked or failed agents.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl agent resume research --max-cost 20
   prismctl agent resume billing --result '{\"paid\": true}'
+  prismctl agent resume --type chat --reason attempts_exhausted
 
 Finished steps keep their results. If a step's outcome is unknown or its input
 has changed, check whether it took effect and give --retry, --result or --fail.")]
 pub struct ResumeArgs {
     /// Agent name or ID
-    agent: String,
+    #[arg(required_unless_present_any = select::FLAGS, conflicts_with_all = select::FLAGS)]
+    agent: Option<String>,
+    #[command(flatten)]
+    selector: SelectorArgs,
     /// Run the step again
     #[arg(long, group = "decision")]
     retry: bool,
@@ -47,6 +52,7 @@ pub struct ResumeArgs {
         long,
         value_name = "VALUE",
         group = "decision",
+        conflicts_with_all = select::FLAGS,
         allow_negative_numbers = true
     )]
     result: Option<String>,
@@ -65,9 +71,18 @@ pub struct ResumeArgs {
 
 /// Cancel agents and delete their journals, directories and sub-agents.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl agent rm research
+  prismctl agent rm --type chat --state completed,failed
+
+`agent ls` with the same flags shows which agents would be removed.")]
 pub struct RemoveArgs {
+    /// Agent names or IDs
+    #[arg(value_name = "AGENT", required_unless_present_any = select::FLAGS, conflicts_with_all = select::FLAGS)]
+    agents: Vec<String>,
     #[command(flatten)]
-    names: AgentNames,
+    selector: SelectorArgs,
     /// Return without waiting for the removal
     #[arg(short, long)]
     detach: bool,
@@ -106,7 +121,18 @@ pub(super) async fn resume(
         release: None,
         budget: args.budget.body(),
     };
-    let agent = get::view(&args.agent, server).await?;
+    let Some(name) = &args.agent else {
+        let mut agents = args.selector.fetch(server).await?;
+        agents.retain(is_resumable);
+        let request = |it: &AgentView| {
+            routes::AgentResume
+                .at(it.id.to_string())
+                .exact_json(&body)
+                .untyped()
+        };
+        return select::apply(&agents, &request, "resumed", server, out).await;
+    };
+    let agent = get::view(name, server).await?;
     let request = get::request(routes::AgentResume, &agent).exact_json(&body);
     let (resumed, answer) = server.fetch(request).await.map_err(|e| match e.reason() {
         Some(Reason::Forbidden | Reason::Unauthenticated) => e,
@@ -115,11 +141,56 @@ pub(super) async fn resume(
     show::confirm(&answer, &advice::status(&resumed), out)
 }
 
+/// An agent that is paused with its parent resumes with it.
+fn is_resumable(agent: &AgentView) -> bool {
+    matches!(
+        agent.state,
+        AgentState::Paused | AgentState::Parked | AgentState::Failed
+    ) && agent.reason.as_deref() != Some("parent_paused")
+}
+
+async fn remove_selected(
+    args: &RemoveArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let agents = args.selector.fetch(server).await?;
+    let request = |it: &AgentView| routes::AgentDelete.at(it.id.to_string()).untyped();
+    select::apply(&agents, &request, "removed", server, out).await?;
+    let limit = TimeLimit::start(args.time_limit);
+    for agent in agents.iter().filter(|_| !args.detach) {
+        await_removal(agent, limit, server).await?;
+    }
+    Ok(())
+}
+
+fn pending_removal(agent: &AgentView) -> String {
+    format!("agent {} will be removed once it has stopped", agent.name)
+}
+
+async fn await_removal(
+    agent: &AgentView,
+    limit: TimeLimit,
+    server: &Server,
+) -> Result<(), Failure> {
+    while follow::refresh(agent, server).await?.is_some() {
+        let pause = tokio::time::sleep(REMOVAL_POLL);
+        limit
+            .run(STALL_LIMIT, &pending_removal(agent), pause)
+            .await
+            .map_err(Failure::after_change)?;
+    }
+    Ok(())
+}
+
 pub(super) async fn remove(
     args: &RemoveArgs,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
+    if args.agents.is_empty() {
+        return remove_selected(args, server, out).await;
+    }
     let one = async |name: &str| -> Result<(), Failure> {
         let agent = get::view(name, server).await?;
         let impact = ImpactReport::of(Op::AgentDelete, &agent.id.to_string(), server).await?;
@@ -127,21 +198,13 @@ pub(super) async fn remove(
             .request(get::request(routes::AgentDelete, &agent))
             .await?;
         impact.print(out);
-        let state = format!("agent {name} will be removed once it has stopped");
         if args.detach {
-            out.note(&state);
+            out.note(&pending_removal(&agent));
             return Ok(());
         }
-        let limit = TimeLimit::start(args.time_limit);
-        while follow::refresh(&agent, server).await?.is_some() {
-            let pause = tokio::time::sleep(REMOVAL_POLL);
-            limit
-                .run(STALL_LIMIT, &state, pause)
-                .await
-                .map_err(Failure::after_change)?;
-        }
+        await_removal(&agent, TimeLimit::start(args.time_limit), server).await?;
         out.note(&format!("removed agent {name}"));
         Ok(())
     };
-    bulk::for_each_name(&args.names.agents, ("removed", LIST), out, one).await
+    bulk::for_each_name(&args.agents, ("removed", LIST), out, one).await
 }

@@ -4,17 +4,20 @@ mod advice;
 mod approve;
 mod budget;
 mod change;
+mod deploy;
 mod follow;
 mod get;
 pub(crate) mod logs;
 mod message;
 mod program;
 mod release;
+mod select;
 pub(super) mod show;
 mod start;
 mod state;
 mod stream;
 mod token;
+mod types;
 
 use clap::{Args, Subcommand};
 use prism_api::agent::AgentState;
@@ -46,6 +49,14 @@ Agents need a server, such as `prismd dev`.")]
 pub enum AgentCommand {
     /// Start an agent, follow its output and print its result
     Run(Box<start::StartArgs>),
+    /// Create or update a type, whose agents are created by messages to TYPE/KEY
+    Deploy(Box<deploy::DeployArgs>),
+    /// Return a type to an earlier version, and resume the agents that broke
+    Rollback(deploy::RollbackArgs),
+    /// List agent types, or show one with its versions
+    Types(types::TypesArgs),
+    /// Remove an agent type
+    Undeploy(types::UndeployArgs),
     /// List agents, newest first
     Ls(LsArgs),
     /// Show an agent with its steps, sub-agents, approvals and budget
@@ -71,8 +82,8 @@ pub enum AgentCommand {
     State(state::StateArgs),
     /// Pause agents with their sub-agents and jobs
     Pause(change::AgentNames),
-    /// Resume a paused, parked or failed agent
-    Resume(change::ResumeArgs),
+    /// Resume paused, parked or failed agents
+    Resume(Box<change::ResumeArgs>),
     /// Let agents from a restored backup run without a decision for each step
     Release(release::ReleaseArgs),
     /// Replace an agent's program, keeping its journal and directory
@@ -88,9 +99,8 @@ pub enum AgentCommand {
 pub struct LsArgs {
     #[command(flatten)]
     list: ListArgs,
-    /// Filter by state; may be repeated
-    #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = states())]
-    state: Vec<String>,
+    #[command(flatten)]
+    filters: select::FilterArgs,
     /// List only the direct sub-agents of this agent
     #[arg(long, value_name = "AGENT")]
     parent: Option<String>,
@@ -119,7 +129,12 @@ impl AgentCommand {
     pub fn changes(&self) -> bool {
         !matches!(
             self,
-            Self::Ls(_) | Self::Get(_) | Self::Logs(_) | Self::Approvals { .. } | Self::State(_)
+            Self::Ls(_)
+                | Self::Get(_)
+                | Self::Logs(_)
+                | Self::Approvals { .. }
+                | Self::State(_)
+                | Self::Types(_)
         )
     }
 }
@@ -133,18 +148,20 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
         AgentCommand::Run(args) => return start::run(&args, server, out).await,
         AgentCommand::Ls(LsArgs {
             list,
-            state,
+            filters,
             parent,
             owner,
         }) => {
-            let states = (!state.is_empty()).then(|| state.join(",").to_uppercase());
             let request = list
-                .apply_filters(routes::AgentList)
-                .maybe("state", states)
+                .apply_filters(filters.request())
                 .maybe("parent", parent)
                 .maybe("owner", owner);
             listing::show(server, out, request, list.limit, list.watch, show::agents).await?;
         }
+        AgentCommand::Deploy(args) => deploy::run(&args, server, out).await?,
+        AgentCommand::Rollback(args) => deploy::rollback(&args, server, out).await?,
+        AgentCommand::Types(args) => types::show(&args, server, out).await?,
+        AgentCommand::Undeploy(args) => types::undeploy(&args, server, out).await?,
         AgentCommand::Get(args) => get::run(&args, server, out).await?,
         AgentCommand::Logs(args) => logs::run(&args, server, out).await?,
         AgentCommand::Send(args) => message::send(args, server, out).await?,
@@ -166,7 +183,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
                 .apply(routes::AgentCancel, "cancelled", server, out)
                 .await?
         }
-        AgentCommand::Resume(args) => change::resume(args, server, out).await?,
+        AgentCommand::Resume(args) => change::resume(*args, server, out).await?,
         AgentCommand::Release(args) => release::run(&args, server, out).await?,
         AgentCommand::Upgrade(args) => start::upgrade(&args, server, out).await?,
         AgentCommand::Rm(args) => change::remove(&args, server, out).await?,

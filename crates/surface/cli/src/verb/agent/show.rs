@@ -41,6 +41,7 @@ pub(super) fn agents(items: Vec<AgentView>) -> Table {
         ("namespace", Column::Cut),
         ("state", Column::Whole),
         ("steps", Column::Right),
+        ("version", Column::Right),
         ("tokens", Column::ExtraRight),
         ("cost", Column::ExtraRight),
         ("age", Column::Right),
@@ -52,6 +53,7 @@ pub(super) fn agents(items: Vec<AgentView>) -> Table {
             agent.namespace,
             agent.state.to_string(),
             agent.steps.to_string(),
+            agent.version.map(|it| it.to_string()).unwrap_or_default(),
             agent.usage.tokens.to_string(),
             agent.usage.cost.to_string(),
             human::age(agent.created, now()),
@@ -135,6 +137,7 @@ pub(super) fn fields(agent: &AgentView, answer: &Value) -> Table {
                     .then(|| "steps need decisions until `agent release`".to_owned()),
             ),
         ),
+        ("version", optional(&agent.version.map(|it| it.to_string()))),
         ("owner", optional(&agent.owner)),
         (
             "rights",

@@ -113,7 +113,7 @@ async fn until_settled(agent: &AgentView, logs: LogReader<'_>, limit: TimeLimit)
 }
 
 /// The fields of two JSON objects. Those of `flags` win.
-fn merged(file: Option<&Json>, flags: &Json) -> Json {
+pub(super) fn merged(file: Option<&Json>, flags: &Json) -> Json {
     let fields =
         |json: &Json| serde_json::from_str::<Map<String, Value>>(json.as_str()).unwrap_or_default();
     let all: Map<String, Value> = file.into_iter().chain([flags]).flat_map(fields).collect();

@@ -1,0 +1,229 @@
+//! Moves agents between the versions of their type, and halts a version that fails.
+//!
+//! Every command ends by checking the agents that it touched. A deploy therefore needs only one
+//! sweep over the others, whose cursor is stored, so that a new leader continues it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prism_types::AgentId;
+
+use super::Draft;
+use crate::limits::BATCH_CHANGES;
+use crate::{
+    AgentPhase, AgentReason, AgentType, RecordKey, RolloutHalt, StepRecord, StepState, Text, Trial,
+    TypeMembership, Upgrade,
+};
+
+/// Consecutive crashes that fail a trial. Waiting until the agent parks would let more agents wake.
+const TRIAL_CRASHES: u8 = 3;
+
+impl Draft<'_> {
+    /// Updates the types and versions of the touched agents. `is_loss` is set if a node was lost.
+    pub fn follow_types(&mut self, is_loss: bool) {
+        let agents = self.agents.values();
+        let members = agents.filter_map(|agent| Some((agent.id, agent.membership.as_ref()?.of)));
+        let mut deleted = BTreeMap::<AgentId, usize>::new();
+        for (id, of) in Vec::from_iter(members) {
+            if self.deleted.contains(&id) {
+                *deleted.entry(of).or_default() += 1;
+                continue;
+            }
+            self.judge_trial(id, is_loss);
+            if let Some(record) = self.type_with_id(of) {
+                self.move_if_due(&record, id);
+            }
+        }
+        for (of, count) in deleted {
+            if let Some(record) = self.type_with_id(of).filter(|record| record.deleting)
+                && self.table.member_count(of) == count
+            {
+                self.remove(RecordKey::Type(
+                    record.namespace.clone(),
+                    record.name.clone(),
+                ));
+            }
+        }
+    }
+
+    fn type_with_id(&self, id: AgentId) -> Option<Arc<AgentType>> {
+        let stored = self.table.type_by_id(id)?;
+        self.agent_type(&stored.namespace, &stored.name)
+    }
+
+    fn judge_trial(&mut self, id: AgentId, is_loss: bool) {
+        let agent = self.agent(id);
+        let (Some(old), Some(member)) = (self.table.agent(id), agent.membership.as_deref()) else {
+            return;
+        };
+        let member = *member;
+        let is_idle = matches!(agent.phase, AgentPhase::Waiting | AgentPhase::Completed);
+        let has_stopped = agent.program_fault().is_some() && old.program_fault().is_none();
+        let has_failed = (has_stopped && !is_loss) || agent.failed_starts >= TRIAL_CRASHES;
+        let trial = match member.trial {
+            Trial::Untried if agent.fence != old.fence => Trial::Started,
+            Trial::Started | Trial::Passed if has_failed => Trial::Failed,
+            Trial::Started if is_idle => Trial::Passed,
+            _ => return,
+        };
+        self.set_membership(id, TypeMembership { trial, ..member });
+        if trial != Trial::Started {
+            self.count_trial(id, member, trial);
+        }
+    }
+
+    /// `member` is the agent's membership before the outcome.
+    fn count_trial(&mut self, id: AgentId, member: TypeMembership, outcome: Trial) {
+        let Some(record) = self.type_with_id(member.of) else {
+            return;
+        };
+        let is_settled = record.rollout.is_settled(self.now);
+        let is_first_replay = member.moved && member.trial == Trial::Started;
+        if member.version != record.current || (is_settled && !is_first_replay) {
+            return;
+        }
+        let mut record = Arc::unwrap_or_clone(record);
+        let tally = match member.moved {
+            true => &mut record.rollout.moved,
+            false => &mut record.rollout.fresh,
+        };
+        if outcome == Trial::Passed {
+            tally.passed += 1;
+            return self.put_type(record);
+        }
+        tally.failed += 1;
+        tally.passed = tally
+            .passed
+            .saturating_sub((member.trial == Trial::Passed).into());
+        let (failed, total) = (tally.failed, tally.failed + tally.passed);
+        if failed * 100 > total * u64::from(record.max_failure_percent)
+            && record.versions.len() > 1
+            && !record.rollout.is_rollback
+            && record.rollout.halt.is_none()
+        {
+            let agent = self.agent(id);
+            let reason = agent.program_fault().unwrap_or(AgentReason::CrashLoop);
+            let kind = if member.moved { "upgraded" } else { "new" };
+            let message = format!(
+                "{failed} of {total} {kind} agents failed on version {}, most recently {} ({reason})",
+                member.version, agent.name
+            );
+            halt(&mut record, message.into(), is_settled);
+        }
+        self.put_type(record);
+    }
+
+    fn set_membership(&mut self, id: AgentId, membership: TypeMembership) {
+        self.update(id, |agent| agent.membership = Some(Box::new(membership)));
+    }
+
+    /// Changes only the agent's own record and its open steps, which are never archived.
+    fn move_if_due(&mut self, of: &AgentType, id: AgentId) {
+        let agent = self.agent(id);
+        let target = of.target_for(agent).filter(|_| of.can_move(agent));
+        let (Some(to), Some(old)) = (
+            target.and_then(|number| of.version(number)),
+            agent.membership.as_deref().copied(),
+        ) else {
+            return;
+        };
+        let template = &to.template;
+        let is_new_program = agent.program != template.program;
+        let (resumes, moved) = (is_new_program && of.resumes(agent), agent.fence > 0);
+        let upgrade = Upgrade {
+            request: template.program,
+            program: template.program,
+            grace: template.grace,
+            methods: template.methods.clone(),
+        };
+        if self.upgrade(id, &upgrade).is_err() {
+            return;
+        }
+        if is_new_program {
+            // Methods that the old program declared would refuse the calls that wake the new one.
+            self.update(id, |agent| agent.methods = upgrade.methods.map(Box::new));
+        }
+        let has_passed = old.trial == Trial::Passed;
+        let returns = old.trial == Trial::Untried && old.previous == Some(to.number);
+        let membership = TypeMembership {
+            of: of.id,
+            version: to.number,
+            trial: match returns || (has_passed && !is_new_program) {
+                true => Trial::Passed,
+                false => Trial::Untried,
+            },
+            moved,
+            previous: has_passed.then_some(old.version).or(old.previous),
+        };
+        self.set_membership(id, membership);
+        if resumes {
+            self.resume_after_move(id);
+        }
+    }
+
+    /// Like a resume without flags, except that a pause stays and so do steps that need a decision.
+    fn resume_after_move(&mut self, id: AgentId) {
+        use AgentReason::{AttemptsExhausted, CrashLoop, ProgramFailed};
+        let is_retryable = |step: &StepRecord| {
+            matches!(
+                step.blocked,
+                Some(AttemptsExhausted | CrashLoop | ProgramFailed)
+            ) && step.job().is_none()
+                && step.state != StepState::Running
+        };
+        for step in self.open_steps(id) {
+            if is_retryable(&step) && self.resolve(step, None).is_err() {
+                return;
+            }
+        }
+        self.unpark(id);
+    }
+
+    /// Continues a type's sweep, and the message that its schedule sends to all agents.
+    pub fn tick_type(&mut self, mut record: AgentType) {
+        if let Some(after) = record.sweep.take() {
+            record.sweep = self.visit_members(&record, &after, &mut |draft, id| {
+                if record.deleting {
+                    draft.delete(id);
+                } else {
+                    draft.move_if_due(&record, id);
+                }
+            });
+        }
+        self.continue_broadcast(&mut record);
+        if record.deleting && self.table.member_count(record.id) == 0 {
+            return self.remove(RecordKey::Type(record.namespace, record.name));
+        }
+        self.put_type(record);
+    }
+
+    /// Visits a batch of a type's agents. Returns the cursor for the next batch, if there is one.
+    pub fn visit_members(
+        &mut self,
+        of: &AgentType,
+        after: &Text,
+        visit: &mut dyn FnMut(&mut Self, AgentId),
+    ) -> Option<Text> {
+        let (table, mut last) = (self.table, &**after);
+        for (visited, agent) in table.below_type(of, after).enumerate() {
+            if visited >= BATCH_CHANGES || self.is_full() {
+                return Some(last.into());
+            }
+            if agent.membership.is_some() && !self.deleted.contains(&agent.id) {
+                visit(self, agent.id);
+            }
+            last = agent.name.as_str();
+        }
+        None
+    }
+}
+
+/// A settled version fails only on old journals, so new agents keep getting it.
+fn halt(record: &mut AgentType, message: Text, is_settled: bool) {
+    let fallback = record.earlier().map(|it| it.number).filter(|_| !is_settled);
+    record.rollout.halt = Some(RolloutHalt { message, fallback });
+    record.sweep = Some(record.prefix());
+    for version in &mut record.versions {
+        version.rejected |= version.number == record.current;
+    }
+}

@@ -1,0 +1,134 @@
+//! The record of an agent type and its versions.
+
+use prism_types::agent::UpgradePolicy;
+use prism_types::{AgentId, Id, Millis, Name, TimeMs};
+use serde::{Deserialize, Serialize};
+
+use crate::{Budget, Digest, Payload, Text, TypeRollout};
+
+/// A named program with versions. Its agents are named `TYPE/KEY`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentType {
+    /// Never reused, and not the ID of any agent.
+    pub id: AgentId,
+    /// The namespace.
+    pub namespace: Name,
+    /// Unique among the namespace's types and top-level agents.
+    pub name: Name,
+    /// The retained versions, oldest first.
+    pub versions: Vec<TypeVersion>,
+    /// The version of the last deploy or rollback.
+    pub current: u32,
+    /// Which existing agents move to the current version.
+    pub upgrade: UpgradePolicy,
+    /// The share of failures above which a rollout halts.
+    pub max_failure_percent: u8,
+    /// How the current version has fared.
+    pub rollout: TypeRollout,
+    /// While ticks visit the agents to move or delete them, the last name visited.
+    pub sweep: Option<Text>,
+    /// The schedule.
+    pub schedule: Option<TypeSchedule>,
+    /// Whether the type creates no agents and its schedule sends nothing, until the next deploy.
+    pub paused: bool,
+    /// Whether the type is deleted once its agents are.
+    pub deleting: bool,
+    /// The creation time.
+    pub created: TimeMs,
+}
+
+/// One version of a type.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeVersion {
+    /// Counts the type's versions, from 1.
+    pub number: u32,
+    /// What its agents get.
+    pub template: TypeTemplate,
+    /// Whether its rollout halted, or a rollback left it.
+    pub rejected: bool,
+    /// The time of the deploy.
+    pub created: TimeMs,
+}
+
+/// The content of a version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeTemplate {
+    /// The pinned program.
+    pub program: Digest,
+    /// Time for open steps before a stop, and for cleanup.
+    pub grace: Millis,
+    /// The input of new agents.
+    pub input: Option<Payload>,
+    /// The method schemas.
+    pub methods: Option<Payload>,
+    /// The budget of each new agent.
+    pub budget: Budget,
+}
+
+/// Sends a message at each due time. The embedding state evaluates the expression.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeSchedule {
+    /// The cron expression.
+    pub cron: Text,
+    /// An IANA time zone name.
+    pub time_zone: Text,
+    /// The recipient: a key, `*` for all agents, or `None` for a new agent each time.
+    pub key: Option<Text>,
+    /// The next due time.
+    pub next_due: Option<TimeMs>,
+    /// The last due time that fired.
+    pub last_due: Option<TimeMs>,
+    /// While ticks send that message to all agents, the last name visited.
+    pub cursor: Option<Text>,
+    /// Why that message did not reach a recipient.
+    pub error: Option<Text>,
+}
+
+impl AgentType {
+    /// A retained version.
+    pub fn version(&self, number: u32) -> Option<&TypeVersion> {
+        self.versions.iter().find(|it| it.number == number)
+    }
+
+    /// The version that new agents get.
+    pub fn serving(&self) -> &TypeVersion {
+        let fallback = self.rollout.halt.as_ref().and_then(|halt| halt.fallback);
+        self.version(fallback.unwrap_or(self.current))
+            .expect("the current and fallback versions are retained")
+    }
+
+    /// The newest version before the current one that was not rejected.
+    pub fn earlier(&self) -> Option<&TypeVersion> {
+        self.versions
+            .iter()
+            .rfind(|it| it.number < self.current && !it.rejected)
+    }
+
+    /// The ID under which a version's owner is stored. Each version has its own, so that a fallback
+    /// never runs one token's program with another's rights.
+    pub fn owner_key(&self, number: u32) -> Id {
+        Id(self.id.0.0 ^ u128::from(number))
+    }
+
+    /// The start of its agents' names.
+    pub(crate) fn prefix(&self) -> Text {
+        format!("{}/", self.name).into()
+    }
+
+    pub(crate) fn payloads(&self) -> impl Iterator<Item = &Payload> {
+        self.versions
+            .iter()
+            .flat_map(|it| it.template.input.iter().chain(&it.template.methods))
+    }
+
+    /// Whether a tick has agents to visit.
+    pub(crate) fn is_sweeping(&self) -> bool {
+        self.sweep.is_some() || self.schedule.as_ref().is_some_and(|it| it.cursor.is_some())
+    }
+
+    /// When the schedule fires next.
+    pub fn next_due(&self) -> Option<TimeMs> {
+        let schedule = self.schedule.as_ref()?;
+        schedule.next_due.filter(|_| !self.paused && !self.deleting)
+    }
+}

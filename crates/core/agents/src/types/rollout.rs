@@ -1,0 +1,159 @@
+//! Decides which version each agent of a type should have.
+
+use prism_types::agent::UpgradePolicy;
+use prism_types::{AgentId, Millis, TimeMs, is_default};
+use serde::{Deserialize, Serialize};
+
+use crate::{AgentPhase, AgentReason, AgentRecord, AgentType, Text};
+
+/// After this long, a version that has worked is not blamed for an outage of something else.
+const SETTLED_AFTER: Millis = Millis::DAY;
+
+/// Links a top-level agent to its type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeMembership {
+    /// The type's ID.
+    #[serde(rename = "t")]
+    pub of: AgentId,
+    /// The version whose program the agent has.
+    #[serde(rename = "v")]
+    pub version: u32,
+    /// How the agent has fared on that version.
+    #[serde(rename = "s", default, skip_serializing_if = "is_default")]
+    pub trial: Trial,
+    /// Whether the agent had run before it got that version.
+    #[serde(rename = "m", default, skip_serializing_if = "is_default")]
+    pub moved: bool,
+    /// The last other version on which the agent passed.
+    #[serde(rename = "p", default, skip_serializing_if = "is_default")]
+    pub previous: Option<u32>,
+}
+
+/// How one agent has fared on its version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Trial {
+    /// It has had no process.
+    #[default]
+    Untried,
+    /// It has had a process, but no outcome.
+    Started,
+    /// It has waited or completed.
+    Passed,
+    /// It has failed, parked or crashed repeatedly.
+    Failed,
+}
+
+/// The outcomes of trials.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrialTally {
+    /// Agents that passed.
+    pub passed: u64,
+    /// Agents that failed.
+    pub failed: u64,
+}
+
+/// The progress of a type's current version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeRollout {
+    /// The time of the deploy or rollback.
+    pub started: TimeMs,
+    /// A rollback never halts, because that would leave agents on the version that it rejects.
+    pub is_rollback: bool,
+    /// Agents that started on this version.
+    pub fresh: TrialTally,
+    /// Agents with a journal from another version. New agents that pass must not hide their failures.
+    pub moved: TrialTally,
+    /// Set once too many have failed.
+    pub halt: Option<RolloutHalt>,
+}
+
+/// Why a rollout stopped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutHalt {
+    /// The explanation.
+    pub message: Text,
+    /// The version that new agents get instead.
+    pub fallback: Option<u32>,
+}
+
+impl TypeRollout {
+    /// Whether the version has been in use for long enough to count as good for new agents.
+    pub fn is_settled(&self, now: TimeMs) -> bool {
+        self.fresh.passed + self.moved.passed > 0 && now.since(self.started) > SETTLED_AFTER
+    }
+}
+
+impl AgentRecord {
+    /// The reason for which the agent is parked or has failed, if its program may be at fault.
+    pub fn program_fault(&self) -> Option<AgentReason> {
+        use AgentReason as R;
+        let reason = self.phase_cause.as_ref()?.reason;
+        let is_fault = matches!(
+            reason,
+            R::ProgramFailed
+                | R::CrashLoop
+                | R::StartFailed
+                | R::Diverged
+                | R::InputChanged
+                | R::AttemptsExhausted
+                | R::UnknownOutcome
+        );
+        let is_stopped = matches!(self.phase, AgentPhase::Parked | AgentPhase::Failed);
+        (is_fault && is_stopped).then_some(reason)
+    }
+}
+
+impl AgentType {
+    fn is_rejected(&self, number: u32) -> bool {
+        self.version(number).is_some_and(|it| it.rejected)
+    }
+
+    /// The version to which one of this type's agents should move, if any.
+    pub fn target_for(&self, agent: &AgentRecord) -> Option<u32> {
+        let member = agent.membership.as_deref()?;
+        if self.deleting || agent.deleting || !agent.can_continue() {
+            return None;
+        }
+        let target = match &self.rollout.halt {
+            // An agent that has run may have recorded steps that the older program does not know.
+            Some(halt) if member.version == self.current && member.trial == Trial::Untried => {
+                member
+                    .previous
+                    .filter(|number| self.version(*number).is_some())
+                    .or(halt.fallback)
+            }
+            Some(_) => None,
+            None => {
+                let is_working = member.trial == Trial::Passed && agent.program_fault().is_none();
+                let follows = self.upgrade == UpgradePolicy::Waiting
+                    || (self.is_rejected(member.version) && !is_working);
+                follows.then_some(self.current)
+            }
+        };
+        target.filter(|number| *number != member.version)
+    }
+
+    /// Whether the agent can move now. A rejected version may never wait, so its process is replaced.
+    pub fn can_move(&self, agent: &AgentRecord) -> bool {
+        agent.run.is_none()
+            || agent.phase == AgentPhase::Waiting
+            || (agent.phase == AgentPhase::Active && self.has_rejected(agent))
+    }
+
+    /// Whether a move resumes the agent. A failure that the program itself reported stands, unless
+    /// its version was rejected.
+    pub fn resumes(&self, agent: &AgentRecord) -> bool {
+        match agent.program_fault() {
+            None | Some(AgentReason::UnknownOutcome) => false,
+            Some(AgentReason::ProgramFailed | AgentReason::AttemptsExhausted) => {
+                self.has_rejected(agent)
+            }
+            Some(_) => true,
+        }
+    }
+
+    fn has_rejected(&self, agent: &AgentRecord) -> bool {
+        let member = agent.membership.as_deref();
+        member.is_some_and(|member| self.is_rejected(member.version))
+    }
+}

@@ -1,0 +1,232 @@
+//! New versions, halts and rollbacks.
+
+use prism_types::named;
+
+use super::*;
+
+fn rollback(to: u32) -> C {
+    C::Type(AgentTypeCommand::Rollback(namespace(), chat(), to))
+}
+
+fn pinned(program: &str) -> C {
+    deploy_with(program, |new| new.upgrade = UpgradePolicy::Pinned)
+}
+
+impl World {
+    /// Wakes an agent whose program then reports a failure.
+    fn break_agent(&mut self, key: &str) -> AgentId {
+        let id = self.wake(key);
+        self.call(id, fail());
+        self.end(id, crash());
+        self.advance(Millis(0));
+        id
+    }
+
+    fn is_halted(&self) -> bool {
+        self.chat().rollout.halt.is_some()
+    }
+}
+
+#[test]
+fn ten_thousand_sleepers_change_version_without_waking_across_a_leader_change() {
+    const COUNT: usize = 10_000;
+    let mut w = deployed();
+    let first = w.sleeper("0");
+    w.archive(first);
+    // Copies are much quicker than 10,000 turns.
+    let (agent, step) = (
+        w.agent(first).clone(),
+        w.table.steps(first).next().unwrap().clone(),
+    );
+    let copies = (1..COUNT as u128).flat_map(|n| {
+        let (id, name) = (AgentId(Id(n)), name(&format!("chat/{n}")));
+        let step = StepRecord {
+            agent: id,
+            ..StepRecord::clone(&step)
+        };
+        [
+            Record::Agent(
+                AgentRecord {
+                    id,
+                    name,
+                    ..agent.clone()
+                }
+                .into(),
+            ),
+            Record::Step(step.into()),
+        ]
+    });
+    for record in copies {
+        w.store.insert(
+            record.key().to_string(),
+            named::append(&record, Vec::new()).unwrap(),
+        );
+        w.table.apply(&AgentChange::Put(record));
+    }
+    w.run(deploy("v2"));
+    w.run(C::Tick);
+    assert!(w.chat().sweep.is_some());
+    w.table = AgentTable::load(w.store.values().map(|bytes| named::decode(bytes).unwrap()));
+    w.advance(Millis(0));
+    let is_asleep =
+        |it: &AgentRecord| it.state() == AgentState::Waiting && it.archives == agent.archives;
+    let moved = w
+        .table
+        .agents()
+        .filter(|it| it.program == Digest::of(b"v2") && is_asleep(it));
+    assert_eq!(moved.count(), COUNT);
+    assert!(!agent.archives.is_empty());
+    assert_eq!(w.table.active().count(), 0);
+    assert!(w.largest_commit <= BATCH_CHANGES + 1);
+}
+
+#[test]
+fn a_running_agent_moves_when_it_next_waits() {
+    let mut w = deployed();
+    let id = w.wake("alice");
+    w.settle(deploy("v2"));
+    assert_eq!((w.version(id), w.must_stop(id)), (1, false));
+    w.finish_turn(id);
+    assert_eq!((w.version(id), w.state(id)), (2, AgentState::Waiting));
+}
+
+#[test]
+fn pinned_agents_stay_until_the_policy_changes() {
+    let mut w = deployed();
+    let old = w.sleeper("alice");
+    w.settle(pinned("v2"));
+    let new = w.message("bob");
+    assert_eq!((w.version(old), w.version(new)), (1, 2));
+    w.settle(deploy("v2"));
+    assert_eq!(w.version(old), 2);
+}
+
+#[test]
+fn a_move_forgets_the_methods_that_the_old_program_declared() {
+    let mut w = deployed();
+    let id = w.wake("alice");
+    w.call(
+        id,
+        P::Start {
+            methods: Some(Payload::of(r#"{"old":{}}"#)),
+        },
+    );
+    w.finish_turn(id);
+    w.settle(deploy("v2"));
+    assert_eq!(w.agent(id).methods, None);
+}
+
+#[test]
+fn a_failing_version_gives_back_the_agents_that_have_not_run_it() {
+    let mut w = deployed();
+    let sleeper = w.sleeper("alice");
+    w.sleeper("bob");
+    w.settle(deploy("v2"));
+    let broken = w.break_agent("bob");
+    let new = w.message("carol");
+    assert!(w.is_halted());
+    assert_eq!([sleeper, broken, new].map(|id| w.version(id)), [1, 2, 1]);
+    assert_eq!(w.state(sleeper), AgentState::Waiting);
+}
+
+#[test]
+fn repeated_crashes_halt_a_rollout_before_the_agent_parks() {
+    let mut w = deployed();
+    w.settle(deploy("v2"));
+    let id = w.wake("alice");
+    for _ in 0..3 {
+        assert!(!w.is_halted());
+        w.restart(id);
+    }
+    assert!(w.is_halted());
+}
+
+#[test]
+fn a_lost_node_does_not_halt_a_rollout() {
+    let mut w = deployed();
+    w.settle(deploy("v2"));
+    let id = w.wake("alice");
+    w.act(id, "pay", A::Local);
+    w.end(id, RunEnd::Lost);
+    assert_eq!((w.state(id), w.is_halted()), (AgentState::Parked, false));
+}
+
+#[test]
+fn rare_failures_are_tolerated_but_new_agents_do_not_hide_broken_upgrades() {
+    let mut w = deployed();
+    w.sleeper("old");
+    w.settle(deploy("v2"));
+    for key in 0..20 {
+        w.sleeper(&key.to_string());
+    }
+    w.break_agent("new");
+    assert!(!w.is_halted());
+    w.break_agent("old");
+    assert!(w.is_halted());
+}
+
+#[test]
+fn an_outage_does_not_replace_a_settled_version() {
+    let mut w = deployed();
+    w.settle(deploy("v2"));
+    w.sleeper("alice");
+    w.advance(Millis(2 * Millis::DAY.0));
+    w.break_agent("alice");
+    w.break_agent("bob");
+    assert!(!w.is_halted());
+}
+
+#[test]
+fn a_rollback_or_a_fix_resumes_the_broken_agents() {
+    for (command, version) in [(rollback(1), 1), (deploy("v3"), 3), (pinned("v3"), 3)] {
+        let mut w = deployed();
+        w.sleeper("alice");
+        w.settle(deploy("v2"));
+        let id = w.break_agent("alice");
+        w.settle(command);
+        assert_eq!((w.version(id), w.state(id)), (version, AgentState::Pending));
+        assert!(!w.is_halted());
+    }
+}
+
+#[test]
+fn a_rollback_repeats_no_step_whose_outcome_is_unknown() {
+    let mut w = deployed();
+    w.settle(deploy("v2"));
+    let id = w.wake("alice");
+    w.act(id, "pay", A::Local);
+    w.end(id, crash());
+    w.settle(rollback(1));
+    assert_eq!(
+        (w.version(id), w.reason(id)),
+        (1, AgentReason::UnknownOutcome)
+    );
+}
+
+#[test]
+fn a_rollback_replaces_a_process_that_never_waits() {
+    let mut w = deployed();
+    w.settle(deploy("v2"));
+    let id = w.wake("alice");
+    w.settle(rollback(1));
+    assert_eq!((w.version(id), w.must_stop(id)), (1, true));
+}
+
+#[test]
+fn a_deploy_does_not_revive_an_agent_that_failed_on_a_good_version() {
+    let mut w = deployed();
+    let id = w.break_agent("alice");
+    w.settle(deploy("v2"));
+    assert_eq!((w.version(id), w.state(id)), (2, AgentState::Failed));
+}
+
+#[test]
+fn naming_the_halted_version_retries_it() {
+    let mut w = deployed();
+    let id = w.sleeper("alice");
+    w.settle(deploy("v2"));
+    w.break_agent("bob");
+    assert_eq!(w.run(deploy("v2")), CommandReply::Deployed(2, false));
+    w.settle(rollback(2));
+    assert_eq!((w.version(id), w.is_halted()), (2, false));
+}

@@ -1,0 +1,155 @@
+//! Agent types with programs, quotas, schedules and backups.
+
+use prism_agents::{AgentTypeCommand, NewMessage, Payload, Text};
+use prism_state::{AccessCommand, AgentNeed, Quota};
+
+use super::*;
+
+fn table(command: AgentCommand) -> Command {
+    Command::Agent(AgentStateCommand::Table(command))
+}
+
+fn name(text: &str) -> Name {
+    text.parse().unwrap()
+}
+
+fn deploy(fields: &str) -> Command {
+    let spec = spec(1, fields);
+    let new = prism_state::new_version(&spec, name("chat"), AgentId(Id(1 << 64)));
+    Command::Agent(AgentStateCommand::Deploy(
+        Box::new(new),
+        Arc::new(spec.program),
+    ))
+}
+
+fn send(key: &str) -> Command {
+    let message = NewMessage {
+        to: format!("chat/{key}").parse().unwrap(),
+        subject: None,
+        body: Payload::null(),
+    };
+    table(AgentCommand::Send(name("default"), message))
+}
+
+fn quota(namespace: &str, agents: Option<u32>) -> Command {
+    Command::Access(AccessCommand::PutNamespace {
+        name: name(namespace),
+        quota: Quota {
+            agents,
+            ..Quota::default()
+        },
+        new: None,
+        require_microvm: None,
+    })
+}
+
+fn deployed(fields: &str) -> TestCluster {
+    let mut c = TestCluster::new(&[4]);
+    c.run(deploy(fields));
+    c.advance(1);
+    c
+}
+
+fn first(c: &TestCluster) -> &AgentRecord {
+    c.state.agents().agents().next().unwrap()
+}
+
+#[test]
+fn a_type_keeps_its_program_through_a_restore_and_until_it_is_removed() {
+    let mut c = records::restored(&deployed(""));
+    assert_eq!(c.state.agent_specs().count(), 1);
+    let remove = AgentTypeCommand::Remove(name("default"), name("chat"), false);
+    assert_eq!(
+        c.events(table(AgentCommand::Type(remove))),
+        ["agent.type_removed"]
+    );
+    assert_eq!(c.state.agent_specs().count(), 0);
+}
+
+#[test]
+fn a_program_learns_its_key_and_older_workers_can_read_its_name() {
+    let mut c = deployed("");
+    c.run(send("Al@example.com"));
+    c.advance(2);
+    let spec = &c.state.agent_instance(first(&c)).unwrap().spec;
+    assert_eq!(spec.env["PRISM_AGENT_KEY"], "Al@example.com");
+    assert_eq!(spec.agent_name(), Some("chat/Al@example.com"));
+    let mut segments = spec.agent.as_ref().unwrap().name.as_str().split('/');
+    assert!(segments.all(|segment| segment.parse::<Name>().is_ok()));
+}
+
+#[test]
+fn a_flood_of_keys_meets_the_quota() {
+    let mut c = deployed("");
+    c.run(quota("default", Some(2)));
+    for key in ["a", "b", "a"] {
+        c.run(send(key));
+    }
+    assert_eq!(c.refusal(&send("c")), Reason::LimitReached);
+    assert_eq!(c.refusal(&create(2, "")), Reason::LimitReached);
+}
+
+#[test]
+fn rights_separate_the_agents_of_a_type_and_outlive_a_deploy_without_them() {
+    let mut c = deployed("rights: {}");
+    c.run(deploy("args: [new]"));
+    c.run(send("al"));
+    let may_reach = |to| {
+        c.state
+            .check_agent_right(first(&c), AgentNeed::Agent(to))
+            .is_ok()
+    };
+    assert_eq!(
+        ["chat/al/child", "chat/bob", "chat/alice"].map(may_reach),
+        [true, false, false]
+    );
+}
+
+#[test]
+fn a_halt_is_announced_once() {
+    let mut c = deployed("");
+    c.run(deploy("args: [bad]"));
+    c.run(send("a"));
+    c.run(send("b"));
+    c.advance(2);
+    let mut events = Vec::new();
+    for agent in Vec::from_iter(c.state.agents().agents().cloned()) {
+        let caller = Caller {
+            agent: agent.id,
+            fence: agent.fence,
+            instance: None,
+        };
+        let fail = ProgramCall::Fail {
+            message: Text::from("bug"),
+            step: None,
+        };
+        events.extend(c.events(table(AgentCommand::Program(caller, fail))));
+    }
+    assert_eq!(
+        events,
+        ["agent.rollout_halted", "agent.failed", "agent.failed"]
+    );
+}
+
+#[test]
+fn missed_times_fire_once() {
+    let mut c = deployed("type: {schedule: {cron: '@hourly'}}");
+    c.now = c.now.after(Millis::DAY);
+    c.advance(3);
+    assert_eq!(c.state.agents().agents().len(), 1);
+}
+
+#[test]
+fn a_restore_repeats_no_due_time() {
+    let c = records::restored(&deployed("type: {schedule: {cron: '@hourly'}}"));
+    assert_eq!(c.state.agents().agents().len(), 0);
+}
+
+#[test]
+fn a_type_keeps_its_namespace() {
+    let mut c = TestCluster::new(&[4]);
+    c.run(quota("team", None));
+    c.run(deploy("namespace: team"));
+    let remove = Command::Access(AccessCommand::RemoveNamespace { name: name("team") });
+    assert_eq!(c.refusal(&remove), Reason::WrongState);
+}

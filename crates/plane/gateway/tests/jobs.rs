@@ -520,5 +520,7 @@ fn every_kind_of_event_is_listed() {
         });
         found.extend(kinds.map(str::to_owned));
     }
-    assert_eq!(Vec::from_iter(found), prism_types::EVENT_KINDS);
+    let mut listed = prism_types::EVENT_KINDS.to_vec();
+    listed.sort_unstable();
+    assert_eq!(Vec::from_iter(found), listed);
 }

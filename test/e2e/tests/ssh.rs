@@ -34,13 +34,15 @@ same "$(prismctl ssh $user@sandbox/box -- echo '$USER')" $user
     );
 }
 
-/// OpenSSH closes the channel once its output is broken and its input has ended.
+/// Only a shared connection closes a channel whose output is broken and whose input has ended.
 #[test]
 fn closing_the_channel_stops_a_command_that_still_writes() {
     with_ssh(
         r#"
-{ timeout 60 ssh -F "$config" -n box.prism 'echo $$ > pid; exec yes' || test $? != 124; } | head -n 1 > got
+env ssh -F "$config" -S master -MN box.prism & soon ssh -S master -O check box.prism
+{ timeout 60 ssh -F "$config" -S master -n box.prism 'echo $$ > pid; exec yes' || test $? != 124; } | head -n 1 > got
 same "$(cat got)" y; soon inside 'test -s pid && ! kill -0 $(cat pid)'
+ssh -S master -O exit box.prism
 "#,
     );
 }

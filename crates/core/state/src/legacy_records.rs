@@ -91,6 +91,7 @@ impl LegacyRecord for TokenRecord {
             rights: prism_types::Rights::NONE,
             user: None,
             agent: None,
+            browser: None,
             plain: false,
         })
     }

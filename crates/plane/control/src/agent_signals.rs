@@ -30,6 +30,7 @@ impl AgentSignal<'_> {
 
 impl Control {
     pub(crate) fn wake_agent_waiters(&self, state: &State, changes: &[Change]) {
+        self.shared.step_taps.record(changes);
         let mut woken: Vec<Id> = changes.iter().filter_map(waiter_id).collect();
         woken.dedup();
         if state.agents().unarchive_candidates().next().is_some() {

@@ -4,17 +4,19 @@ use super::Span;
 use crate::{Op, Role, Route};
 
 words! {
-    /// The holder of a token for one agent. Neither kind can approve requests or raise budgets.
+    /// The holder of a token for one agent. No kind can raise budgets.
     pub enum AgentTokenKind {
         /// A client that follows, messages and calls the agent.
         Client = "client",
         /// The program of an external agent and its sub-agents.
         Program = "program",
+        /// An end user's browser. It reads only the feed, and messages and calls the agent.
+        Browser = "browser",
     }
 }
 
 impl AgentTokenKind {
-    /// The kind of an agent token that has this role.
+    /// The kind of an agent token that has this role, unless it is a browser token.
     pub fn of_role(role: Role) -> Self {
         if role == Role::Viewer {
             Self::Client
@@ -23,16 +25,15 @@ impl AgentTokenKind {
         }
     }
 
-    /// Whether the token may use a route for its agent.
-    pub fn allows(self, route: &Route) -> bool {
+    /// Whether the token may use a route for its agent. `approves` is [`AgentTokenBody::approve`].
+    pub fn allows(self, route: &Route, approves: bool) -> bool {
         match route.op {
-            Op::CallerGet | Op::AgentGet | Op::AgentSteps => true,
-            Op::AgentLogs
-            | Op::AgentLogLines
-            | Op::AgentStreamGet
-            | Op::AgentSend
-            | Op::AgentCallCreate
-            | Op::AgentCallGet => self == Self::Client,
+            Op::CallerGet | Op::AgentGet | Op::AgentSteps => self != Self::Browser,
+            Op::AgentLogs | Op::AgentLogLines | Op::AgentStreamGet => self == Self::Client,
+            Op::AgentApprove => self == Self::Browser && approves,
+            Op::AgentFeed | Op::AgentSend | Op::AgentCallCreate | Op::AgentCallGet => {
+                self != Self::Program
+            }
             _ => self == Self::Program && route.agent_call().is_some(),
         }
     }
@@ -44,7 +45,10 @@ wire! {
     pub struct AgentTokenBody {
         /// The token's holder.
         pub kind: AgentTokenKind,
-        /// Lifetime, cut to that of the caller's token. Default: `24h` for a client, and no limit for a program.
+        /// Lifetime, cut to that of the caller's token. Default: `24h` for a client, `1h` for a browser, and no limit for a program.
         pub expires_in: Option<Span>,
+        /// Whether a browser token may answer the agent's approvals. Default: `false`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub approve: Option<bool>,
     }
 }

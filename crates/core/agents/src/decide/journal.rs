@@ -80,6 +80,8 @@ impl Draft<'_> {
             if step.is_final() && !(step.undelivered || cancels_fiber || keep.contains(&step.name))
             {
                 self.remove(RecordKey::Step(id, step.name.clone()));
+                let sequence = step.sequence.unwrap_or_default();
+                self.update(id, |agent| agent.dropped = agent.dropped.max(sequence));
                 self.keep_stopping_job(step, &prefix);
             } else {
                 // The next run starts after the code that began this step.

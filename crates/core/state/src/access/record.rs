@@ -19,6 +19,13 @@ pub enum Role {
     Admin,
 }
 
+/// The rights of a browser token, besides following, messaging and calling its agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrowserGrant {
+    /// Whether the token may answer the agent's approvals.
+    pub approves: bool,
+}
+
 /// An API token, stored under `tokens/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRecord {
@@ -55,6 +62,9 @@ pub struct TokenRecord {
     /// The only agent for which the token is valid.
     #[serde(default, with = "prism_types::named::only")]
     pub agent: Option<prism_types::AgentId>,
+    /// Set if that agent's token is for an end user's browser.
+    #[serde(default, with = "prism_types::named::only")]
+    pub browser: Option<BrowserGrant>,
     /// Whether the token has every right. The postcard layouts need this field to be last.
     #[serde(default)]
     pub plain: bool,

@@ -48,6 +48,7 @@ pub(crate) fn acquire_slot(
 ) -> ApiResult<Option<OwnedSemaphorePermit>> {
     let waits = !request.route.is_mutating() && request.query.text("wait").is_some()
         || request.route.policy.long_poll
+        || request.route.op == Op::AgentFeed
         || request.route.op == Op::EventList && follows(request);
     if !waits
         && request
@@ -139,7 +140,7 @@ pub(crate) async fn bounded(
 }
 
 /// Waits until the token is revoked or has expired, or the session has ended.
-async fn token_invalidated(app: Arc<App>, caller: Caller) {
+pub(crate) async fn token_invalidated(app: Arc<App>, caller: Caller) {
     loop {
         let remaining = caller.expires.map(|at| at.since(app.control.now()).0);
         // A renewed token outlives the expiry time that it had at the start.

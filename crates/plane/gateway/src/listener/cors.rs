@@ -28,6 +28,12 @@ const EXPOSED_HEADERS: [&str; 13] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorsOrigin(String);
 
+impl CorsOrigin {
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
 impl FromStr for CorsOrigin {
     type Err = String;
 

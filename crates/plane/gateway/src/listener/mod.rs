@@ -1,5 +1,6 @@
 //! Accepts connections, and forwards requests to the leader.
 
+pub(crate) mod browser_cors;
 pub(crate) mod client;
 pub(crate) mod connections;
 pub(crate) mod cors;

@@ -149,9 +149,13 @@ async fn authorize(control: &Control, mut record: TokenRecord, route: &Route) ->
         (record.role, record.scope) = (grant.role, grant.scope);
     }
     let role = wire_role(record.role);
+    let (kind, approves) = match record.browser {
+        Some(grant) => (AgentTokenKind::Browser, grant.approves),
+        None => (AgentTokenKind::of_role(role), false),
+    };
     let effective_role = match record.agent {
         None => role,
-        Some(_) if AgentTokenKind::of_role(role).allows(route) => Role::Submitter,
+        Some(_) if kind.allows(route, approves) => Role::Submitter,
         Some(_) => {
             let message = format!(
                 "token {:?} is for one agent and does not allow this request; use your own token",

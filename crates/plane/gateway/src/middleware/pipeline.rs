@@ -397,8 +397,9 @@ async fn serve(
     let response = idempotency::serve(app, api_request).await?;
     let response = response.map(|body| connections::with_guard(body, stream_slot));
     let response = match &caller {
-        Some(caller) => watch::while_token_valid(app, caller, response),
-        None => response,
+        // A feed watches its token itself, so that it can send an `end` event.
+        Some(by) if route.op != Op::AgentFeed => watch::while_token_valid(app, by, response),
+        _ => response,
     };
     // Clients that follow `/events` treat all data as an event.
     if route.op != Op::EventList

@@ -156,6 +156,7 @@ async fn agent_tokens_reach_only_their_routes_and_their_agent() {
     let tokens = [
         ("client", "program", agent_token(&w, "client").await),
         ("program", "client", agent_token(&w, "program").await),
+        ("browser", "client", agent_token(&w, "browser").await),
     ];
     for route in ROUTES {
         let row = RoutePermission::of(route);

@@ -92,6 +92,7 @@ pub(super) fn update_tokens(
         renewed_until: None,
         user: Some(user.id),
         agent: None,
+        browser: None,
         rights: grant.rights,
         plain: grant.rights == Rights::ALL,
     };

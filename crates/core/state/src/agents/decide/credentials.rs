@@ -24,6 +24,13 @@ pub(crate) fn create_token(
     let creator = d.actor.as_ref().and_then(|actor| state.token(actor.token));
     let creator =
         creator.ok_or_else(|| Rejection::new(Reason::Forbidden, "your token was revoked"))?;
+    if new.browser.is_some() && state.is_agent_runner(agent, creator.id) {
+        let message = format!(
+            "token {:?} has run agent {}, so it cannot create browser tokens for it; use another token",
+            creator.name, agent.name
+        );
+        return Err(Rejection::new(Reason::Forbidden, message));
+    }
     let scope = Scope {
         namespaces: Some([agent.namespace.clone()].into()),
         nouns: Some([Noun::Agents].into()),
@@ -62,6 +69,7 @@ pub(crate) fn create_token(
             renewed_until: None,
             rights: Rights::NONE,
             agent: Some(agent.id),
+            browser: new.browser,
             plain: false,
             ..creator.clone()
         }),
@@ -124,6 +132,7 @@ pub(super) fn check_supervisor(
         return Ok(());
     };
     let agent = super::known(d.state, *id)?;
+    check_creator(d.state, agent, actor.token)?;
     if !d.state.is_agent_runner(agent, actor.token) {
         return Ok(());
     }
@@ -147,6 +156,23 @@ pub(super) fn check_supervisor(
     let message = format!(
         "token {:?} has run agent {}, so it cannot {action}; use another token, and run new agents with one from `prismctl agent token AGENT --for program`",
         actor.name, agent.name
+    );
+    Err(Rejection::new(Reason::Forbidden, message))
+}
+
+/// A browser token answers on behalf of its creator, who may have run the agent since. Revoked
+/// tokens are forgotten as runners, so the creator must still exist.
+fn check_creator(state: &State, agent: &AgentRecord, token: TokenId) -> Result<(), Rejection> {
+    if state.token(token).is_none_or(|it| it.browser.is_none()) {
+        return Ok(());
+    }
+    let creator = state.owner(token.0).and_then(|it| state.token(it.token));
+    if creator.is_some_and(|it| !state.is_agent_runner(agent, it.id)) {
+        return Ok(());
+    }
+    let message = format!(
+        "the creator of this browser token was revoked or has run agent {}, so it cannot answer approvals; get a new browser token",
+        agent.name
     );
     Err(Rejection::new(Reason::Forbidden, message))
 }

@@ -15,10 +15,13 @@ use crate::verb::token::print_created;
 pub struct AgentTokenArgs {
     /// Agent name or ID
     agent: String,
-    /// A client follows and messages the agent; a program runs an external agent
-    #[arg(long = "for", value_name = "HOLDER", value_parser = ["client", "program"], required_unless_present = "revoke")]
+    /// A client follows and messages the agent; a browser does so without seeing its logs or spec; a program runs an external agent
+    #[arg(long = "for", value_name = "HOLDER", value_parser = ["client", "browser", "program"], required_unless_present = "revoke")]
     holder: Option<String>,
-    /// Lifetime, at most that of your token [default: 24h for a client]
+    /// Let a browser token answer the agent's approvals
+    #[arg(long, conflicts_with = "revoke")]
+    approve: bool,
+    /// Lifetime, at most that of your token [default: 24h for a client, 1h for a browser]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     expires_in: Option<Millis>,
     /// Revoke the agent's tokens
@@ -45,9 +48,11 @@ pub(super) async fn run(
     let body = AgentTokenBody {
         kind: match args.holder.as_deref() {
             Some("program") => AgentTokenKind::Program,
+            Some("browser") => AgentTokenKind::Browser,
             _ => AgentTokenKind::Client,
         },
         expires_in: args.expires_in.map(Span),
+        approve: args.approve.then_some(true),
     };
     let request = routes::AgentTokenCreate.at(&args.agent).json(&body);
     print_created(&server.request(request).await?, out)

@@ -50,14 +50,12 @@ pub(crate) fn select_machine<'a>(
         required.as_deref(),
         preferred,
     )?;
-    let profile = MachineProfile {
+    let mut profile = MachineProfile {
         revision: MACHINE_REVISION,
         monitor: monitor.kind,
         version: monitor.version.clone(),
         emulated: monitor.emulated,
-        // A restored guest keeps the CPU that it booted with.
-        nested: config.allow_nested_virtualization
-            && options.restore.as_ref().is_none_or(|it| it.profile.nested),
+        nested: config.allow_nested_virtualization,
         cpus,
         memory_mib: options.resources.memory.0 >> 20,
         network: launch.network.is_some() || launch.service.is_some(),
@@ -65,6 +63,9 @@ pub(crate) fn select_machine<'a>(
             .or_else(|| shares_work(monitor.kind).then(|| "the uploaded directory".to_owned())),
         image: options.image.clone(),
     };
+    if let Some(saved) = &options.restore {
+        profile.inherit(&saved.profile);
+    }
     Ok((monitor, profile))
 }
 
@@ -98,6 +99,7 @@ pub(crate) fn base_layout(
             setup,
             hostname: launch.hostname.clone(),
             program,
+            mux_version: profile.mux_version(),
             ..GuestConfig::default()
         },
         shares: Vec::new(),

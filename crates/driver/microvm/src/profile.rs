@@ -6,12 +6,15 @@ use std::{fs, io};
 use prism_driver::{DriverError, DriverResult};
 use prism_types::{Bytes, DriverStatus};
 use prism_vm_protocol::machine::MonitorKind;
+use prism_vm_protocol::mux::MuxVersion;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "profile.json";
 /// Increase this when a monitor's machine type or devices, or the guest protocol, change incompatibly.
 pub(crate) const MACHINE_REVISION: u32 = 2;
-/// The first revision whose shim knows `ControlRequest::Suspend`.
+/// The oldest revision whose memory this release saves and restores.
+const FIRST_REVISION: u32 = 1;
+/// The first revision whose shim knows `ControlRequest::Suspend`, and whose streams survive it.
 pub(crate) const SUSPEND_REVISION: u32 = 2;
 pub(crate) const COLD_BOOT_HINT: &str =
     "use --cold-boot (`cold_boot: true`) to start from its files only";
@@ -22,7 +25,8 @@ pub(crate) struct MachineProfile {
     pub(crate) monitor: MonitorKind,
     pub(crate) version: String,
     pub(crate) emulated: bool,
-    /// Whether the guest sees `vmx` or `svm`. Revision 1 did not record this.
+    /// Whether the guest sees `vmx` or `svm`. Revision 1 did not record this, and hid them only on
+    /// Cloud Hypervisor.
     #[serde(default)]
     pub(crate) nested: bool,
     pub(crate) cpus: u32,
@@ -36,7 +40,28 @@ pub(crate) struct MachineProfile {
 
 impl MachineProfile {
     pub(crate) fn read(dir: &Path) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(dir.join(FILE))?)?)
+        let mut profile: Self = serde_json::from_slice(&fs::read(dir.join(FILE))?)?;
+        if profile.revision == FIRST_REVISION {
+            profile.nested = profile.monitor != MonitorKind::CloudHypervisor;
+        }
+        Ok(profile)
+    }
+
+    /// Adapts this machine to a restored guest, which keeps the init and CPU that it booted with.
+    pub(crate) fn inherit(&mut self, saved: &Self) {
+        if saved.revision == FIRST_REVISION {
+            // That revision had no setting for nested virtualisation, so the node's does not apply.
+            (self.revision, self.nested) = (saved.revision, saved.nested);
+        } else {
+            self.nested &= saved.nested;
+        }
+    }
+
+    pub(crate) fn mux_version(&self) -> MuxVersion {
+        match self.revision {
+            FIRST_REVISION => MuxVersion::V1,
+            _ => MuxVersion::V2,
+        }
     }
 
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
@@ -87,7 +112,7 @@ impl MachineProfile {
                 "cannot save this guest's memory, because {shared} uses virtiofs; use an OCI image without volumes, or save only the files"
             )));
         }
-        if self.revision != MACHINE_REVISION {
+        if !(FIRST_REVISION..=MACHINE_REVISION).contains(&self.revision) {
             // `Unsupported` would make a fork copy only the files.
             return Err(DriverError::Invalid(format!(
                 "cannot save this guest's memory, because another release started it with machine revision {}, not {MACHINE_REVISION}; stop and start the sandbox",
@@ -117,20 +142,38 @@ impl MachineProfile {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_released_guest_is_readable_but_its_memory_is_refused() {
+    /// A profile that revision 1 wrote, and the one that a new guest gets on the same node.
+    fn released_and_current() -> (MachineProfile, MachineProfile) {
         let text = r#"{"revision": 1, "monitor": "qemu", "version": "7.2", "emulated": false,
             "cpus": 1, "memory_mib": 256, "network": false, "shared": null, "image": "a"}"#;
-        let released: MachineProfile = serde_json::from_str(text).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(FILE), text).unwrap();
+        let released = MachineProfile::read(dir.path()).unwrap();
         let current = MachineProfile {
             revision: MACHINE_REVISION,
+            nested: false,
             ..released.clone()
         };
-        assert_eq!(current.check_save(), Ok(()));
-        for refused in [released.check_save(), released.check_restore(&current)] {
-            assert!(
-                matches!(refused, Err(DriverError::Invalid(why)) if why.contains("revision 1"))
-            );
+        (released, current)
+    }
+
+    #[test]
+    fn a_released_guest_is_saved_and_restored_with_its_protocol_and_cpu() {
+        let (released, mut target) = released_and_current();
+        assert_eq!(released.check_save(), Ok(()));
+        target.inherit(&released);
+        assert_eq!(released.check_restore(&target), Ok(()));
+        assert_eq!((target.revision, target.nested), (1, true));
+        assert_eq!(target.mux_version(), MuxVersion::V1);
+    }
+
+    #[test]
+    fn the_memory_of_a_later_revision_is_refused() {
+        let (mut later, mut target) = released_and_current();
+        later.revision = MACHINE_REVISION + 1;
+        target.inherit(&later);
+        for refused in [later.check_save(), later.check_restore(&target)] {
+            assert!(matches!(refused, Err(DriverError::Invalid(why)) if why.contains("revision")));
         }
     }
 

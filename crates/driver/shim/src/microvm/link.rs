@@ -8,7 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::{Condvar, Mutex};
 use prism_vm_protocol::guest::{Identity, Reply, Request, call};
-use prism_vm_protocol::mux::Mux;
+use prism_vm_protocol::machine::MonitorKind;
+use prism_vm_protocol::mux::{Mux, MuxVersion};
 use prism_vm_protocol::shim::MachineState;
 
 use super::GUEST_TIMEOUT;
@@ -62,7 +63,7 @@ impl GuestLink {
     pub(super) fn connect(&self, shim: &Arc<Shim>) -> io::Result<Mux> {
         let connect = || Ok(shim.monitor().connect_guest().ok());
         let transport = prism_vmm::wait::until("the guest", GUEST_TIMEOUT, connect)?;
-        let mux = Mux::connect(transport, GUEST_TIMEOUT)?;
+        let mux = Mux::connect_with(mux_version(shim), transport, GUEST_TIMEOUT)?;
         self.state.lock().session = Some(mux.clone());
         let watched = mux.clone();
         shim.spawn(move |shim| shim.link.keep_attached(shim, &watched))?;
@@ -138,7 +139,10 @@ impl GuestLink {
         if self.suspension.is_active() {
             return self.suspension.link_into(shim, directory);
         }
-        state.detach();
+        // Detaching closes a version 1 guest's streams, so it needs a monitor that resets them anyway.
+        if mux_version(shim) != MuxVersion::V1 || shim.config.monitor == MonitorKind::Firecracker {
+            state.detach();
+        }
         shim.monitor().save(directory)
     }
 
@@ -209,6 +213,11 @@ impl LinkState {
         self.clock = Some(now);
         Ok(())
     }
+}
+
+fn mux_version(shim: &Shim) -> MuxVersion {
+    let guest = shim.config.guest.as_ref();
+    guest.map(|it| it.mux_version).unwrap_or_default()
 }
 
 /// Opens a stream with timeouts.

@@ -3,6 +3,8 @@
 use super::frame::TRAILER;
 
 pub const MAGIC: &[u8; 16] = b"prism-vm-mux-v2\n";
+/// A version 1 greeting is this text and a random nonce. The guest echoes both.
+pub const MAGIC_V1: &[u8; 16] = b"prism-vm-mux-v1\n";
 pub const GREETING: usize = MAGIC.len() + 16 + 16 + 8 + 1 + 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,14 @@ impl Greeting {
         input.drain(..start);
         None
     }
+}
+
+/// Takes the echo of a version 1 greeting if it has arrived, and discards the input before it.
+pub fn take_echo(input: &mut Vec<u8>, greeting: &[u8]) -> Option<()> {
+    let start = input.windows(greeting.len()).position(|it| it == greeting);
+    let end = start.map(|start| start + greeting.len());
+    input.drain(..end.unwrap_or(input.len().saturating_sub(greeting.len())));
+    end.map(drop)
 }
 
 #[cfg(test)]

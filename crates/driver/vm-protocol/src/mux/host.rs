@@ -9,9 +9,9 @@ use std::{fmt, io};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::net::SendFlags;
 
-use super::MAX_STREAMS;
 use super::host_session::HostSession;
 use super::transport::Transport;
+use super::{MAX_STREAMS, MuxVersion};
 
 /// A session with a guest, served by one thread. Dropping the last clone closes all streams.
 #[derive(Clone)]
@@ -46,12 +46,22 @@ impl fmt::Debug for Mux {
 impl Mux {
     /// Starts a session and waits until the guest, which may still be booting, has joined it.
     pub fn connect(transport: impl Into<OwnedFd>, timeout: Duration) -> io::Result<Self> {
+        Self::connect_with(MuxVersion::V2, transport, timeout)
+    }
+
+    /// Like [`Self::connect`], for a guest that speaks `version`.
+    pub fn connect_with(
+        version: MuxVersion,
+        transport: impl Into<OwnedFd>,
+        timeout: Duration,
+    ) -> io::Result<Self> {
         let (wake, wake_receiver) = UnixStream::pair()?;
         let mux = Self {
             shared: Arc::default(),
             wake: Arc::new(wake),
         };
-        mux.start(HostSession::new(wake_receiver)?, transport.into(), timeout)?;
+        let session = HostSession::new(wake_receiver, version)?;
+        mux.start(session, transport.into(), timeout)?;
         Ok(mux)
     }
 
@@ -64,6 +74,7 @@ impl Mux {
 
     /// Continues a detached session on a new transport, without losing or repeating data. After an
     /// error the session is still detached, unless [`Self::wait`] reports that it has failed.
+    /// With [`MuxVersion::V1`], only the streams opened while detached survive.
     pub fn reattach(&self, transport: impl Into<OwnedFd>, timeout: Duration) -> io::Result<()> {
         let session = self.shared.state.lock().detached.take();
         let session = session.ok_or_else(|| io::Error::other("the session is not detached"))?;

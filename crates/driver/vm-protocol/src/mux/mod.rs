@@ -20,9 +20,21 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod transport;
+#[cfg(test)]
+mod v1_tests;
 
 pub use guest::{GuestMux, Session};
 pub use host::Mux;
+
+/// The protocol that a guest speaks. A restored guest still runs the init that it booted with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum MuxVersion {
+    /// A session ends with its transport. Only the host side is implemented.
+    V1,
+    /// A session outlives its transport.
+    #[default]
+    V2,
+}
 
 /// The maximum number of open streams.
 pub const MAX_STREAMS: usize = 512;

@@ -24,9 +24,19 @@ pub struct ReplayBuffer {
     received: u64,
     /// The value of `received` that was last acknowledged to the peer.
     reported: u64,
+    /// Whether the peer speaks version 1, which has no acknowledgements.
+    is_v1: bool,
 }
 
 impl ReplayBuffer {
+    /// A buffer that discards bytes once they are written, and never asks for an acknowledgement.
+    pub fn v1() -> Self {
+        Self {
+            is_v1: true,
+            ..Self::default()
+        }
+    }
+
     pub fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.retained.len() + bytes.len() > MAX_BYTES {
             return Err(violation("too much unacknowledged data"));
@@ -53,7 +63,10 @@ impl ReplayBuffer {
     }
 
     pub fn mark_written(&mut self, count: usize) {
-        self.written += count;
+        match self.is_v1 {
+            true => drop(self.retained.drain(..count)),
+            false => self.written += count,
+        }
     }
 
     /// Discards the bytes before `position`. A replayed acknowledgement can be out of date.
@@ -85,7 +98,7 @@ impl ReplayBuffer {
     /// Counts handled frames, and returns the position to acknowledge if that is due.
     pub fn mark_received(&mut self, count: usize) -> Option<u64> {
         self.received += count as u64;
-        (self.received - self.reported >= ACK_INTERVAL).then(|| {
+        (!self.is_v1 && self.received - self.reported >= ACK_INTERVAL).then(|| {
             self.reported = self.received;
             self.received
         })

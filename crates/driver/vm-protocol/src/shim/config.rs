@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::guest::GuestSetup;
 use crate::machine::{Machine, MonitorKind};
+use crate::mux::MuxVersion;
 
 /// One run of a guest. Paths are as the shim sees them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +45,10 @@ pub struct GuestConfig {
     pub copy_in: Vec<DirectoryCopy>,
     /// Directories whose changed files are copied out of the guest after the main program exits.
     pub copy_out: Vec<DirectoryCopy>,
+    /// The node's socket for a durable agent, to which the shim forwards the guest's.
+    pub agent_socket: Option<PathBuf>,
+    /// The protocol of the guest's init, which is older if an older release booted it.
+    pub mux_version: MuxVersion,
     /// Leaves a restored guest's random generator as it was saved. Only tests set this, to show
     /// that reseeding is necessary.
     pub skip_reseed: bool,

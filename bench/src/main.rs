@@ -83,6 +83,11 @@ const BENCHES: &[Bench] = &[
         run: agent_step::run,
     },
     Bench {
+        name: "agent-wake",
+        about: "the part of agent-step that compares waking a frozen agent that imports openai with a cold start",
+        run: agent_step::run_warm_wake,
+    },
+    Bench {
         name: "beside-parallel",
         about: "a project sweep with packages, data and outputs, compared with GNU parallel",
         run: beside_parallel::run,

@@ -73,6 +73,11 @@ fn agent_step() {
         "{metrics}"
     );
     assert!(metrics["wake"]["delivered_p50_ms"].is_number(), "{metrics}");
+    let warm = &metrics["warm_wake"];
+    assert!(
+        warm["speedup"].is_number() || warm["skipped"].is_string(),
+        "{metrics}"
+    );
     for kind in ["external", "sandboxed"] {
         let memory = &metrics["sleeping"][kind]["kib_per_agent"];
         assert!(memory.is_number(), "{metrics}");

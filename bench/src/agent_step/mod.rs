@@ -12,6 +12,7 @@ mod prism;
 mod restate;
 mod samples;
 mod wake;
+mod warm;
 
 use std::time::Duration;
 
@@ -51,10 +52,15 @@ pub fn run(scale: Scale) -> Result<Value> {
         }
         drop(shell);
         metrics["wake"] = wake::measure(&node, scale.pick(30, 2)).await?;
+        metrics["warm_wake"] = warm::measure(&node, scale).await?;
         drop(node);
         metrics["sleeping"] = memory::measure(scale).await?;
         Ok(metrics)
     })
+}
+
+pub fn run_warm_wake(scale: Scale) -> Result<Value> {
+    block_on(async { warm::measure(&AgentNode::start()?, scale).await })
 }
 
 /// Runs `steps` sequential steps per turn in each of `agents` concurrent agents. A speedup above 1 favours Prism.

@@ -61,6 +61,13 @@ impl AgentNode {
         self.create(name, spec).await
     }
 
+    /// Starts a Python program with these further arguments of `prismctl agent run`.
+    pub fn start_program(&self, name: &str, source: &str, flags: &str) -> Result<()> {
+        std::fs::write(self.shell.home().join("program.py"), source)?;
+        let line = format!("prismctl agent run {name} --detach {flags} -- python3 program.py");
+        self.shell.time(&line).map(drop)
+    }
+
     /// Calls a method of the agent and waits for its result.
     pub async fn call(&self, name: &str, method: &str, body: Value) -> Result<Value> {
         let request = routes::AgentCallCreate
@@ -107,10 +114,15 @@ impl AgentNode {
 
     /// Waits until the agent is in `state` and its process has exited.
     pub async fn wait_without_process(&self, name: &str, state: &str) -> Result<()> {
+        self.wait_for(name, state, false).await
+    }
+
+    /// Waits until the agent is in `state`, with or without a process.
+    pub async fn wait_for(&self, name: &str, state: &str, has_process: bool) -> Result<()> {
         let began = Instant::now();
         loop {
             let agent = self.client.request(routes::AgentGet.at(name)).await?;
-            if agent["state"] == state && agent["instance"].is_null() {
+            if agent["state"] == state && agent["instance"].is_null() != has_process {
                 return Ok(());
             }
             ensure!(

@@ -30,6 +30,13 @@ pub enum HostCall {
         /// The steps whose end wakes the agent.
         awaited: Vec<String>,
     },
+    /// Like `Suspend`, but the host keeps the process, frozen. Needs [`RunStatus::keep_warm`].
+    Freeze {
+        /// The steps whose end wakes the agent.
+        awaited: Vec<String>,
+    },
+    /// Reports that the process is no longer frozen.
+    Thaw,
     /// Reports usage.
     Usage {
         /// CPU time of the run and its commands since the run started.
@@ -104,6 +111,9 @@ pub struct RunStatus {
     /// The patterns of the files that are not saved.
     #[serde(default)]
     pub ignore: Vec<String>,
+    /// How long the process may stay frozen once it is idle. `None` stops it at once.
+    #[serde(default)]
+    pub keep_warm: Option<Millis>,
 }
 
 /// A local step or command in progress.

@@ -18,6 +18,7 @@ pub mod log_times;
 mod own_group;
 mod readers;
 mod service_link;
+mod sessions;
 mod volume;
 pub mod work_paths;
 
@@ -34,6 +35,7 @@ pub use own_group::create_dir_with_own_group;
 pub use prism_types::BootMs;
 pub use readers::{min_reader_offset, readers_file, readers_text};
 pub use service_link::{ServiceLink, member_address};
+pub use sessions::has_orphaned_session;
 pub use volume::Volume;
 
 use std::net::Ipv4Addr;

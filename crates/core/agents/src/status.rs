@@ -11,7 +11,7 @@ prism_types::named_enum! {
         Pending = "PENDING",
         /// Has a process.
         Running = "RUNNING",
-        /// Waits for a step, without a process.
+        /// Waits for a step, with a frozen process or none.
         Waiting = "WAITING",
         /// Paused by request, by a budget or with its parent.
         Paused = "PAUSED",

@@ -73,6 +73,16 @@ fn random_call(w: &World, id: AgentId, choice: u8, n: usize) -> Option<P> {
             &*open(StepState::Waiting)?.name,
             &*pick(w.table.steps(id), n / 7)?.name,
         ]),
+        27..30 => P::Freeze {
+            awaited: vec![
+                open(StepState::Retrying)
+                    .or(open(StepState::Waiting))?
+                    .name
+                    .clone(),
+            ],
+            directory: None,
+        },
+        30 => P::Thaw,
         _ => random_step(w, id, n)?,
     })
 }
@@ -166,6 +176,10 @@ fn delete_everything(w: &mut World) {
     assert_eq!((w.table.agents().len(), w.table.next_timer()), (0, None));
 }
 
+fn is_stored(w: &World, change: &AgentChange) -> bool {
+    matches!(change, AgentChange::Put(new) if w.table.record(&new.key()).as_ref() == Some(new))
+}
+
 fn play(moves: &[(u8, usize, usize)]) {
     let (mut w, _) = running();
     let mut completed = BTreeSet::new();
@@ -192,9 +206,21 @@ fn play(moves: &[(u8, usize, usize)]) {
                     "ran again: {step:?}"
                 );
             }
-            if !matches!(command, C::Tick | C::Publish { .. })
-                && let Ok(again) = decide(&w.table, &command, w.now)
+            // A call that raced with the freeze has woken its own agent, so the host thaws it.
+            let is_woken = |agent: &AgentRecord| {
+                !agent.is_frozen() && agent.run.as_ref().is_some_and(|run| run.frozen.is_some())
+            };
+            if matches!(command, C::Program(..)) && w.table.agent(id).is_some_and(|it| is_woken(it))
             {
+                w.call(id, P::Thaw);
+            }
+            if !matches!(command, C::Tick | C::Publish { .. })
+                && let Ok(mut again) = decide(&w.table, &command, w.now)
+            {
+                // A resent freeze stores its awaited steps again.
+                if matches!(command, C::Program(_, P::Freeze { .. })) {
+                    again.changes.retain(|change| !is_stored(&w, change));
+                }
                 assert_eq!(again.changes, [], "resent {command:?}");
             }
         }

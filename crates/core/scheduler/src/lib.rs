@@ -11,6 +11,7 @@ mod config;
 mod explain;
 mod explain_instance;
 mod fair;
+mod frozen;
 mod holders;
 mod node_search;
 mod pool;
@@ -37,6 +38,7 @@ use prism_types::NodeId;
 pub use config::{Config, JOBS_MAX, NodeView, Weights};
 pub use explain::{Explanation, NodeFit, NodeVerdict, exceeding, explain_job, lacking};
 pub use explain_instance::explain_instance;
+pub use frozen::frozen_evictions;
 pub use pressure::Utilization;
 pub use preview::{InstancePreview, preview_instances};
 #[doc(hidden)]

@@ -11,6 +11,8 @@ fn a_request_parses_back_to_its_spec() {
     for fields in [
         "command: [run]",
         "command: [run]\nignore: ['*.log', '!keep.log']",
+        "command: [run]\nisolation: microvm\nkeep_warm: 0s",
+        "image: python\nkind: microvm\nidle_after: 1s\nkeep_warm: 1h",
         "external: true\nrights: {}",
         "external: true\nrights: {jobs: true, allow: [host-paths], keys: ['a*']}",
         "external: true\ngrace: 1m\nlabels: {a: b}",
@@ -42,10 +44,26 @@ fn the_program_excludes_the_name_input_and_budget() {
 }
 
 #[test]
+fn only_the_default_idle_time_keeps_a_process_warm_by_default() {
+    let program = |line: &str| {
+        parse(&format!("agent: a\ncommand: x\n{line}"))
+            .unwrap()
+            .program
+    };
+    assert_eq!(program("").time_frozen().0, 600_000);
+    assert_eq!(program("idle_after: 1s").time_frozen().0, 0);
+    assert_eq!(program("keep_warm: 10m").digest(), program("").digest());
+    assert!(!program("").request_fields().contains_key("keep_warm"));
+}
+
+#[test]
 fn an_error_names_its_field() {
     for (line, field) in [
         ("ignore: build", "ignore"),
-        ("kind: microvm", "kind"),
+        ("kind: vm", "kind"),
+        ("isolation: none", "isolation"),
+        ("kind: microvm\nisolation: sandbox", "isolation"),
+        ("idle_after: never\nkeep_warm: 1m", "keep_warm"),
         ("external: true", "command"),
         ("budget: {cost: -1}", "budget.cost"),
         ("budget: {wall_time: 0}", "budget.wall_time"),

@@ -15,7 +15,7 @@ use rustix::system::{RebootCommand, reboot};
 use crate::channels::Channels;
 use crate::process::{self, ProcessTable};
 use crate::root::GuestRoot;
-use crate::{ErrorContext, files, identity};
+use crate::{ErrorContext, durable_agent, files, identity};
 
 /// The name of the guest's only network device.
 pub const INTERFACE: &str = "eth0";
@@ -106,6 +106,12 @@ impl Agent {
                 let _frozen = self.root()?.freeze().map_err(invalid)?;
                 reply_and_await_close(stream);
                 return Ok(None);
+            }
+            Request::ServeAgent => self.channels.serve_agent(stream).map_err(invalid)?,
+            Request::FlushAgent => durable_agent::flush().map_err(invalid)?,
+            Request::RefreshWorkdir => durable_agent::refresh_workdir().map_err(invalid)?,
+            Request::HasBackgroundProcess => {
+                return Ok(Some(Reply::Flag(durable_agent::has_background_process())));
             }
             Request::PowerOff => self.power_off(stream).map_err(invalid)?,
         }

@@ -47,6 +47,19 @@ impl Channels {
         .map_err(channel_error)
     }
 
+    /// Offers each connection to a durable agent's socket, for the life of the guest.
+    pub fn serve_agent(&self, control: &UnixStream) -> io::Result<()> {
+        let listener = crate::durable_agent::listen()?;
+        respond(control, Ok(Reply::Done));
+        for connection in listener.incoming() {
+            match connection {
+                Ok(connection) => self.offer(connection.into(), control),
+                Err(_out_of_descriptors) => std::thread::sleep(Duration::from_millis(50)),
+            }
+        }
+        Ok(())
+    }
+
     /// Connects `stream` to an offered socket.
     pub fn attach(&self, token: u64, stream: &UnixStream) -> Result<(), RuntimeError> {
         let socket = lock(&self.offered).remove(&token).map(|(socket, _)| socket);

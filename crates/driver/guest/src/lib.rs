@@ -6,6 +6,7 @@
 mod agent;
 mod boot;
 mod channels;
+mod durable_agent;
 mod files;
 mod identity;
 mod process;

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_driver::{
-    DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet,
-    Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, PauseFacet, SnapshotFacet,
+    AgentFacet, DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet,
+    FilesFacet, Fingerprint, FreezeFacet, InventoryEntry, ObservedRun, PauseFacet, SnapshotFacet,
     StagedInstance, Usage,
 };
 use prism_driver_native::connected_socket;
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, MicroVmSpec};
 use prism_types::driver_feature::SHARED_DIRECTORIES;
-use prism_types::{Endpoint, GRACE, InstanceId, Millis};
+use prism_types::{Endpoint, GRACE, InstanceId, Millis, RunId};
 
 use crate::factory::{GuestOptions, disk_path, disk_size};
 use crate::support::has_virtiofs;
@@ -77,6 +77,7 @@ impl MicroVmHost {
                 .unwrap_or("host")
                 .to_owned(),
             restore: None,
+            is_agent: spec.agent.is_some(),
         };
         match source {
             DiskSource::Snapshot(archive) => {
@@ -170,7 +171,13 @@ impl Driver for MicroVmDriver {
     }
 
     fn stop(&self, id: InstanceId, grace: Millis) -> DriverFuture<'_, ()> {
-        Box::pin(async move { self.host.jails.stop(id, grace) })
+        Box::pin(async move {
+            // A frozen shim cannot shut its guest down, and an agent's disk is not kept.
+            if grace == Millis(0) && self.host.frozen_agents.contains(id) {
+                return self.host.jails.runtime().stop(&[RunId::sandbox(id)], grace);
+            }
+            self.host.jails.stop(id, grace)
+        })
     }
 
     fn release(&self, id: InstanceId) -> DriverFuture<'_, ()> {
@@ -211,6 +218,10 @@ impl Driver for MicroVmDriver {
     }
 
     fn files(&self) -> Option<&dyn FilesFacet> {
+        Some(&*self.host)
+    }
+
+    fn agents(&self) -> Option<&dyn AgentFacet> {
         Some(&*self.host)
     }
 

@@ -26,6 +26,7 @@ fn unexpected<T>() -> DriverResult<T> {
 
 impl ExecFacet for MicroVmHost {
     fn spawn(&self, id: InstanceId, spec: &InstanceSpec, command: ExecCommand) -> DriverResult<()> {
+        crate::agents::check_command(&command.argv)?;
         let name = command.id.clone();
         let mut exec = self.builder().build_exec(id, spec, command)?;
         exec.program = stub_program(HELPER.as_ref(), RUN_DIR.as_ref(), &name, &exec.program);

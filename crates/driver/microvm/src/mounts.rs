@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use prism_jail::{Jail, MOUNTS};
 use prism_runtime::{Image, Launch, Scratch, Volume};
 use prism_spec::TASK_DIR;
+use prism_types::agent::{SOCKET_DIR, SOCKET_NAME};
 use prism_vm_protocol::guest::{GuestMount, MountSource, RootLayer, SharePath};
 use prism_vm_protocol::machine::Share;
 use prism_vm_protocol::shim::{CopiedMount, DirectoryCopy, GuestConfig};
@@ -19,6 +20,7 @@ const MAX_COPIED_BYTES: u64 = 8 << 20;
 /// A launch's volumes, by the way they reach the guest.
 pub(crate) struct MountPlan<'a> {
     launch: &'a Launch,
+    is_agent: bool,
     copied: Vec<&'a Volume>,
     shared: Vec<&'a Volume>,
 }
@@ -44,7 +46,7 @@ fn copyable_size(volume: &Volume) -> Option<u64> {
 }
 
 impl<'a> MountPlan<'a> {
-    pub(crate) fn new(launch: &'a Launch) -> Self {
+    pub(crate) fn new(launch: &'a Launch, is_agent: bool) -> Self {
         let mut budget = MAX_COPIED_BYTES;
         let (copied, shared) = launch.volumes.iter().partition(|volume| {
             let size = copyable_size(volume).filter(|size| *size <= budget);
@@ -53,6 +55,7 @@ impl<'a> MountPlan<'a> {
         });
         Self {
             launch,
+            is_agent,
             copied,
             shared,
         }
@@ -61,6 +64,7 @@ impl<'a> MountPlan<'a> {
     /// Describes the first thing that only virtiofs can provide.
     pub(crate) fn required_share(&self) -> Option<String> {
         match self.launch.image {
+            _ if self.is_agent => Some("an agent's directory".to_owned()),
             Image::Host => Some("`image: host`".to_owned()),
             Image::OverHost(_) => Some("an image that is built on `host`".to_owned()),
             Image::Layers(_) => Some(format!(
@@ -103,7 +107,14 @@ impl<'a> MountPlan<'a> {
                 read_only: true,
             });
         }
+        layout.guest.setup.is_agent = self.is_agent;
         for volume in &self.shared {
+            // A socket does not work across virtiofs, so the shim forwards its connections.
+            if self.is_agent && volume.at == Path::new(SOCKET_DIR) {
+                let dir = layout.jail.mount(&volume.path, "agent-socket", true);
+                layout.guest.agent_socket = Some(dir.join(SOCKET_NAME));
+                continue;
+            }
             let (in_jail, source) = layout.share_host_path(&volume.path, volume.read_only);
             self.guard_subpath(layout, volume, &in_jail);
             layout.mount(&volume.at, source, volume.read_only);
@@ -123,7 +134,7 @@ impl<'a> MountPlan<'a> {
     /// The supervisor writes a task's inline files to the jail's `/work`.
     fn add_work(&self, layout: &mut GuestLayout, virtiofs: bool) {
         // A user other than root cannot own a mounted `/work`, so its outputs are copied.
-        if virtiofs && self.has_outputs() && !self.launch.selects_user() {
+        if self.is_agent || (virtiofs && self.has_outputs() && !self.launch.selects_user()) {
             // The jail's overlay separates outputs from uploads, and keeps them if the guest is killed.
             layout.work_layers.clone_from(&self.launch.layers);
             let source = layout.share_jail_dir("work", TASK_DIR.into());

@@ -24,6 +24,8 @@ pub(crate) struct RunActivity {
     pub cancellations: Vec<Arc<CancelStepsBody>>,
     /// Incremented whenever a call starts or ends.
     pub epoch: u64,
+    /// The epoch at which a client last disconnected during a call.
+    pub last_disconnect: u64,
     /// The last warnings about unsaved files that the leader has received.
     pub warnings: Vec<String>,
     /// Whether any command has started that declares that it writes to the agent's directory.

@@ -1,7 +1,7 @@
 //! Dispatches the calls of a program.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use prism_api::agent::{Action, AgentCall, AgentReply, Span, StepView, WaitBody};
@@ -33,8 +33,15 @@ impl HostedRun {
         let mut id = 0;
         self.activity
             .send_modify(|activity| id = activity.begin_call(&call));
-        let _in_progress = self.on_drop(move |activity| activity.end_call(id));
+        let is_answered = AtomicBool::new(false);
+        let _in_progress = self.on_drop(|activity| {
+            activity.end_call(id);
+            if !is_answered.load(Ordering::Relaxed) {
+                activity.last_disconnect = activity.epoch;
+            }
+        });
         let answer = self.dispatch(call).await;
+        is_answered.store(true, Ordering::Relaxed);
         let fenced = matches!(&answer, Err(error) if error.reason == Reason::Fenced);
         if fenced && self.suspending.load(Ordering::SeqCst) {
             // A suspension must not run the program's error handlers.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fmt, fs, io};
 
@@ -110,6 +111,13 @@ impl AgentHost {
             }
         };
         run.released.run_until_cancelled(report).await;
+    }
+
+    /// Whether the run is idle and frozen, so that it could not use a grace period.
+    pub fn is_frozen(&self, instance: InstanceId) -> bool {
+        let runs = self.0.runs.lock();
+        runs.get(&instance)
+            .is_some_and(|run| run.frozen.load(Ordering::SeqCst))
     }
 
     /// Closes the run's socket and deletes its files. Idempotent.

@@ -7,6 +7,7 @@ mod activity;
 mod calls;
 mod cancel;
 mod command;
+mod frozen;
 mod host;
 mod idle;
 mod leader;

@@ -35,6 +35,9 @@ impl HostedRun {
     pub async fn monitor_cpu(&self) {
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
+            if self.frozen.load(Ordering::SeqCst) {
+                continue;
+            }
             let threshold = self.reported_cpu_ms.load(Ordering::Relaxed) + REPORT_MIN_MS;
             let cpu = self.cpu_time().await.filter(|cpu| cpu.0 >= threshold);
             self.report_cpu(cpu).await;
@@ -70,21 +73,29 @@ impl HostedRun {
             tracker = IdleTracker::default();
             self.report_cpu(Some(cpu)).await;
             self.warn_of_unsaved_files().await;
-            if let Err(error) = self.suspend(awaited, epoch).await {
+            let suspended = match self.keep_warm_ms.load(Ordering::Relaxed) {
+                0 => self.suspend(HostCall::Suspend { awaited }, epoch).await,
+                time => {
+                    let time = Duration::from_millis(time);
+                    self.keep_warm(awaited, epoch, time).await
+                }
+            };
+            if let Err(error) = suspended {
                 tracing::warn!(agent = %self.config.agent, %error, "cannot suspend an idle agent");
                 tokio::time::sleep(FAILED_SAVE_DELAY).await;
             }
         }
     }
 
-    /// Leaves `suspending` set if the run is being stopped. The leader may refuse, which is no error.
-    async fn suspend(&self, awaited: Vec<String>, epoch: u64) -> Result<(), Rejection> {
+    /// Saves the directory with `call`, and leaves `suspending` set if the agent is suspended. The
+    /// leader may refuse, which is no error.
+    pub async fn suspend(&self, call: HostCall, epoch: u64) -> Result<(), Rejection> {
         let save = self.capture(self.lock_directory().await).await?;
         if self.activity.borrow().epoch != epoch {
             return Ok(());
         }
         self.suspending.store(true, Ordering::SeqCst);
-        let answer = self.commit(save, &HostCall::Suspend { awaited }).await;
+        let answer = self.commit(save, &call).await;
         let stopping = match &answer {
             Ok(reply) => *reply != HostReply::Held,
             Err(error) => error.reason == Reason::Fenced,

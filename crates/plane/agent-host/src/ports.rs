@@ -12,7 +12,8 @@ pub trait LeaderLink: Send + Sync {
 
 /// The sandbox of one run.
 pub trait RunSandbox: Send + Sync {
-    /// Blocks until every process of the run is frozen. Succeeds if the run has exited.
+    /// Blocks until every process of the run is frozen. Succeeds if the run has exited. Freezes can
+    /// be nested, and each needs its own thaw.
     fn freeze(&self) -> Result<(), Rejection>;
 
     /// Blocks until the processes continue. Succeeds if the run is not frozen or has exited.
@@ -34,6 +35,16 @@ pub trait RunSandbox: Send + Sync {
     /// Whether a process has outlived the command that started it. May block.
     fn has_background_process(&self) -> bool {
         false
+    }
+
+    /// Whether the node needs the memory of frozen processes.
+    fn is_short_of_memory(&self) -> bool {
+        false
+    }
+
+    /// Makes the run's processes see the changes that were made through [`Self::root`]. May block.
+    fn refresh_workdir(&self) -> Result<(), Rejection> {
+        Ok(())
     }
 
     /// The root directory as the run's processes see it. May block.

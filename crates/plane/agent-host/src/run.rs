@@ -64,7 +64,12 @@ pub(crate) struct HostedRun {
     pub command_dir: PathBuf,
     pub streams: Arc<Mutex<StreamFiles>>,
     pub reported_cpu_ms: AtomicU64,
+    /// Whether the leader may stop the run for being idle.
     pub suspending: AtomicBool,
+    /// Whether the idle process is frozen.
+    pub frozen: AtomicBool,
+    /// How long an idle process stays frozen; 0 stops it at once.
+    pub keep_warm_ms: AtomicU64,
     /// Whether the servers are known to have the `replay` feature.
     pub replay_supported: AtomicBool,
     /// Ends all work for the run.
@@ -101,6 +106,8 @@ impl HostedRun {
             streams: Arc::new(Mutex::new(streams)),
             reported_cpu_ms: AtomicU64::new(0),
             suspending: AtomicBool::new(false),
+            frozen: AtomicBool::new(false),
+            keep_warm_ms: AtomicU64::new(0),
             replay_supported: AtomicBool::new(false),
             exited: released.child_token(),
             released,
@@ -113,6 +120,7 @@ impl HostedRun {
         prism_spawn::task(exited.run_until_cancelled_owned(async move {
             if adopted {
                 self.adopt_steps().await;
+                self.adopt_freeze().await;
                 self.adopt_commands().await;
                 let names = Vec::from_iter(self.activity.borrow().steps.keys().cloned());
                 for name in names {

@@ -72,11 +72,22 @@ impl HostedRun {
         }
         let (key, will_run) = (step.effect_key.clone(), step.state == StepState::Running);
         let sandbox = self.config.sandbox.clone();
-        let applied = blocking(move || directory.apply_deferred(&key, will_run, || sandbox.root()));
-        applied.await.map_err(|error| {
-            let message = format!("cannot restore the files of the working directory: {error}");
-            Rejection::new(Reason::Internal, message)
+        blocking(move || {
+            let mut has_applied = false;
+            let root = || {
+                has_applied = true;
+                sandbox.root()
+            };
+            if let Err(error) = directory.apply_deferred(&key, will_run, root) {
+                let message = format!("cannot restore the files of the working directory: {error}");
+                return Err(Rejection::new(Reason::Internal, message));
+            }
+            match has_applied {
+                true => sandbox.refresh_workdir(),
+                false => Ok(()),
+            }
         })
+        .await
     }
 
     pub async fn save_and_send(&self, call: &HostCall) -> Result<HostReply, Rejection> {

@@ -1,7 +1,7 @@
 //! A leader with a minimal journal, and a sandbox whose commands end on request.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use prism_agent_host::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
 use prism_agents::BlobRef;
@@ -17,6 +17,7 @@ pub struct Journal {
     pub calls: Vec<HostCall>,
     pub steps: BTreeMap<String, (StepState, Option<bool>)>,
     pub directory: Option<BlobRef>,
+    pub keep_warm: Option<Millis>,
     /// Replaces every answer while it is set.
     pub outage: Option<Result<HostReply, Rejection>>,
 }
@@ -49,6 +50,7 @@ impl Journal {
                     directory: self.directory,
                     supports_replay: true,
                     ignore: Vec::new(),
+                    keep_warm: self.keep_warm,
                     open_steps,
                 })
             }
@@ -135,6 +137,7 @@ pub struct FakeSandbox {
     /// How many of the first freezes fail.
     pub failing_freezes: AtomicU32,
     pub thaws: AtomicU32,
+    pub is_short_of_memory: AtomicBool,
     pub starts: watch::Sender<u32>,
     pub end_commands: CancellationToken,
 }
@@ -155,6 +158,10 @@ impl RunSandbox for FakeSandbox {
 
     fn cpu_time(&self) -> Option<Millis> {
         Some(Millis(7))
+    }
+
+    fn is_short_of_memory(&self) -> bool {
+        self.is_short_of_memory.load(Ordering::SeqCst)
     }
 
     fn secret_patterns(&self) -> Vec<Vec<u8>> {

@@ -7,5 +7,6 @@ mod cancellation;
 mod commands;
 mod fakes;
 mod fixture;
+mod freezes;
 mod saves;
 mod writers;

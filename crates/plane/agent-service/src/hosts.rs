@@ -125,6 +125,11 @@ impl AgentService {
                 let awaited = texts(awaited);
                 AgentCommand::Program(caller, ProgramCall::Suspend { awaited, directory })
             }
+            HostCall::Freeze { awaited } => {
+                let awaited = texts(awaited);
+                AgentCommand::Program(caller, ProgramCall::Freeze { awaited, directory })
+            }
+            HostCall::Thaw => AgentCommand::Program(caller, ProgramCall::Thaw),
             HostCall::Usage { cpu } => AgentCommand::Program(caller, ProgramCall::ReportCpu(cpu)),
             HostCall::DataLost { message } => {
                 AgentCommand::Park(agent, AgentReason::DataLost, message.into())
@@ -133,6 +138,15 @@ impl AgentService {
                 AgentCommand::Park(agent, AgentReason::SaveFailed, message.into())
             }
         };
+        self.propose_for_host(node, caller, command).await
+    }
+
+    async fn propose_for_host(
+        &self,
+        node: NodeId,
+        caller: Caller,
+        command: AgentCommand,
+    ) -> Result<HostReply> {
         // This command carries no fence.
         if matches!(command, AgentCommand::Park(..)) {
             self.control
@@ -196,6 +210,7 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
         .filter(|step| step.state == StepState::Running);
     Ok(HostReply::Status(RunStatus {
         directory: agent.directory,
+        keep_warm: state.agent_keep_warm(agent),
         supports_replay: crate::replays::has_replay_format(state),
         ignore: state
             .agent_program(agent)

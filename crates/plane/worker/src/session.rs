@@ -525,8 +525,10 @@ impl Worker {
     }
 
     fn on_heartbeat(&mut self) {
-        let pressure = self.meter.read(self.cgroup.as_deref()).pressure;
-        let had_pressure = std::mem::replace(&mut self.pressure, pressure);
+        let readings = self.meter.read(self.cgroup.as_deref());
+        let threshold = self.shared.config.pressure_memory;
+        self.shared.agents.observe_memory(&readings, threshold);
+        let had_pressure = std::mem::replace(&mut self.pressure, readings.pressure);
         let is_granted_more = *self.shared.config.granted.borrow() != self.granted;
         if is_granted_more
             || self.has_more_disk()

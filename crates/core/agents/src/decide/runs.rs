@@ -14,7 +14,9 @@ const EXIT_GRACE: Millis = Millis(5_000);
 
 /// Derives from the rest of the record whether and when the process must stop.
 pub(super) fn plan_stop(agent: &mut AgentRecord, now: TimeMs) {
-    let needed = agent.needs_run();
+    let keeps_frozen =
+        agent.phase == AgentPhase::Waiting && agent.is_frozen() && !agent.is_paused();
+    let needed = agent.needs_run() || keeps_frozen;
     let Some(run) = agent
         .run
         .as_mut()
@@ -73,16 +75,16 @@ impl Draft<'_> {
     }
 
     pub fn mark_running(&mut self, id: AgentId) {
-        if self
-            .agent(id)
-            .run
-            .as_ref()
-            .is_none_or(|run| run.metered.is_some())
-        {
+        let agent = self.agent(id);
+        // The waits of a frozen process are repeated on its behalf.
+        if agent.is_frozen() || agent.run.as_ref().is_none_or(|run| run.metered.is_some()) {
             return;
         }
         let now = self.now;
-        self.update_run(id, |run| run.metered = Some(now));
+        self.update_run(id, |run| {
+            run.metered = Some(now);
+            run.frozen = None;
+        });
         if self.agent(id).phase == AgentPhase::Active {
             self.set_phase(id, AgentPhase::Active, None);
         }
@@ -100,7 +102,8 @@ impl Draft<'_> {
         };
         self.meter(id);
         self.update(id, |agent| agent.run = None);
-        let end = if run.stopping { &RunEnd::Lost } else { end };
+        let is_expendable = run.stopping || run.frozen.is_some();
+        let end = if is_expendable { &RunEnd::Lost } else { end };
         if let (AgentPhase::Cancelling, RunEnd::Crashed(_)) = (self.agent(id).phase, end) {
             self.end_cleanup(id);
         }

@@ -113,13 +113,29 @@ fn events_report_only_what_needs_attention() {
 }
 
 #[test]
-fn agents_and_required_microvms_exclude_each_other() {
+fn a_namespace_that_requires_microvms_admits_only_agents_in_them() {
     let mut c = TestCluster::new(&[4]);
     c.run(team(true));
+    c.run(create(2, "namespace: team\nisolation: microvm"));
     assert_eq!(c.refusal(&create(1, "namespace: team")), Reason::Forbidden);
     c.run(team(false));
     c.run(create(1, "namespace: team"));
     assert_eq!(c.refusal(&team(true)), Reason::WrongState);
+}
+
+#[test]
+fn a_frozen_process_does_not_block_the_removal_of_its_node() {
+    let mut c = TestCluster::with_agent("");
+    c.run(c.begin(StepAction::SleepFor(Millis::DAY)));
+    c.run(c.call(ProgramCall::Freeze {
+        awaited: vec!["step".into()],
+        directory: None,
+    }));
+    let id = c.process().node.unwrap();
+    c.run(Command::Cluster(ClusterCommand::RemoveNode { id }));
+    assert!(c.process().state.is_final() && c.process().expires.is_some());
+    assert_eq!(c.agent().state(), prism_agents::AgentState::Waiting);
+    c.state.check_invariants().unwrap();
 }
 
 #[test]

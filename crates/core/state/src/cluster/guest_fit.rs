@@ -9,6 +9,8 @@ use crate::{NodeMismatch, NodeRecord};
 
 /// The data format of the first release whose workers restrict image downloads.
 const ADDRESS_POLICY_FORMAT: u32 = 4;
+/// The data format of the first release whose workers run agents in microVMs.
+const GUEST_AGENT_FORMAT: u32 = 4;
 
 impl NodeRecord {
     /// Whether the node's worker is too old to keep this VM's image download away from private addresses.
@@ -44,6 +46,11 @@ pub(crate) fn guest_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<N
             "needs an upgrade to run VMs applied without the private-network right",
         ));
     }
+    if spec.agent.is_some() && (1..GUEST_AGENT_FORMAT).contains(&node.facts.data_format) {
+        return Some(NodeMismatch::other(
+            "needs an upgrade to run agents in microVMs",
+        ));
+    }
     let (kind, attached) = (spec.kind.name(), &spec.attached);
     // A VM's `service.ports` include the targets of its workload's `publish` and `routes`.
     let has_ports = spec.service.is_required() || !attached.publish.is_empty();
@@ -72,6 +79,7 @@ pub(crate) fn guest_mismatch(node: &NodeRecord, spec: &InstanceSpec) -> Option<N
             FRACTIONAL_CPUS,
             "a fraction in `resources.cpu`",
         ),
+        (spec.agent.is_some(), SHARED_DIRECTORIES, "agents"),
         (mounts_tree, SHARED_DIRECTORIES, "directories in `mounts`"),
     ];
     needs

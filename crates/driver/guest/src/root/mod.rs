@@ -110,6 +110,10 @@ impl GuestRoot {
         {
             files.add_layer(layer)?;
         }
+        if self.setup.is_agent {
+            files.work_is_shared = true;
+            files.add_layer(Path::new("/"))?;
+        }
         Ok(files)
     }
 

@@ -87,6 +87,15 @@ pub enum Request {
         /// Selects the IPv6 table.
         ipv6: bool,
     },
+    /// Creates a durable agent's socket. After the reply, the guest sends a [`Reply::Channel`] for
+    /// each connection to it.
+    ServeAgent,
+    /// Writes a durable agent's modified pages to the shares of its directories.
+    FlushAgent,
+    /// Drops what the guest has cached of a durable agent's working directory.
+    RefreshWorkdir,
+    /// Returns [`Reply::Flag`]: whether a finished command left a process running.
+    HasBackgroundProcess,
 }
 
 /// The operations of [`prism_runtime::HostFiles`] on a path in the guest.
@@ -139,6 +148,8 @@ pub enum Reply {
     },
     /// A process ID, or `None` if the program did not start.
     Pid(Option<u32>),
+    /// The answer to a question.
+    Flag(bool),
 }
 
 /// The guest's answer to a [`Request`].

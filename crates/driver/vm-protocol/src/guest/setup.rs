@@ -26,6 +26,8 @@ pub struct GuestSetup {
     pub pids: u32,
     /// Open files per process, or 0 for 65,536.
     pub nofile: u32,
+    /// Whether the guest runs a durable agent. Its `/work` is then a share that holds the uploads.
+    pub is_agent: bool,
 }
 
 /// A file or directory in a virtiofs share.

@@ -79,6 +79,11 @@ impl RootLayout {
         (is_plain && !is_system).then_some(path.as_bytes())
     }
 
+    /// Whether the working directory is one whose changes are saved.
+    pub fn saves_workdir(&self) -> bool {
+        self.saved_workdir().is_some()
+    }
+
     /// Converts a path in the working directory to one that is relative to the root.
     pub(super) fn in_root(&self, path: &[u8]) -> Vec<u8> {
         join(self.saved_workdir().unwrap_or_default(), path)

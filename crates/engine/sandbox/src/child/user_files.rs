@@ -17,6 +17,8 @@ pub struct UserFiles {
     pub volumes: Vec<OwnedFd>,
     /// Uploaded files in a read-only root keep their owner.
     pub read_only_root: bool,
+    /// Whether `/work` is a mount that holds the uploads, and not a volume.
+    pub work_is_shared: bool,
     /// Paths in the sandbox. A directory sorts directly before its contents.
     uploads: BTreeSet<PathBuf>,
 }
@@ -61,7 +63,11 @@ impl UserFiles {
             if skipped.is_some_and(|top| path.starts_with(top)) {
                 continue;
             }
-            let found = path.symlink_metadata().ok().filter(|_| !is_mounted(path));
+            let is_shared_work = self.work_is_shared && path == Path::new(DEFAULT_DIRECTORY);
+            let found = path
+                .symlink_metadata()
+                .ok()
+                .filter(|_| is_shared_work || !is_mounted(path));
             if found.as_ref().is_some_and(|meta| meta.uid() == 0) {
                 lchown(path, uid, gid)?;
             }

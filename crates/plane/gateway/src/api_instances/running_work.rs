@@ -68,7 +68,9 @@ async fn locate_agent(
             .or(agent.instance())
             .and_then(|id| state.instance(id))
             .filter(|run| matches!(run.parent, Parent::Agent { id, .. } if id == agent.id))
-            .filter(|run| allow_stopped || run.state == InstanceState::Running);
+            .filter(|run| {
+                allow_stopped || (run.state == InstanceState::Running && !agent.is_frozen())
+            });
         let Some((run, node)) = run.and_then(|run| Some((run, run.node?))) else {
             let why = format!("the process of agent {} is not running", agent.name);
             return Err(ApiError::new(Reason::WrongState, why));

@@ -67,6 +67,10 @@ async fn signal(
         .ready(record.spec.kind.name())
         .map_err(|e| e.to_string())?;
     crate::metering::retain_counters(&shared, &record).await;
+    let grace = match shared.agents.host.is_frozen(record.id) {
+        true => Millis(0),
+        false => grace,
+    };
     log_failure(record.id, "stop", driver.stop(record.id, grace).await)
 }
 

@@ -10,6 +10,7 @@ use prism_types::{BootMs, Env, InstanceId};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::agents::lease::StartLease;
 use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
@@ -77,8 +78,7 @@ pub(super) async fn run(
         stage_agent(&shared, &record, &mut staged, &cancel).await?;
     }
     let _span = Span::child("instance.launch");
-    let prepared = registered.driver.prepare(id, spec, &staged).await;
-    let pinned_image = prepared.map_err(|e| e.to_string())?;
+    let pinned_image = prepare(&shared, registered, &record, &mut staged, &cancel).await?;
     drop(permit);
     if request.fresh {
         save_record(&shared, &inbox, &record, pinned_image).await?;
@@ -91,6 +91,28 @@ pub(super) async fn run(
         inbox.input(Input::LinkLost(id));
     }
     started.map_err(|e| OperationError::Other(e.to_string()))
+}
+
+async fn prepare(
+    shared: &WorkerShared,
+    registered: &RegisteredDriver,
+    record: &SavedInstance,
+    staged: &mut StagedInstance,
+    cancel: &CancellationToken,
+) -> Result<Option<ImageRef>, String> {
+    let (id, spec) = (record.id, &*record.spec);
+    let mut prepared = registered.driver.prepare(id, spec, staged).await;
+    // Building a guest's boot files can outlast the lease. They are cached for the second try.
+    let is_guest_agent = spec.agent.is_some() && spec.is_guest();
+    if is_guest_agent && prepared.is_ok() && StartLease::is_stale(staged.lease) {
+        let lease = shared.agents.lease.acquire(prism_types::Millis(0));
+        staged.lease = cancel.run_until_cancelled(lease).await;
+        if cancel.is_cancelled() {
+            return Err("the agent was stopped before it started".to_owned());
+        }
+        prepared = registered.driver.prepare(id, spec, staged).await;
+    }
+    prepared.map_err(|e| e.to_string())
 }
 
 async fn await_lease(

@@ -144,7 +144,7 @@ impl Client {
             }
             _ if view.external => "runs outside the cluster".to_owned(),
             (AgentState::Waiting, _) => {
-                "is idle and has no process; set `idle_after: never` to keep one".to_owned()
+                "is idle and has no running process; set `idle_after: never` to keep one".to_owned()
             }
             (state, _) => format!("is {state} and has no process"),
         };

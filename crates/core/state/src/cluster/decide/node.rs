@@ -286,7 +286,7 @@ pub(crate) fn cordon(d: &mut ChangeBuilder<'_>, id: NodeId, on: bool) -> Result<
 
 pub(crate) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
     let node = d.require_node(id)?;
-    if !node.is_idle() {
+    if !node.is_idle() && !d.state.has_only_frozen_runs(node) {
         return Err(Rejection::retryable(
             Reason::WrongState,
             format!(

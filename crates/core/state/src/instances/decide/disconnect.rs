@@ -65,7 +65,7 @@ pub(crate) fn node_removed(d: &mut ChangeBuilder<'_>, node: &Node) {
             node: None,
             disk_node: None,
             cause: Some(WorkloadReason::NodeOffline),
-            ..old.clone()
+            ..crate::agents::decide::runs::with_lease_wait(d, old, LossEvidence::Unconfirmed)
         };
         instance::abandon(
             d,

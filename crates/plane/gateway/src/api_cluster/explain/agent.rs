@@ -37,7 +37,9 @@ pub(super) async fn explain(
     parts.extend(blocked);
     parts.extend(wait);
     // The run may have ended since the read.
-    if let Some(instance) = placement
+    if agent.is_frozen() {
+        parts.push("its process is frozen".to_owned());
+    } else if let Some(instance) = placement
         && let Ok(found) = app.control.explain(&instance.to_string()).await
     {
         parts.push(found.sentence.clone());

@@ -130,24 +130,3 @@ pub(super) fn release(shared: &WorkerShared, id: InstanceId, exec: &str) {
     // The command may have written no output.
     let _ = std::fs::remove_dir_all(log_target(&shared.config, id, exec).dir);
 }
-
-/// Returns whether a finished command left a process running. Each command is a session leader, so
-/// this looks for a session whose leader has exited. Blocking.
-pub(super) fn has_background_process(shared: &WorkerShared, id: InstanceId) -> bool {
-    let Ok(root) = shared.runtime.root(&prism_types::RunId::sandbox(id)) else {
-        return false;
-    };
-    let processes = root.join("proc");
-    let session_of = |pid: u32| -> Option<u32> {
-        let stat = std::fs::read_to_string(processes.join(format!("{pid}/stat"))).ok()?;
-        let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-        fields.next().filter(|state| *state != "Z")?;
-        fields.nth(2)?.parse().ok()
-    };
-    let Ok(entries) = std::fs::read_dir(&processes) else {
-        return false;
-    };
-    entries
-        .filter_map(|entry| session_of(entry.ok()?.file_name().to_str()?.parse().ok()?))
-        .any(|leader| leader > 1 && session_of(leader).is_none())
-}

@@ -18,6 +18,11 @@ fn usable(until: Option<BootMs>) -> Option<BootMs> {
 }
 
 impl StartLease {
+    /// Whether a lease that a start acquired has since become too short to start with.
+    pub(crate) fn is_stale(until: Option<BootMs>) -> bool {
+        usable(until).is_none()
+    }
+
     /// Waits for a lease, which is extended by `extra`.
     pub(crate) async fn acquire(&self, extra: Millis) -> BootMs {
         let mut changes = self.until.subscribe();

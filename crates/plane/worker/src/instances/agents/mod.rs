@@ -3,15 +3,16 @@
 
 pub(crate) mod commands;
 pub(super) mod disk_limit;
-mod lease;
+pub(super) mod lease;
 mod sandbox;
 pub(super) mod staging;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use prism_agent_host::{AgentHost, LeaderLink};
-use prism_protocol::{AgentCaller, BoxFuture, HostReply, HostRequest};
+use prism_protocol::{AgentCaller, BoxFuture, HostReply, HostRequest, Readings};
 use prism_runtime::HostFiles;
 use prism_types::Rejection;
 
@@ -20,7 +21,13 @@ pub(crate) struct NodeAgents {
     pub(crate) host: AgentHost,
     pub(crate) caller: AgentCaller,
     pub(crate) lease: lease::StartLease,
+    /// Whether frozen processes must be given up.
+    is_short_of_memory: AtomicBool,
 }
+
+/// Frozen processes are given up at this fraction of the pressure threshold, so that they are not
+/// the reason why the node refuses work.
+const FROZEN_PRESSURE_FACTOR: f64 = 0.95;
 
 impl NodeAgents {
     pub(crate) fn new(data_dir: &Path, files: Arc<dyn HostFiles>) -> Self {
@@ -35,7 +42,17 @@ impl NodeAgents {
             host: AgentHost::new(data_dir.join("agents"), link, discard),
             caller,
             lease: lease::StartLease::default(),
+            is_short_of_memory: AtomicBool::new(false),
         }
+    }
+
+    /// `threshold` is the share of memory above which the node starts no work.
+    pub(crate) fn observe_memory(&self, readings: &Readings, threshold: f64) {
+        let memory = readings.memory_used.zip(readings.memory_total);
+        let is_short = memory.is_some_and(|(used, total)| {
+            used as f64 > total as f64 * threshold * FROZEN_PRESSURE_FACTOR
+        });
+        self.is_short_of_memory.store(is_short, Ordering::Relaxed);
     }
 }
 

@@ -98,8 +98,23 @@ impl RunSandbox for AgentSandbox {
     }
 
     fn has_background_process(&self) -> bool {
+        if let Ok(Some(Some(found))) =
+            self.with_driver(|driver| Ok(driver.has_background_process(self.id)))
+        {
+            return found;
+        }
+        self.root()
+            .is_ok_and(|root| prism_runtime::has_orphaned_session(&root.join("proc")))
+    }
+
+    fn is_short_of_memory(&self) -> bool {
         self.worker()
-            .is_ok_and(|shared| commands::has_background_process(&shared, self.id))
+            .is_ok_and(|shared| shared.agents.is_short_of_memory.load(Ordering::Relaxed))
+    }
+
+    fn refresh_workdir(&self) -> Result<(), Rejection> {
+        self.with_driver(|driver| driver.refresh_workdir(self.id))
+            .map(drop)
     }
 
     fn root(&self) -> std::io::Result<std::path::PathBuf> {

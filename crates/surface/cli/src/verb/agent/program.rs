@@ -57,9 +57,15 @@ pub struct ProgramArgs {
     /// Memory, such as 4Gi
     #[arg(long)]
     memory: Option<Bytes>,
-    /// Stop the process after it has waited this long, or `never` [default: 5s]
+    /// Suspend the process after it has waited this long, or `never` [default: 5s]
     #[arg(long, value_name = "TIME")]
     idle_after: Option<String>,
+    /// Keep a suspended process frozen for this long [default: 10m, or 0s with another --idle-after]
+    #[arg(long, value_name = "TIME")]
+    keep_warm: Option<String>,
+    /// Run in a `sandbox`, or in a `microvm` with its own kernel [default: sandbox]
+    #[arg(long, value_name = "LEVEL")]
+    isolation: Option<String>,
     /// Do not save files that match this .gitignore pattern; may be repeated
     #[arg(long, value_name = "PATTERN")]
     ignore: Vec<String>,
@@ -155,6 +161,8 @@ impl ProgramArgs {
             ("python", &self.python),
             ("image", &self.image),
             ("idle_after", &self.idle_after),
+            ("keep_warm", &self.keep_warm),
+            ("isolation", &self.isolation),
         ] {
             if let Some(value) = value {
                 spec[field] = json!(value);

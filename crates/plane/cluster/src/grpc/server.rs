@@ -1,7 +1,7 @@
 //! A server's side of a worker's gRPC service.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,20 +43,12 @@ pub struct RelayedClient {
 pub type RelayService = Box<dyn Fn(RelayedClient) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The names in a worker's certificate. A worker cannot choose them, or it could pose as a server
-/// or another node. `own` is this server's advertised address.
-fn worker_names(worker: NodeId, address: IpAddr, own: &str) -> Vec<String> {
-    let mut names = ["localhost", "127.0.0.1", "::1"]
+/// or another node. Its source address is left out, because a server can share it.
+fn worker_names(worker: NodeId) -> Vec<String> {
+    let own = format!("{worker}.node.prism");
+    ["localhost", "127.0.0.1", "::1", &own]
         .map(str::to_owned)
-        .to_vec();
-    names.push(format!("{worker}.node.prism"));
-    // A load balancer in front of this server makes its own address the source of all connections.
-    let is_own = own
-        .parse::<SocketAddr>()
-        .is_ok_and(|own| own.ip() == address);
-    if !is_own && !names.contains(&address.to_string()) {
-        names.push(address.to_string());
-    }
-    names
+        .to_vec()
 }
 
 impl ClusterListener {
@@ -76,7 +68,7 @@ impl ClusterListener {
         let request: GrpcRequest = exchange::receive(&mut stream).await?;
         match request {
             GrpcRequest::Certificate(request) => {
-                let names = worker_names(node, peer.ip().to_canonical(), &self.deps.address);
+                let names = worker_names(node);
                 let chain = self.sign_host(&request, &names).await;
                 exchange::send(&mut stream, &chain).await
             }

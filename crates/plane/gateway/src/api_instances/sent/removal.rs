@@ -15,6 +15,7 @@ use crate::api_instances::workloads;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::middleware::idempotency::is_repeat;
 use crate::remote::RemoteRequest;
 
 pub(super) async fn delete(
@@ -24,6 +25,13 @@ pub(super) async fn delete(
 ) -> ApiResult<Response<Body>> {
     let (id, volumes) = (sent.id, workloads::deletes_volumes(&request)?);
     let _lock = super::lock(&app, sent.kind, &sent.namespace, &sent.name).await;
+    if sent.phase == SentPhase::Active && is_repeat(&app, &request).await? {
+        let message = format!("{sent} was deleted, and a new one has its name");
+        return Err(ApiError::new(Reason::NotFound, message));
+    }
+    if volumes {
+        check_volumes_deletable(&app, &sent).await?;
+    }
     if let Some(tag) = request.headers.get(header::IF_MATCH) {
         let mut check =
             link::in_namespace(&sent, RemoteRequest::new(Method::GET, link::path(&sent)));
@@ -38,6 +46,22 @@ pub(super) async fn delete(
         None => (sent.phase, sent.unknown) = (SentPhase::Removed, None),
     }
     RemoteView::stored(&sent).at_home(&sent).respond()
+}
+
+/// The other cluster deletes volumes only together with their work.
+async fn check_volumes_deletable(app: &App, sent: &SentService) -> ApiResult<()> {
+    if !sent.status.is_missing || matches!(sent.phase, SentPhase::Removing { volumes: true }) {
+        return Ok(());
+    }
+    let volumes = link::volumes(app, sent).await?;
+    if !volumes.iter().any(|it| sent.claims.covers_volume(it)) {
+        return Ok(());
+    }
+    let message = format!(
+        "cluster {} no longer has {sent}, so its volumes cannot be deleted from here; remove it without --volumes",
+        sent.cluster
+    );
+    Err(ApiError::new(Reason::WrongState, message))
 }
 
 /// Takes the next step of a removal, if one was requested. The caller holds the lock.

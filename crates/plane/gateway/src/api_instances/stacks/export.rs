@@ -49,7 +49,8 @@ impl RemoteStack {
             TranslateOptions {
                 engine: body.engine,
                 previous_engine: sent.and_then(sent::stack_engine),
-                // No host path travels, not even the node's time zone.
+                // Only a bind of the node's time zone passes without this right. The other cluster
+                // mounts it if the token there may.
                 rights: request
                     .rights(s)
                     .without(Rights::NONE.with(Right::HostPaths)),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_state::{InstanceRecord, Plan, State};
 use prism_types::{AgentId, InstanceId, Name, NodeId, Resources};
 
-/// What a plan needs beyond the free capacity of each node and the remaining quota of each namespace.
+/// The resources that a plan needs beyond the free capacity of each node and the remaining quota of each namespace.
 #[derive(Default)]
 struct Shortfall<'a> {
     nodes: BTreeMap<NodeId, Resources>,

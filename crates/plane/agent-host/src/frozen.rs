@@ -1,4 +1,4 @@
-//! Keeps an idle process frozen. The host goes on repeating the program's waits, and thaws the
+//! Keeps an idle process frozen. The host keeps repeating the program's waits, and thaws the
 //! process as soon as one returns.
 
 use std::sync::Arc;

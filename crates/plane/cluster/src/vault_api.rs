@@ -29,7 +29,7 @@ impl ClusterListener {
         let wanted = until.saturating_sub(now).max(1);
         let lifetime = Duration::from_secs(wanted.cast_unsigned());
         let mut issued = issue_for(lifetime, &vault, holder, request, &self.roots()).await?;
-        // Vault silently applies the role's limit, but the client is told the requested expiry.
+        // Vault silently applies the role's limit, but the response reports the requested expiry.
         let granted = issued.validity.until.saturating_sub(now);
         if granted < wanted - SHORTFALL_SECS_MAX {
             let (mount, role) = (vault.mount(), vault.role());

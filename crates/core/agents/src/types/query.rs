@@ -29,7 +29,7 @@ pub struct VersionCount {
     pub broken: usize,
 }
 
-/// What a type's current version means for its existing agents.
+/// Counts a type's existing agents by when they move to its current version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RolloutPlan {
     /// Agents that move at once.

@@ -42,7 +42,7 @@ pub struct AgentType {
 pub struct TypeVersion {
     /// Counts the type's versions, from 1.
     pub number: u32,
-    /// What its agents get.
+    /// The program and settings of its agents.
     pub template: TypeTemplate,
     /// Whether its rollout halted, or a rollback left it.
     pub rejected: bool,

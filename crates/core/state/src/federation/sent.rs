@@ -11,7 +11,7 @@ use crate::State;
 /// Label that a sent workload or stack carries on the other cluster. Its value is [`SentService::id`].
 pub const HOME_SERVICE_LABEL: &str = "prism.home-service";
 
-/// What was sent.
+/// The kind of work that was sent to another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SentKind {
     /// One workload.

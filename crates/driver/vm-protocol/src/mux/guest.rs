@@ -98,7 +98,7 @@ impl GuestMux {
     }
 }
 
-/// Continues the session that the greeting names and returns its received bytes, or starts it anew.
+/// Continues the session that the greeting names and returns its received bytes, or starts a new one.
 fn join(session: &mut Option<Arc<[u8; 16]>>, link: &mut Link, greeting: &Greeting) -> Option<u64> {
     if session.as_deref() == Some(&greeting.session)
         && let Some(position) = greeting.received

@@ -22,7 +22,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_MAX: usize = 16 << 20;
 const VOLUME_PAGES_MAX: usize = 100;
 
-/// What the other cluster has under the name.
+/// The result of looking up the name on the other cluster.
 pub(super) enum RemoteLookup {
     Ours(RemoteView),
     /// Work that its own users or another namespace created.

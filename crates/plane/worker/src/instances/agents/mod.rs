@@ -21,11 +21,11 @@ pub(crate) struct NodeAgents {
     pub(crate) host: AgentHost,
     pub(crate) caller: AgentCaller,
     pub(crate) lease: lease::StartLease,
-    /// Whether frozen processes must be given up.
+    /// Whether frozen processes must be stopped.
     is_short_of_memory: AtomicBool,
 }
 
-/// Frozen processes are given up at this fraction of the pressure threshold, so that they are not
+/// Frozen processes are stopped at this fraction of the pressure threshold, so that they are not
 /// the reason why the node refuses work.
 const FROZEN_PRESSURE_FACTOR: f64 = 0.95;
 

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 
 use prism_spec::InstanceSpec;
 use prism_state::{InstanceRecord, Node, State};
-use prism_types::NodeId;
+use prism_types::{NodeId, TimeMs};
 
 use super::bound_node;
 use super::strategy::accepts;
@@ -69,6 +69,11 @@ impl<'a> PlacementNeed<'a> {
                 .fits_anywhere
                 .get_or_init(|| self.state.nodes().any(fits)),
         }
+    }
+
+    /// Whether a pool can supply a machine, and the quota allows the instance once `without` has stopped.
+    pub(super) fn can_borrow(&self, without: Option<&InstanceRecord>, now: TimeMs) -> bool {
+        self.state.can_borrow_for(self.spec, now) && self.fits_quota(without)
     }
 
     /// The node outside all pools that has the most free memory, if one more instance fits there.

@@ -120,7 +120,7 @@ impl WorkloadReconciler<'_> {
             }
             self.check_again();
             if need.fits_now(slot.node)
-                || self.state.can_borrow_for(self.spec, self.now)
+                || need.can_borrow(None, self.now)
                 || !self.replacement_fits(&need, slot, old)
             {
                 continue;
@@ -157,7 +157,7 @@ impl WorkloadReconciler<'_> {
         old: &InstanceRecord,
     ) -> bool {
         let fits = need.fits_without(slot.node, old)
-            || (self.is_draining(old) && self.state.can_borrow_for(self.spec, self.now));
+            || (self.is_draining(old) && need.can_borrow(Some(old), self.now));
         if !fits && self.blocker.is_none() {
             let blocker = self.unavailable_node(slot).unwrap_or_else(|| {
                 let message = format!("the new instance of slot {} would fit no eligible node or exceed the quota, even with the old one stopped", slot.number);

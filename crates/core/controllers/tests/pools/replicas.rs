@@ -156,6 +156,23 @@ fn an_update_waits_for_a_machine_instead_of_stopping_a_replica() {
 }
 
 #[test]
+fn an_update_does_not_wait_for_a_machine_that_the_quota_forbids() {
+    let mut cluster = cluster_with(8, "max: 1", bursting("v1", 3));
+    cluster.run(Command::Access(AccessCommand::PutNamespace {
+        name: name("default"),
+        quota: Quota {
+            cpu: Some(MilliCpu(3000)),
+            ..Quota::default()
+        },
+        new: None,
+        require_microvm: None,
+    }));
+    cluster.apply(bursting("v2", 3));
+    cluster.settle();
+    assert_eq!(cluster.serving(), [(0, "v2"), (1, "v2"), (2, "v2")]);
+}
+
+#[test]
 fn a_machine_that_cannot_run_the_replica_counts_as_a_failure() {
     let mut cluster = cluster_with(1, "max: 1\nidle_timeout: 5s", bursting("v1", 2));
     let machine = cluster.start_machine();

@@ -110,6 +110,8 @@ wire! {
         pub read_only: bool,
         /// State of a managed volume.
         pub state: Option<VolumeStatus>,
+        /// Time when this copy of a managed volume was created, or last changed its state.
+        pub since: Option<prism_types::TimeMs>,
         /// ID of the node, which may have been removed.
         pub node_id: Option<prism_types::NodeId>,
         /// Work that mounts a managed volume, such as `workload db`.

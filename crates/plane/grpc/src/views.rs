@@ -126,7 +126,6 @@ fn actual_state(state: WorkloadState) -> ActualState {
         WorkloadState::Stopped => ActualState::Stopped,
         WorkloadState::Failed => ActualState::Failed,
         WorkloadState::Deleting => ActualState::Deleting,
-        WorkloadState::Unknown => ActualState::Unspecified,
     }
 }
 

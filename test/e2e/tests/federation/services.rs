@@ -4,7 +4,7 @@ use prism_e2e::{Output, Server, until};
 use prism_test_kit::assert_contains;
 use serde_json::json;
 
-use super::{Sites, get, items, token};
+use super::{Sites, get, items, put_cluster, token};
 
 const THERE: &str = "workloads/web?namespace=guests";
 
@@ -63,18 +63,19 @@ fn a_removal_survives_an_outage_and_a_restart_of_the_leader() {
     let view = get(&sites.home, "workloads/web");
     assert_eq!(
         (&view["status"], &view["ready"]),
-        (&json!("UNKNOWN"), &json!(0))
+        (&json!("PENDING"), &json!(0))
     );
     assert!(!view["unknown_since"].is_null());
     assert_contains!(
         sites.home.ctl(&["workload", "get", "web"]).stdout,
         "unknown since"
     );
+    assert_contains!(sites.home.ctl(&["ls"]).stdout, "b (not reporting)");
     let removal = sites.home.ctl(&["workload", "rm", "web"]);
     assert_contains!(removal.expect(0).stderr, "has not confirmed");
     sites.home.kill();
     sites.home.restart();
-    assert_eq!(items(&sites.home, "workloads")[0]["status"], "UNKNOWN");
+    assert_eq!(items(&sites.home, "workloads")[0]["status"], "DELETING");
     sites.link.restore();
     until("the removal", || {
         items(&sites.home, "workloads").is_empty().then_some(())
@@ -167,6 +168,58 @@ fn only_volumes_that_the_workload_created_are_used() {
     until_logged(&home, "web", "runs 2");
     home.ctl(&["workload", "rm", "web", "--volumes"]).expect(0);
     assert_eq!(items(&other, "volumes?namespace=guests").len(), 1);
+}
+
+#[test]
+fn a_pending_removal_deletes_only_its_own_volumes_after_the_work_is_gone() {
+    let sites = Sites::start();
+    let there = |args: &[&str]| {
+        let args = [args, &["--namespace=guests"]].concat();
+        sites.other.ctl(&args).expect(0);
+    };
+    let volume = |name: &str| format!("{{name: {name}, at: /{name}, size: 16Mi, keep: true}}");
+    let with = |volumes: String| format!("volumes: [{volumes}]\ncommand: sleep 600");
+    let all = ["ours", "recreated", "shared"].map(volume).join(", ");
+    apply(&sites.home, &format!("cluster: b\n{}", with(all))).expect(0);
+    sites.link.cut();
+    let removal = sites.home.ctl(&["workload", "rm", "web", "--volumes"]);
+    assert_contains!(removal.expect(0).stderr, "has not confirmed");
+    there(&["workload", "rm", "web"]);
+    there(&["volume", "rm", "recreated"]);
+    there(&["volume", "create", "recreated", "--size=16Mi"]);
+    let theirs = format!(
+        "workload: db\nnamespace: guests\npython: none\nupdate: {{min_healthy: 100ms}}\n{}",
+        with(volume("shared"))
+    );
+    let file = sites.other.place.write("db.yaml", theirs);
+    sites.other.ctl(&["workload", "apply", &file]).expect(0);
+    sites.link.restore();
+    until("the removal", || {
+        items(&sites.home, "workloads").is_empty().then_some(())
+    });
+    let left = items(&sites.other, "volumes?namespace=guests");
+    let names = Vec::from_iter(left.iter().map(|it| it["name"].as_str().unwrap()));
+    assert_eq!(names, ["recreated", "shared"]);
+    assert_contains!(sites.home.ctl(&["events"]).stdout, "were kept");
+}
+
+#[test]
+fn a_time_zone_bind_does_not_borrow_the_stored_tokens_right() {
+    let sites = Sites::start();
+    let rights = ["--role=submitter", "--allow=host-paths"];
+    let url = format!("http://{}", sites.link.address);
+    let link = json!({"url": url, "token": token(&sites.other, &rights), "namespace": "guests"});
+    put_cluster(&sites.home, "b", &link).expect(200);
+    let submitter = token(&sites.home, &["--role=submitter"]);
+    let compose = "services: {web: {image: tiny, volumes: ['/etc/localtime:/etc/localtime']}}";
+    let body = json!({"cluster": "b", "files": {"compose.yaml": compose}}).to_string();
+    let kind = [("content-type", "application/json")];
+    let api = sites.home.api().with_token(Some(&submitter));
+    let refusal = api
+        .send("PUT", "/api/v1/stacks/shop", &kind, body.as_bytes())
+        .expect(403);
+    assert_contains!(refusal.text(), "--allow host-paths");
+    assert!(items(&sites.other, "stacks").is_empty());
 }
 
 #[test]

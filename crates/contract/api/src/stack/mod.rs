@@ -25,7 +25,8 @@ wire! {
         /// The other cluster that runs the stack.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cluster: Option<String>,
-        /// Time since which that cluster has not reported. The other fields date from before then.
+        /// Time since which that cluster has not reported. Until it does, `status` is `PENDING` or
+        /// `DELETING`, and other fields are outdated.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub unknown_since: Option<TimeMs>,
         /// The engine that runs the services.

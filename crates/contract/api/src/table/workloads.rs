@@ -37,7 +37,7 @@ declare_routes! {
                 "state",
                 ParamKind::Choices(&[
                     "PENDING", "STARTING", "UPDATING", "RUNNING", "DEGRADED", "STOPPED", "FAILED",
-                    "DELETING", "UNKNOWN",
+                    "DELETING",
                 ]),
                 "Filter by state",
             ),

@@ -40,8 +40,6 @@ words! {
         Failed = "FAILED",
         /// The workload will be removed once its instances have stopped.
         Deleting = "DELETING",
-        /// The workload runs on another cluster that does not report its state.
-        Unknown = "UNKNOWN",
     }
 }
 
@@ -83,7 +81,8 @@ wire! {
         /// The other cluster that runs the workload. Its nodes, addresses and times are that cluster's.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cluster: Option<String>,
-        /// Time since which that cluster has not reported. The other fields date from before then.
+        /// Time since which that cluster has not reported. Until it does, `status` is `PENDING` or
+        /// `DELETING`, and other fields are outdated.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub unknown_since: Option<TimeMs>,
         /// Name of the owner's token, if known.

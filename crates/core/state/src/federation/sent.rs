@@ -1,6 +1,6 @@
 //! The home records of workloads and stacks that run on another cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use prism_types::{Name, Reason, Rejection, TimeMs, WorkloadId};
@@ -20,7 +20,7 @@ pub enum SentKind {
     Stack,
 }
 
-/// How far the removal of sent work has come.
+/// The progress of the removal of sent work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SentPhase {
     /// No removal was requested.
@@ -65,6 +65,10 @@ pub struct SentStatus {
     pub workloads: Vec<(WorkloadId, Name)>,
     /// Whether the cluster no longer has the work, or not yet.
     pub is_missing: bool,
+    /// The volumes that only this work mounted, by name, with their `since` times there. The time
+    /// distinguishes a volume from a later one of the same name.
+    #[serde(default)]
+    pub volumes: BTreeMap<String, TimeMs>,
 }
 
 /// `sent-services/ID`: a workload or stack that may exist on another cluster.

@@ -73,6 +73,14 @@ pub fn plural(n: u64, noun: &str) -> String {
     format!("{} {noun}{}", count(n), if n == 1 { "" } else { "s" })
 }
 
+/// Formats the cluster that runs some work, and marks one whose last report is outdated.
+pub fn cluster(name: Option<String>, unknown_since: Option<TimeMs>) -> Option<String> {
+    name.map(|name| match unknown_since {
+        Some(_) => format!("{name} (not reporting)"),
+        None => name,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

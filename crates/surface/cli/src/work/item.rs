@@ -39,8 +39,8 @@ fn placement(node: Option<String>) -> String {
     node.map(|node| format!("on {node}")).unwrap_or_default()
 }
 
-fn on_cluster(cluster: Option<&str>) -> String {
-    cluster
+fn on_cluster(cluster: Option<String>, unknown_since: Option<TimeMs>) -> String {
+    human::cluster(cluster, unknown_since)
         .map(|name| format!(" on cluster {name}"))
         .unwrap_or_default()
 }
@@ -90,13 +90,13 @@ impl WorkItem {
             WorkType::Workload => {
                 let it: WorkloadView = typed(view)?;
                 let detail = format!("{}/{} ready", it.ready, it.replicas)
-                    + &on_cluster(it.cluster.as_deref());
+                    + &on_cluster(it.cluster, it.unknown_since);
                 item!(kind, it, id, it.status, true, detail)
             }
             WorkType::Stack => {
                 let it: StackView = typed(view)?;
                 let detail = format!("{}/{} services ready", it.services_ready, it.services.len())
-                    + &on_cluster(it.cluster.as_deref());
+                    + &on_cluster(it.cluster, it.unknown_since);
                 item!(kind, it, None, it.status, true, detail)
             }
             WorkType::Build => {

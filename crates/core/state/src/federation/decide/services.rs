@@ -27,7 +27,10 @@ pub(super) fn decide(d: &mut ChangeBuilder<'_>, command: &SentCommand) -> Result
             new.phase = SentPhase::Removing { volumes: *volumes }
         }
         SentCommand::Removed { has_volumes, .. } if old.phase != SentPhase::Active => {
-            let message = format!("{old} was removed from cluster {}", old.cluster);
+            let mut message = format!("{old} was removed from cluster {}", old.cluster);
+            if *has_volumes && old.phase == (SentPhase::Removing { volumes: true }) {
+                message += "; volumes that may belong to other work were kept";
+            }
             event(d, old, "cluster.work_removed", message);
             if !has_volumes {
                 d.push(FederationChange::ServiceRemoved(id));

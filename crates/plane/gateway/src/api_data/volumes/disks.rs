@@ -96,6 +96,7 @@ fn view(
         (VolumeStatus::Available, None)
     };
     VolumeView {
+        since: None,
         name,
         node: node_name.to_string(),
         namespace: Some(workload.namespace.to_string()),

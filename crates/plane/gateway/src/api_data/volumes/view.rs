@@ -55,6 +55,7 @@ pub(super) fn view(
         used: None,
         read_only: false,
         state: Some(status),
+        since: Some(volume.since),
         node_id: Some(volume.node),
         users: Some(
             users
@@ -108,6 +109,7 @@ fn offered(node: &NodeRecord) -> impl Iterator<Item = VolumeView> {
             used: None,
             read_only: *access == VolumeAccess::ReadOnly,
             state: None,
+            since: None,
             node_id: Some(node.id),
             users: None,
             backup: None,

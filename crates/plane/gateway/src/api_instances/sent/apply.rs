@@ -6,12 +6,12 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Method, Response, header};
 use prism_api::{CallerView, StackApplied, WorkloadApplied};
 use prism_state::{SentCommand, SentKind, SentPhase, SentService, State, Subject, missing_right};
-use prism_types::{Outcome, Reason, Right, Verb, WorkloadId};
+use prism_types::{Outcome, Reason, Verb, WorkloadId};
 use serde::de::IgnoredAny;
 
 use super::link::{self, RemoteLookup};
 use super::view::RemoteView;
-use super::{ServiceExport, removal};
+use super::{ServiceExport, removal, volumes};
 use crate::api_instances::stacks::request::require_verb;
 use crate::api_jobs::clusters::relay::{refusal, relay_change, request_for};
 use crate::app::App;
@@ -33,7 +33,7 @@ pub(super) async fn apply(
         .read(|s| record_for(s, &request, &export, WorkloadId::new(ms, entropy)))
         .await?;
     let is_new = find_own(&app, &before).await?.is_none() && before.status.workloads.is_empty();
-    check_network_right(&app, &request, &before).await?;
+    check_implied_rights(&app, &request, &export).await?;
     let mut sent = with_claims(&app, &before, &export).await?;
     claim(&app, &request, &sent).await?;
     let answer = send(&app, &request, &export, &mut sent).await;
@@ -122,31 +122,31 @@ async fn find_own(app: &App, sent: &SentService) -> ApiResult<Option<RemoteView>
     }
 }
 
-/// A stack's services reach private networks whenever the applying token may.
-async fn check_network_right(app: &App, request: &ApiRequest, sent: &SentService) -> ApiResult<()> {
-    let right = Right::PrivateNetwork;
-    if sent.kind == SentKind::Workload
-        || app
-            .control
-            .read(|s| request.rights(s).contains(right))
-            .await
-    {
+/// Refuses an apply that would get a right from the stored token which the caller lacks.
+async fn check_implied_rights(
+    app: &App,
+    request: &ApiRequest,
+    export: &ServiceExport,
+) -> ApiResult<()> {
+    let held = app.control.read(|s| request.rights(s)).await;
+    let mut lacking = export.implied_rights.clone();
+    lacking.retain(|(right, _)| !held.contains(*right));
+    if lacking.is_empty() {
         return Ok(());
     }
-    let stored: CallerView = link::call(
-        app,
-        &sent.cluster,
-        RemoteRequest::new(Method::GET, "/caller"),
-    )
-    .await?;
-    if stored.allow.is_some_and(|all| all.contains(&right)) {
-        let why = format!(
-            "stacks on cluster {} get access to its private network",
-            sent.cluster
-        );
-        return Err(missing_right(right, &why).into());
+    let caller = RemoteRequest::new(Method::GET, "/caller");
+    let stored: CallerView = link::call(app, &export.cluster, caller).await?;
+    let granted = stored.allow.unwrap_or_default();
+    match lacking
+        .into_iter()
+        .find(|(right, _)| granted.contains(right))
+    {
+        Some((right, effect)) => {
+            let why = format!("on cluster {}, {effect}", export.cluster);
+            Err(missing_right(right, &why).into())
+        }
+        None => Ok(()),
     }
-    Ok(())
 }
 
 /// Adds the names that the apply uses, unless a volume there already has one of them.
@@ -161,10 +161,9 @@ async fn with_claims(
         .workloads
         .extend(export.workloads.iter().cloned());
     if sent.claims != before.claims {
-        let is_taken =
-            |name: &String| sent.claims.covers_volume(name) && !before.claims.covers_volume(name);
-        if let Some(name) = link::volumes(app, before).await?.into_iter().find(is_taken) {
-            return Err(in_use(before, &format!("volume {name}")));
+        let mut claimed = volumes::claimed(app, &sent).await?.into_iter();
+        if let Some(taken) = claimed.find(|it| !before.claims.covers_volume(&it.name)) {
+            return Err(in_use(before, &format!("volume {}", taken.name)));
         }
     }
     for name in export.secrets.keys() {
@@ -249,7 +248,7 @@ async fn send(
         }
         Some(_) => {}
     }
-    let subject = Subject::Namespace(sent.namespace.clone());
+    let subject = Subject::Workload(sent.id);
     let answer = relay_change(app, request, subject, (cluster, &put)).await?;
     respond(app, sent, answer.into_body()).await
 }
@@ -275,7 +274,7 @@ async fn respond(app: &App, sent: &mut SentService, body: Body) -> ApiResult<Res
             )
         }
     };
-    link::record(app, sent, view.to_status()).await;
+    link::record_view(app, sent, &view).await;
     let view = view.at_home(sent);
     applied[field] = match &view {
         RemoteView::Workload(view) => serde_json::json!(view),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_api::StackBody;
 use prism_spec::WorkloadSpec;
 use prism_state::{AccessNeeds, HOME_SERVICE_LABEL, SentKind, SentService, State};
-use prism_types::{Name, TimeMs};
+use prism_types::{Name, Right, TimeMs};
 
 use crate::api_data::{built_images, secrets};
 use crate::api_instances::workloads::prepare;
@@ -30,6 +30,8 @@ pub(crate) struct ServiceExport {
     pub secrets: BTreeMap<String, TimeMs>,
     pub workloads: BTreeSet<Name>,
     pub volumes: BTreeSet<Name>,
+    /// The rights that the work uses if the stored token has them, each with its effect.
+    pub implied_rights: Vec<(Right, &'static str)>,
     pub body: ExportBody,
 }
 
@@ -86,6 +88,7 @@ impl ServiceExport {
                 .iter()
                 .map(|it| it.name.clone())
                 .collect(),
+            implied_rights: Vec::new(),
             body: ExportBody::Workload(Box::new(spec.clone())),
         }))
     }

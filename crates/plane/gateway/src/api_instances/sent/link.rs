@@ -4,23 +4,22 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Method;
-use prism_api::Page;
 use prism_state::{
-    Command, FederationCommand, HOME_SERVICE_LABEL, SentCommand, SentKind, SentService, SentStatus,
+    Command, FederationCommand, HOME_SERVICE_LABEL, SentCommand, SentKind, SentPhase, SentService,
+    SentStatus,
 };
 use prism_types::{Name, Reason};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::view::RemoteView;
+use super::volumes;
 use crate::api_jobs::clusters::relay::refusal;
 use crate::app::App;
-use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_error::ApiResult;
 use crate::remote::{LinkError, RemoteRequest};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_MAX: usize = 16 << 20;
-const VOLUME_PAGES_MAX: usize = 100;
 
 /// The result of looking up the name on the other cluster.
 pub(super) enum RemoteLookup {
@@ -107,29 +106,6 @@ pub(super) async fn fetch(app: &App, sent: &SentService) -> ApiResult<RemoteLook
     }
 }
 
-/// The names of the managed volumes in the namespace there.
-pub(super) async fn volumes(app: &App, sent: &SentService) -> ApiResult<Vec<String>> {
-    #[derive(Deserialize)]
-    struct ListedVolume {
-        name: String,
-        namespace: Option<String>,
-    }
-    let (mut names, mut target) = (Vec::new(), "/volumes".to_owned());
-    for _ in 0..VOLUME_PAGES_MAX {
-        let request = in_namespace(sent, RemoteRequest::new(Method::GET, target));
-        let page: Page<ListedVolume> = call(app, &sent.cluster, request).await?;
-        let managed = page.items.into_iter().filter(|it| it.namespace.is_some());
-        names.extend(managed.map(|it| it.name));
-        let Some(next) = page.next else {
-            return Ok(names);
-        };
-        let cursor = String::from_iter(url::form_urlencoded::byte_serialize(next.as_bytes()));
-        target = format!("/volumes?cursor={cursor}");
-    }
-    let message = format!("cluster {} lists too many volumes", sent.cluster);
-    Err(ApiError::new(Reason::LimitReached, message))
-}
-
 /// Updates `sent` and its record from the other cluster. Returns the full view if there is one.
 pub(super) async fn refresh(app: &App, sent: &mut SentService) -> Option<RemoteView> {
     let found = match app.federation.health(&sent.cluster).failure {
@@ -138,19 +114,39 @@ pub(super) async fn refresh(app: &App, sent: &mut SentService) -> Option<RemoteV
             .await
             .map_err(|error| error.rejection.message),
     };
-    let (report, view) = match found {
-        Ok(RemoteLookup::Ours(view)) => (view.to_status(), Some(view)),
-        Ok(_) => (
-            Ok(SentStatus {
-                is_missing: true,
-                ..sent.status.clone()
-            }),
-            None,
-        ),
-        Err(why) => (Err(why), None),
+    let mut missing = SentStatus {
+        is_missing: true,
+        ..sent.status.clone()
     };
+    match found {
+        Ok(RemoteLookup::Ours(view)) => {
+            record_view(app, sent, &view).await;
+            return Some(view);
+        }
+        Ok(RemoteLookup::Foreign) => {
+            // The work that replaced this one may have taken over its volumes.
+            missing.volumes.clear();
+            record(app, sent, Ok(missing)).await;
+        }
+        Ok(RemoteLookup::Missing) => record(app, sent, Ok(missing)).await,
+        Err(why) => record(app, sent, Err(why)).await,
+    }
+    None
+}
+
+/// Records a view of the work. A changed view is the cue to look for new volumes.
+pub(super) async fn record_view(app: &App, sent: &mut SentService, view: &RemoteView) {
+    let mut report = view.to_status();
+    if let Ok(status) = &mut report {
+        status.volumes.clone_from(&sent.status.volumes);
+        if sent.phase == SentPhase::Active
+            && status.view != sent.status.view
+            && let Ok(listed) = volumes::claimed(app, sent).await
+        {
+            status.volumes = volumes::identify(status, listed);
+        }
+    }
     record(app, sent, report).await;
-    view
 }
 
 pub(super) async fn record(app: &App, sent: &mut SentService, report: Result<SentStatus, String>) {

@@ -10,6 +10,7 @@ mod placeholder;
 mod read;
 mod removal;
 mod view;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -80,7 +80,7 @@ pub(super) async fn forward(
             "cluster {cluster} does not have {sent}"
         )));
     };
-    link::record(app, &mut target.sent, view.to_status()).await;
+    link::record_view(app, &mut target.sent, &view).await;
     relay(app, &target.sent.cluster, &target.request(request)).await
 }
 

@@ -9,8 +9,8 @@ use prism_state::{SentCommand, SentPhase, SentService};
 use prism_types::{Reason, WorkloadId};
 use serde::de::IgnoredAny;
 
-use super::link;
 use super::view::RemoteView;
+use super::{link, volumes};
 use crate::api_instances::workloads;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -48,18 +48,18 @@ pub(super) async fn delete(
     RemoteView::stored(&sent).at_home(&sent).respond()
 }
 
-/// The other cluster deletes volumes only together with their work.
+/// Once the work is gone, only volumes that are known to be its own can be deleted.
 async fn check_volumes_deletable(app: &App, sent: &SentService) -> ApiResult<()> {
     if !sent.status.is_missing || matches!(sent.phase, SentPhase::Removing { volumes: true }) {
         return Ok(());
     }
-    let volumes = link::volumes(app, sent).await?;
-    if !volumes.iter().any(|it| sent.claims.covers_volume(it)) {
+    let claimed = volumes::claimed(app, sent).await?;
+    let Some(volume) = claimed.iter().find(|it| !it.is_left_by(sent)) else {
         return Ok(());
-    }
+    };
     let message = format!(
-        "cluster {} no longer has {sent}, so its volumes cannot be deleted from here; remove it without --volumes",
-        sent.cluster
+        "cluster {} no longer has {sent}, and volume {} may belong to other work; remove it without --volumes",
+        sent.cluster, volume.name
     );
     Err(ApiError::new(Reason::WrongState, message))
 }
@@ -75,9 +75,9 @@ pub(super) async fn advance(app: &App, id: WorkloadId, is_new: bool) {
     };
     let result = match link::refresh(app, &mut sent).await {
         Some(view) if is_new || view.status() != WorkloadState::Deleting => {
-            deliver(app, &sent, &view, volumes).await
+            deliver(app, &mut sent, &view, volumes).await
         }
-        None if sent.unknown.is_none() => finish(app, &sent).await,
+        None if sent.unknown.is_none() => finish(app, &sent, volumes).await,
         _ => Ok(()),
     };
     if let Err(error) = result {
@@ -86,11 +86,22 @@ pub(super) async fn advance(app: &App, id: WorkloadId, is_new: bool) {
 }
 
 /// The condition keeps the request from deleting work that has replaced `view`.
-async fn deliver(app: &App, sent: &SentService, view: &RemoteView, volumes: bool) -> ApiResult<()> {
+async fn deliver(
+    app: &App,
+    sent: &mut SentService,
+    view: &RemoteView,
+    volumes: bool,
+) -> ApiResult<()> {
     let target = format!("{}?volumes={volumes}", link::path(sent));
     let mut request = link::in_namespace(sent, RemoteRequest::new(Method::DELETE, target));
     request.headers.insert(header::IF_MATCH, etag_header(view)?);
-    delete_there(app, sent, request).await
+    if delete_there(app, sent, request).await? && volumes {
+        // The other cluster now selects the volumes, and `finish` must not delete those it keeps.
+        let mut status = sent.status.clone();
+        status.volumes.clear();
+        link::record(app, sent, Ok(status)).await;
+    }
+    Ok(())
 }
 
 pub(super) fn etag_header(view: &RemoteView) -> ApiResult<HeaderValue> {
@@ -98,7 +109,8 @@ pub(super) fn etag_header(view: &RemoteView) -> ApiResult<HeaderValue> {
         .map_err(|why| ApiError::new(Reason::Internal, why.to_string()))
 }
 
-async fn finish(app: &App, sent: &SentService) -> ApiResult<()> {
+/// Deletes what the work left there. That includes volumes if the cluster's own users removed it first.
+async fn finish(app: &App, sent: &SentService, with_volumes: bool) -> ApiResult<()> {
     for position in 0..sent.claims.secrets.len() {
         let request = RemoteRequest::new(
             Method::DELETE,
@@ -106,8 +118,12 @@ async fn finish(app: &App, sent: &SentService) -> ApiResult<()> {
         );
         delete_there(app, sent, link::in_namespace(sent, request)).await?;
     }
-    let volumes = link::volumes(app, sent).await?;
-    let has_volumes = volumes.iter().any(|it| sent.claims.covers_volume(it));
+    let mut has_volumes = false;
+    for volume in volumes::claimed(app, sent).await? {
+        let is_deleted =
+            with_volumes && volume.is_left_by(sent) && volumes::delete(app, sent, &volume).await?;
+        has_volumes |= !is_deleted;
+    }
     let removed = link::command(SentCommand::Removed {
         id: sent.id,
         has_volumes,
@@ -116,9 +132,10 @@ async fn finish(app: &App, sent: &SentService) -> ApiResult<()> {
     Ok(())
 }
 
-async fn delete_there(app: &App, sent: &SentService, request: RemoteRequest) -> ApiResult<()> {
+/// Returns whether the resource existed.
+async fn delete_there(app: &App, sent: &SentService, request: RemoteRequest) -> ApiResult<bool> {
     match link::call::<IgnoredAny>(app, &sent.cluster, request).await {
         Err(error) if error.rejection.reason != Reason::NotFound => Err(error),
-        _ => Ok(()),
+        answer => Ok(answer.is_ok()),
     }
 }

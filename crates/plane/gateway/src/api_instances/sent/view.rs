@@ -94,7 +94,7 @@ impl RemoteView {
         Ok(SentStatus {
             view,
             workloads,
-            is_missing: false,
+            ..SentStatus::default()
         })
     }
 
@@ -135,11 +135,12 @@ fn known_state(sent: &SentService, reported: WorkloadState) -> Option<(WorkloadS
     let (cluster, is_removing) = (&sent.cluster, sent.phase != SentPhase::Active);
     let is_missing = sent.status.is_missing;
     Some(match &sent.unknown {
+        // Released clients reject a new state, so `unknown_since` is the sign of a silent cluster.
         Some((_, why)) if is_removing => (
-            WorkloadState::Unknown,
+            WorkloadState::Deleting,
             format!("its removal is pending; {why}"),
         ),
-        Some((_, why)) => (WorkloadState::Unknown, why.clone()),
+        Some((_, why)) => (WorkloadState::Pending, why.clone()),
         None if is_removing && (is_missing || reported != WorkloadState::Deleting) => (
             WorkloadState::Deleting,
             format!("it is being removed from cluster {cluster}"),

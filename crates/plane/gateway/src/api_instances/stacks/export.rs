@@ -49,8 +49,8 @@ impl RemoteStack {
             TranslateOptions {
                 engine: body.engine,
                 previous_engine: sent.and_then(sent::stack_engine),
-                // Only a bind of the node's time zone passes without this right. The other cluster
-                // mounts it if the token there may.
+                // Without this right a bind of the node's time zone is skipped, so it does not
+                // count as a host path, which cannot travel.
                 rights: request
                     .rights(s)
                     .without(Rights::NONE.with(Right::HostPaths)),
@@ -59,7 +59,11 @@ impl RemoteStack {
             }
         };
         let (options, copy) = (app.control.read(options).await, body.clone());
-        let translation = blocking(move || translate(&copy, options)).await?;
+        let (translation, implied_rights) = blocking(move || {
+            let translation = translate(&copy, options.clone())?;
+            ApiResult::Ok((translation, implied_rights(&copy, options)))
+        })
+        .await?;
         if body.export_secrets.take() != Some(true) && !translation.secrets.is_empty() {
             return Err(cannot_travel(
                 "its secrets stay on this cluster; pass --export-secrets",
@@ -81,6 +85,7 @@ impl RemoteStack {
             secrets: Default::default(),
             workloads: services.map(|it| it.workload.name.clone()).collect(),
             volumes: translation.volumes.into_keys().collect(),
+            implied_rights,
             body: ExportBody::Stack(Box::new(body)),
         })
     }
@@ -117,6 +122,26 @@ fn translate(body: &StackBody, mut options: TranslateOptions) -> ApiResult<Trans
     selection::resolve(body, &project, &mut inputs, &mut options)?;
     files.read_inputs(body, &project, &inputs, &mut options)?;
     prism_stack::translate(&project, &options).map_err(|all| load::refusal(Reason::Invalid, &all))
+}
+
+/// The other cluster translates the project with the stored token's rights, and these change the result.
+fn implied_rights(body: &StackBody, mut options: TranslateOptions) -> Vec<(Right, &'static str)> {
+    let mut rights = vec![(
+        Right::PrivateNetwork,
+        "stacks get access to the private network",
+    )];
+    options.rights = options.rights.with(Right::HostPaths);
+    let mounts_nothing = translate(body, options).is_ok_and(|all| {
+        let mut services = all.spec.services.iter();
+        services.all(|it| it.workload.instance.attached.paths.is_empty())
+    });
+    if !mounts_nothing {
+        rights.push((
+            Right::HostPaths,
+            "the bind at /etc/localtime mounts a file of the node",
+        ));
+    }
+    rights
 }
 
 fn check_services(state: &State, request: &ApiRequest, translation: &Translation) -> ApiResult<()> {

@@ -152,7 +152,7 @@ pub(super) async fn down(
         .await?;
     impact.print(out);
     if let Some(note) =
-        crate::verb::workload::remove::deferred(view.status, view.cluster.as_deref())
+        crate::verb::workload::remove::deferred(view.unknown_since, view.cluster.as_deref())
     {
         out.note(&note);
         return Ok(());

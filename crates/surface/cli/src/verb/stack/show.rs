@@ -28,7 +28,7 @@ pub(super) fn listing(items: Vec<StackView>) -> Table {
             view.status.to_string(),
             format!("{}/{}", view.services_ready, view.services.len()),
             view.engine.as_str().to_owned(),
-            view.cluster.unwrap_or_default(),
+            human::cluster(view.cluster, view.unknown_since).unwrap_or_default(),
             human::age(view.created, now()),
             view.namespace,
             view.git.map_or("files".to_owned(), |git| git.url),

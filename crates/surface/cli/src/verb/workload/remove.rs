@@ -1,7 +1,7 @@
 //! `workload rm`: delete a workload and wait until it is gone.
 
-use prism_api::{Op, WorkloadState, WorkloadView, routes};
-use prism_types::Reason;
+use prism_api::{Op, WorkloadView, routes};
+use prism_types::{Reason, TimeMs};
 
 use super::change::ChangeArgs;
 use super::failure::wait_interrupted;
@@ -24,7 +24,7 @@ pub(super) async fn run(
     let request = routes::WorkloadDelete.at(name).flag("volumes", volumes);
     let view = server.client().call(args.guard(request)).await?;
     impact.print(out);
-    if let Some(note) = deferred(view.status, view.cluster.as_deref()) {
+    if let Some(note) = deferred(view.unknown_since, view.cluster.as_deref()) {
         out.note(&note);
         return Ok(());
     }
@@ -41,8 +41,8 @@ pub(super) async fn run(
 }
 
 /// The note for a removal that has to wait for another cluster.
-pub(crate) fn deferred(status: WorkloadState, cluster: Option<&str>) -> Option<String> {
-    let cluster = cluster.filter(|_| status == WorkloadState::Unknown)?;
+pub(crate) fn deferred(unknown_since: Option<TimeMs>, cluster: Option<&str>) -> Option<String> {
+    let cluster = cluster.filter(|_| unknown_since.is_some())?;
     Some(format!(
         "cluster {cluster} has not confirmed the removal; the server repeats it until it does"
     ))

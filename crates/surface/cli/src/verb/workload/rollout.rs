@@ -142,7 +142,7 @@ async fn watch(
 /// Whether the server ends the rollout by itself. Waiting for a dependency pauses its deadline.
 pub(crate) fn has_deadline(view: &WorkloadView) -> bool {
     use RolloutPhase::{Fetching, Hook, Rolling};
-    view.status != prism_api::WorkloadState::Unknown
+    view.unknown_since.is_none()
         && view.waiting.is_none()
         && matches!(view.rollout.phase, Fetching | Hook | Rolling)
 }

@@ -33,7 +33,7 @@ pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
             format!("{}/{}", view.ready, view.replicas),
             view.revision.to_string(),
             view.rollout.phase.to_string(),
-            view.cluster.unwrap_or_default(),
+            human::cluster(view.cluster, view.unknown_since).unwrap_or_default(),
             human::age(view.created, now()),
             view.namespace,
             guests::mark_emulated(view.kind, view.emulated == Some(true)),

@@ -62,7 +62,7 @@ impl WaitGoal {
     /// Checks the workload against the goal. `elapsed` is the time since the server accepted the change.
     pub(crate) fn evaluate(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
         use RolloutPhase::{Complete, Failed, RolledBack};
-        if view.status == WorkloadState::Unknown {
+        if view.unknown_since.is_some() {
             return Verdict::Waiting;
         }
         if view.status == WorkloadState::Deleting {

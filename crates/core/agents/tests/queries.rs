@@ -80,6 +80,42 @@ fn calls_of_a_method_that_is_no_longer_read_only_go_to_receive() {
 }
 
 #[test]
+fn an_upgrade_takes_its_new_query_back_from_an_unread_receive() {
+    // Without `may_set_aside`, the step has an older data format.
+    for may_set_aside in [true, false] {
+        let next = || {
+            begin_with("next", receive(None), |begin| {
+                begin.options.may_set_aside = may_set_aside;
+            })
+        };
+        let (mut w, a) = running();
+        w.step(a, next());
+        w.sleep_on(a, "next");
+        w.run(upgrade(a));
+        w.run(outside_call(a, CALL));
+        w.run(send("a", "1"));
+        w.start(a);
+        w.call(a, P::DeclareQueries(vec!["add".into()]));
+        assert!(w.must_stop(a));
+        w.restart(a);
+        assert_eq!(json(&w.step(a, next()))["body"], 1);
+        w.call(a, P::Replay(ReplayUpdate::Stage(ReplayStage::Done)));
+        assert_eq!(next_query(&w, a), Some(CALL));
+    }
+}
+
+#[test]
+fn a_call_that_the_program_has_read_stays_in_its_journal() {
+    let (mut w, a) = running();
+    w.run(outside_call(a, CALL));
+    let read = w.act(a, "next", receive(None));
+    w.call(a, P::DeclareQueries(vec!["add".into()]));
+    assert!(!w.must_stop(a));
+    assert_eq!(w.act(a, "next", receive(None)), read);
+    assert_eq!(next_query(&w, a), None);
+}
+
+#[test]
 fn an_ordinary_call_cannot_be_answered_outside_the_journal() {
     let (mut w, a) = running();
     w.run(outside_call(a, CALL));

@@ -10,7 +10,10 @@ use super::finish::Outcome;
 use super::{Draft, Result, reject};
 use crate::limits::QUERY_METHODS_MAX;
 use crate::name::check_name;
-use crate::{AgentRecord, AgentTable, MessageRecord, Payload, RecordKey, ReplayStage, Text};
+use crate::{
+    AgentRecord, AgentTable, MessageRecord, Payload, RecordKey, ReplayStage, StepRecord, StepState,
+    Text,
+};
 
 impl AgentRecord {
     /// Whether the program has declared this method read-only.
@@ -73,7 +76,42 @@ impl Draft<'_> {
             self.remove(RecordKey::Message(id, message.id));
         }
         self.return_messages(ordinary);
+        self.reclaim_queries(id);
         Ok(())
+    }
+
+    /// Takes queries back from `receive` steps that the program has not read. A receive that waits across
+    /// an upgrade takes the call that wakes the agent, before the new program can declare the method.
+    ///
+    /// The run is then replaced, because its history lists those steps as finished. That is impossible
+    /// for an external agent, and would cut short a cleanup.
+    fn reclaim_queries(&mut self, id: AgentId) {
+        let (table, agent) = (self.table, self.agent(id));
+        if agent.external || agent.is_ending() {
+            return;
+        }
+        let holders = Vec::from_iter(table.steps(id).filter(|step| {
+            step.blocked.is_none()
+                && (step.receiver.is_some() || step.undelivered)
+                && step.message().is_some_and(|it| agent.is_query_call(it))
+        }));
+        if holders.is_empty() {
+            return;
+        }
+        let mut calls = Vec::new();
+        for step in holders {
+            calls.extend(step.message().cloned());
+            if step.receiver.is_some() {
+                self.set_aside_until_requested(step);
+            } else {
+                // An older data format did not keep the subject, so the replay must start the wait again.
+                let mut step = StepRecord::clone(step);
+                step.enter(StepState::Retrying);
+                self.put_step(step);
+            }
+        }
+        self.return_messages(calls);
+        self.update_run(id, |run| run.replace = true);
     }
 
     /// Ignores other calls, whose replies must be in the journal, and queries that have ended.

@@ -93,6 +93,14 @@ impl Draft<'_> {
         message
     }
 
+    /// Sets a `receive` aside until the program's next request for it. Returns the message that it held.
+    pub fn set_aside_until_requested(&mut self, step: &StepRecord) -> Option<Arc<MessageRecord>> {
+        let (event, sequence) = step.receiver.as_ref()?.lost_to;
+        let message = self.set_aside(step.clone(), (event, sequence + 1));
+        self.forget_lost_wait(step);
+        message
+    }
+
     /// Lets a receive that was set aside take a message. The caller stores the step.
     pub fn revive(&mut self, step: &mut StepRecord) {
         let can_revive = step.is_set_aside() && step.blocked.is_none();

@@ -71,13 +71,8 @@ impl Draft<'_> {
             let holds_messages = step.blocked.is_none()
                 && !step.is_set_aside()
                 && (step.is_open() || (step.undelivered && step.message().is_some()));
-            if let Some(receiver) = &step.receiver
-                && holds_messages
-                && step.replay.is_waived(epochs)
-            {
-                let (event, sequence) = receiver.lost_to;
-                unread.extend(self.set_aside(StepRecord::clone(step), (event, sequence + 1)));
-                self.forget_lost_wait(step);
+            if holds_messages && step.replay.is_waived(epochs) {
+                unread.extend(self.set_aside_until_requested(step));
             }
         }
         self.return_messages(unread);

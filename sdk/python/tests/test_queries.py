@@ -132,6 +132,26 @@ class Queries(Case):
         agent.replay(prism.agent(lambda: prism.reply(prism.receive(), "ordinary")))
         self.assertEqual(agent.call("count"), "ordinary")
 
+    def test_a_handler_that_an_upgrade_adds_gets_the_call_that_a_receive_took(self):
+        def main():
+            counting().append(1)
+            return prism.receive().body
+
+        async def in_loop():
+            counting().append(1)
+            return (await prism.receive.aio()).body
+
+        for function in (main, in_loop):
+            agent = self.start(lambda: prism.receive(), name=function.__name__)
+            # This parks the agent, so that the call arrives before the new program runs.
+            agent.replay(prism.agent(lambda: prism.receive("other")))
+            call = agent.start_call("count")
+            agent.replay(prism.agent(function))
+            agent.resume()
+            self.assertEqual(call.result(), 1)
+            agent.send("next")
+            self.assertEqual(agent.result(), "next")
+
     def test_an_async_handler_is_refused(self):
         self.assertRaises(TypeError, prism.method(read_only=True), AsyncChat.say.function)
 

@@ -362,3 +362,15 @@ class Replays(Case):
         agent.replay()
         agent.send(1, subject="next")
         self.assertEqual((agent.result(), self.elapsed()), (["late", 1], 60))
+
+
+class Refusals(Case):
+    def test_an_invalid_subject_or_topic_fails_the_agent(self):
+        programs = (
+            lambda: prism.receive("two\nlines"),
+            lambda: prism.publish("t" * 257, 1),
+            lambda: prism.subscribe(""),
+        )
+        for index, program in enumerate(programs):
+            agent = self.start(program, name=f"agent{index}")
+            self.assertRaisesRegex(prism.WorkFailed, "invalid (subject|topic)", agent.result)

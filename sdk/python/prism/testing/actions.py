@@ -8,7 +8,7 @@ from ..agents.session import Json
 from ..errors import ApiError
 from . import mailbox
 from .errors import Unsupported
-from .records import AgentRecord, Step, Timer, failure, millis
+from .records import AgentRecord, Step, Timer, check_name, failure, millis
 
 KINDS = (
     *("sleep", "command", "job", "sweep", "send", "publish", "subscribe", "unsubscribe", "receive", "call"),
@@ -20,6 +20,8 @@ _RECORDED = ("not_found", "wrong_state", "conflict", "circular_call")
 
 def perform(agent: AgentRecord, step: Step) -> None:
     """Start an action, and complete it unless it waits."""
+    for noun in ("subject", "topic", "method"):
+        check_name(noun, step.action.get(noun))
     now = agent.cluster.now
     limits = [step.request.get("timeout"), step.action.get("timeout")]
     if step.kind in ("job", "sweep", "call"):

@@ -14,6 +14,8 @@ def serve(agent: AgentRecord, call: str, body: Json) -> Json | None:
     """Answer a program's call. `None` holds it, so that it must be repeated after a change."""
     if agent.is_finished and call not in ("finish", "complete", "fail"):
         return None
+    if agent.must_restart and call not in ("finish", "stream"):
+        return None
     if call == "step":
         step = journal.begin(agent, body)
         runs_here = step and (step.kind, step.state) == ("local", "RUNNING")
@@ -95,6 +97,7 @@ def _query(agent: AgentRecord, body: Json) -> Json | None:
     if "methods" in body:
         agent.queries, queued, agent.mailbox = body["methods"], agent.mailbox, []
         mailbox.offer(agent, queued)
+        mailbox.reclaim_queries(agent)
         return {"call": None}
     if "reply" in body:
         mailbox.reply(agent, body["reply"])

@@ -9,7 +9,7 @@ from typing import Any
 from ..agents.session import Json
 from ..errors import ApiError
 from . import actions, mailbox
-from .records import AgentRecord, Call, Step, failure
+from .records import AgentRecord, Call, Step, check_name, failure
 
 _GRACE_MS = 30_000
 
@@ -36,6 +36,7 @@ class Cluster:
         ]
 
     def publish(self, sender: str | None, topic: str, body: Any) -> int:
+        check_name("topic", topic)
         subscribers = [a for a in self.agents.values() if topic in a.topics and not a.is_finished]
         for agent in subscribers:
             mailbox.post(agent, sender, topic, body)

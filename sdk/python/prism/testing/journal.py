@@ -9,9 +9,9 @@ from ..agents.session import FINISHED, Json
 from ..errors import ApiError
 from . import actions, mailbox
 from .errors import Unsupported
-from .records import LOCAL_KINDS, AgentRecord, Message, Step, failure, millis
+from .records import LOCAL_KINDS, AgentRecord, Message, Step, check_name, failure, millis
 
-_STEPS_MAX, _NAME_BYTES_MAX = 10_000, 256
+_STEPS_MAX = 10_000
 _TIMEOUT_GRACE_MS = 2000
 
 
@@ -50,8 +50,7 @@ def begin(agent: AgentRecord, request: Json) -> Step | None:
 
 def _new_step(agent: AgentRecord, request: Json) -> Step:
     name = request["name"]
-    if len(name.encode()) > _NAME_BYTES_MAX:
-        raise ApiError("invalid", f"invalid step name {name[:60]!r}: use 1 to {_NAME_BYTES_MAX} bytes")
+    check_name("step name", name)
     if len(agent.steps) >= _STEPS_MAX:
         raise ApiError(
             "journal_full", f"agent {agent.name} has {_STEPS_MAX} steps in its journal; call stash"
@@ -132,6 +131,7 @@ def _commit_writes(agent: AgentRecord, body: Json) -> None:
                 "conflict", f'key "{write["key"]}" is at version {version}, so nothing was recorded'
             )
     for message in messages:
+        check_name("subject", message.get("subject"))
         if (to := cluster.find(message["to"])).is_finished:
             raise ApiError("wrong_state", f"agent {to.name} is {to.phase} and cannot receive messages")
     for write in writes:

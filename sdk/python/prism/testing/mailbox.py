@@ -7,7 +7,7 @@ from typing import Any
 
 from ..agents.session import Json
 from ..errors import ApiError
-from .records import AgentRecord, Call, Message, Rank, Step, failure, millis
+from .records import AgentRecord, Call, Message, Rank, Step, check_name, failure, millis
 from .schemas import check_call, reply_problem
 
 _MAILBOX_MAX = 1000
@@ -17,6 +17,7 @@ def post(
     to: AgentRecord, sender: str | None, subject: str | None, body: Any, call: str | None = None
 ) -> Message:
     """Give a message to the earliest matching `receive`, or else to the mailbox."""
+    check_name("subject", subject)
     if to.is_finished:
         raise ApiError("wrong_state", f"agent {to.name} is {to.phase} and cannot receive messages")
     message = Message(to.sequence + 1, sender, subject, body, call)
@@ -98,6 +99,14 @@ def set_aside(step: Step, winner: Rank) -> Message | None:
         step.result = step.sequence = step.finished = step.special_rank = None
     step.set_aside = step.state == "WAITING"
     return message
+
+
+def reclaim_queries(agent: AgentRecord) -> None:
+    """Take read-only calls back from unread `receive` steps, which the run's history lists as finished."""
+    for step in agent.steps.values():
+        if step.undelivered and step.message and agent.is_query(step.message) and not agent.is_ending:
+            give_back(agent, [set_aside(step, (step.lost_to[0], step.lost_to[1] + 1))])
+            agent.must_restart = True
 
 
 def revive(agent: AgentRecord, step: Step) -> None:

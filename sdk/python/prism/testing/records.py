@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 Rank = tuple[int, int]
 LOCAL_KINDS = ("local", "command")
+_NAME_BYTES_MAX = 256
 
 
 def millis(duration: str | float) -> int:
@@ -24,6 +25,15 @@ def millis(duration: str | float) -> int:
     if isinstance(duration, str) and not re.fullmatch(r"(\s*\d+(\.\d+)?(ms|[smhd]|))+", duration):
         raise ApiError("invalid", f"invalid duration {duration!r}; use text such as `30s` or `5m`")
     return round(seconds(duration) * 1000)
+
+
+def check_name(noun: str, name: str | None) -> None:
+    """Refuse a name that a server would refuse."""
+    if name is not None and (
+        not 1 <= len(name.encode()) <= _NAME_BYTES_MAX or re.search(r"[\x00-\x1f\x7f-\x9f]", name)
+    ):
+        rule = f"use 1 to {_NAME_BYTES_MAX} bytes without control characters"
+        raise ApiError("invalid", f"invalid {noun} {name[:60]!r}: {rule}")
 
 
 def label_of(name: str) -> str:
@@ -160,6 +170,8 @@ class AgentRecord:
     sequence: int = 0
     progressed: bool = False
     failed_starts: int = 0
+    # Whether the process must be replaced.
+    must_restart: bool = False
     replay: Replay | None = None
     steps: dict[str, Step] = field(default_factory=dict)
     # The steps that are unfinished or may become so again, and some that have finished.

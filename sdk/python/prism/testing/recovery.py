@@ -14,6 +14,7 @@ _FAILED_STARTS_MAX = 5
 def open_run(agent: AgentRecord) -> None:
     """Prepare for a new process."""
     agent.fence, agent.progressed, agent.replay = agent.fence + 1, False, Replay(agent)
+    agent.must_restart = False
 
 
 def end_run(agent: AgentRecord, crash: str | None = None) -> None:

@@ -156,7 +156,7 @@ class Simulation:
             overdue = any(
                 (step.due or self.cluster.now + 1) <= self.cluster.now for step in agent.in_state("RUNNING")
             )
-            if process.exited or process.group.killed or overdue or not agent.needs_run:
+            if process.exited or process.group.killed or overdue or agent.must_restart or not agent.needs_run:
                 with self.lock:
                     process.group.kill()
                     del self.processes[agent]

@@ -14,11 +14,11 @@ async def complete(
     messages: list[Message], tools: list[Any], on_text: Callable[[str], Awaitable[None]]
 ) -> Message:
     body = {"model": os.environ["MODEL"], "messages": messages, "tools": tools, "stream": True}
-    headers = {"Content-Type": "application/json"}
-    if key := os.environ.get("MODEL_KEY"):
-        headers["Authorization"] = f"Bearer {key}"
     url = os.environ["MODEL_URL"].rstrip("/") + "/chat/completions"
-    request = urllib.request.Request(url, json.dumps(body).encode(), headers)
+    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
+    if key := os.environ.get("MODEL_KEY"):
+        # urllib would pass an ordinary header on to the target of a redirect.
+        request.add_unredirected_header("Authorization", f"Bearer {key}")
     response = await asyncio.to_thread(urllib.request.urlopen, request, timeout=120)
     reply: Message = {"role": "assistant", "content": ""}
     try:

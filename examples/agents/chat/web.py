@@ -36,8 +36,8 @@ class Handler(BaseHTTPRequestHandler):
         visitor = cookie.value if cookie and cookie.value.isalnum() else secrets.token_hex(16)
         agent = f"{API}/api/v1/agents/chat%2F{hashlib.sha256(visitor.encode()).hexdigest()[:16]}"
         body = json.dumps({"kind": "browser", "approve": True}).encode()
-        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
-        request = urllib.request.Request(f"{agent}/tokens", body, headers)
+        request = urllib.request.Request(f"{agent}/tokens", body, {"Content-Type": "application/json"})
+        request.add_unredirected_header("Authorization", f"Bearer {TOKEN}")
         try:
             with urllib.request.urlopen(request, timeout=30) as response:
                 session = {"agent": agent, "token": json.load(response)["token"]}

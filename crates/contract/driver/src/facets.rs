@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use prism_runtime::{Entry, OpenedChannel, SnapshotSize};
 use prism_spec::{ImageRef, InstanceSpec};
+use prism_types::agent::LayerListing;
 use prism_types::{BootMs, DiskSnapshot, Endpoint, InstanceId, Millis, Name};
 
 use crate::{DriverError, DriverResult, LogTarget, StagedEnv};
@@ -208,6 +209,15 @@ pub trait AgentFacet: Send + Sync {
     /// Whether a finished command left a process running, or `None` if the node's `/proc` shows that.
     fn has_background_process(&self, _id: InstanceId) -> Option<bool> {
         None
+    }
+
+    /// Lists the run's changes to these directories of its root, except those in [`Self::upper_layer`].
+    fn list_changes(
+        &self,
+        _id: InstanceId,
+        _directories: &[Vec<u8>],
+    ) -> DriverResult<LayerListing> {
+        Ok(LayerListing::default())
     }
 
     /// Makes the run see what the node has changed in its working directory; `NotFound` as for `freeze`.

@@ -1,10 +1,12 @@
 //! The types and limits that agent specs share with the agents' state machine.
 
 mod budget;
+mod changes;
 mod name;
 mod policy;
 
 pub use budget::{Budget, Usage};
+pub use changes::{LayerEntry, LayerListing};
 pub use name::AgentName;
 pub use policy::UpgradePolicy;
 

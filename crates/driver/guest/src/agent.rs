@@ -113,6 +113,11 @@ impl Agent {
             Request::HasBackgroundProcess => {
                 return Ok(Some(Reply::Flag(durable_agent::has_background_process())));
             }
+            Request::ListChanges(directories) => {
+                return Ok(Some(Reply::Changes(
+                    self.root()?.list_changes(&directories),
+                )));
+            }
             Request::PowerOff => self.power_off(stream).map_err(invalid)?,
         }
         Ok(Some(Reply::Done))

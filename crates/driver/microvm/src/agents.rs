@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use prism_driver::{AgentFacet, DriverError, DriverResult};
 use prism_jail::RunDir;
 use prism_runtime::{Launch, UPPER_DIR};
-use prism_types::agent::WITHOUT_SOCKET;
+use prism_types::agent::{LayerListing, WITHOUT_SOCKET};
 use prism_types::{BootMs, InstanceId, Millis, RunId, split_user};
 use prism_vm_protocol::guest::{Reply, Request};
 
@@ -103,6 +103,17 @@ impl AgentFacet for MicroVmHost {
         let reply = self.control(id).call(&Request::HasBackgroundProcess);
         // If in doubt, more files are saved.
         Some(!matches!(reply, Ok(Reply::Flag(false))))
+    }
+
+    fn list_changes(&self, id: InstanceId, directories: &[Vec<u8>]) -> DriverResult<LayerListing> {
+        if self.frozen_agents.contains(id) {
+            return Err(DriverError::Busy("the guest is frozen".to_owned()));
+        }
+        let request = Request::ListChanges(directories.to_vec());
+        match self.control(id).call(&request)? {
+            Reply::Changes(listing) => Ok(listing),
+            _ => crate::facets::unexpected(),
+        }
     }
 
     fn refresh_workdir(&self, id: InstanceId) -> DriverResult<()> {

@@ -18,7 +18,7 @@ use rustix::process::Signal;
 use crate::MicroVmHost;
 use crate::factory::disk_path;
 
-fn unexpected<T>() -> DriverResult<T> {
+pub(crate) fn unexpected<T>() -> DriverResult<T> {
     Err(DriverError::Unavailable(
         "the guest sent an unexpected response".to_owned(),
     ))

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use prism_blobs::{BlobRef, Manifest};
 use prism_types::Digest;
+use prism_types::agent::LayerListing;
 
 use crate::error::Result;
 use crate::helper::{FileOperation, FoundChanges};
@@ -16,7 +17,7 @@ use crate::scan::DirectoryTree;
 use crate::selection::FileSelection;
 use crate::workdir::deferred::{NO_STEP, StepKey};
 use crate::workdir::overwritten;
-use crate::{BlobClient, Capture, RootLayout};
+use crate::{BlobClient, Capture, RootLayout, unsaved};
 
 /// The location and ownership of an agent's directory.
 #[derive(Clone, Debug)]
@@ -188,7 +189,18 @@ impl AgentDirectory {
 
     /// Returns a bounded list of warnings that name files which no save will include.
     pub fn unsaved_files(&mut self) -> Result<Vec<String>> {
-        Ok(self.run(FileOperation::FindUnsaved)?.warnings)
+        self.unsaved_files_with(|_| LayerListing::default())
+    }
+
+    /// Like [`Self::unsaved_files`], for a run that may be a guest. `list_guest` lists directories
+    /// of the writable layer on the guest's own disk.
+    pub fn unsaved_files_with(
+        &mut self,
+        list_guest: impl Fn(&[Vec<u8>]) -> LayerListing,
+    ) -> Result<Vec<String>> {
+        let mut warnings = self.run(FileOperation::FindUnsaved)?.warnings;
+        warnings.extend(unsaved::find_in_guest(&self.selection, list_guest));
+        Ok(unsaved::shorten(warnings))
     }
 
     /// A digest of what a save would include now. The program can keep running, but a concurrent

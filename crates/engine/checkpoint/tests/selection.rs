@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use prism_checkpoint::{AgentDirectory, RootLayout};
+use prism_types::agent::{LayerEntry, LayerListing};
 
 use crate::fixture::{SavedDirectory, options};
 
@@ -127,6 +128,52 @@ fn warnings_are_bounded_and_skip_caches_and_temporary_files() {
     let warnings = saved.directory.unsaved_files().unwrap();
     assert_eq!(warnings.len(), 4, "{warnings:?}");
     assert!(warnings[3].starts_with("/root/notes "));
+}
+
+fn guest_entry(path: &[u8], is_directory: bool) -> LayerEntry {
+    LayerEntry {
+        path: path.to_vec(),
+        mode: if is_directory { 0o040_755 } else { 0o100_644 },
+        ..LayerEntry::default()
+    }
+}
+
+#[test]
+fn a_guest_gets_the_same_warnings_as_a_sandbox() {
+    let files = ["tmp/x", "root/.cache/x", "root/a.log", "root/notes"];
+    let list_guest = |directories: &[Vec<u8>]| {
+        let mut listing = LayerListing::default();
+        for directory in directories {
+            let names: &[&str] = match &directory[..] {
+                b"" => &["tmp", "root"],
+                b"root" => &["root/.cache", "root/a.log", "root/notes"],
+                _ => panic!("a skipped directory was listed"),
+            };
+            for name in names {
+                let entry = guest_entry(name.as_bytes(), !files.contains(name));
+                listing.entries.push(entry);
+            }
+        }
+        listing
+    };
+    let mut saved = started();
+    let in_guest = saved.directory.unsaved_files_with(list_guest).unwrap();
+    assert_eq!(in_guest.len(), 1);
+    for path in files {
+        put(&saved, &format!("upper/{path}"), "x");
+    }
+    assert_eq!(saved.directory.unsaved_files().unwrap(), in_guest);
+}
+
+#[test]
+fn an_endless_tree_in_a_guest_ends_the_scan_with_a_warning() {
+    let list_guest = |directories: &[Vec<u8>]| LayerListing {
+        entries: vec![guest_entry(&[&directories[0][..], b"d"].concat(), true)],
+        is_truncated: false,
+    };
+    let warnings = started().directory.unsaved_files_with(list_guest).unwrap();
+    assert_eq!(warnings.len(), 1);
+    assert!(warnings[0].contains("too many changed files"));
 }
 
 #[test]

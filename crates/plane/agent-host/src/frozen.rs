@@ -44,8 +44,11 @@ impl HostedRun {
             return Ok(());
         }
         let sandbox = self.config.sandbox.clone();
+        // A scan that is waiting for a guest's answer would keep the lock throughout the freeze.
+        let directory = self.lock_directory().await;
         let guard = blocking(move || sandbox.freeze().map(|()| FreezeGuard(sandbox))).await;
         self.frozen.store(guard.is_ok(), Ordering::SeqCst);
+        drop(directory);
         if guard.is_err() || self.stays_idle(epoch, time).await {
             self.give_up(awaited).await;
         }

@@ -1,6 +1,7 @@
 //! The interfaces through which the host reaches the leader and the sandbox.
 
 use prism_protocol::{BoxFuture, HostReply, HostRequest};
+use prism_types::agent::LayerListing;
 use prism_types::{Millis, Rejection};
 
 /// The node's session with the leader.
@@ -35,6 +36,12 @@ pub trait RunSandbox: Send + Sync {
     /// Whether a process has outlived the command that started it. May block.
     fn has_background_process(&self) -> bool {
         false
+    }
+
+    /// Lists a guest's changes to these directories of its root, which the node cannot read. Empty
+    /// if the run is not a guest or cannot answer. May block.
+    fn list_changes(&self, _directories: &[Vec<u8>]) -> LayerListing {
+        LayerListing::default()
     }
 
     /// Whether the node needs the memory of frozen processes.

@@ -1,5 +1,6 @@
 //! Warns about files that a run has written and that will not be saved.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use prism_protocol::HostCall;
@@ -20,7 +21,8 @@ impl HostedRun {
             tokio::time::sleep(pause).await;
             let epoch = self.activity.borrow().epoch;
             let is_reported = self.activity.borrow().warnings == previous;
-            if epoch == scanned && is_reported {
+            // A frozen run was scanned before its freeze.
+            if (epoch == scanned && is_reported) || self.frozen.load(Ordering::SeqCst) {
                 continue;
             }
             let (found, took) = self.find_unsaved_files().await;
@@ -39,9 +41,13 @@ impl HostedRun {
         let mut directory = self.lock_directory().await;
         let is_unchecked = !directory.has_root() && self.activity.borrow().command_wrote;
         let began = Instant::now();
-        // The program keeps running, and a concurrent change can fail a scan.
-        let found = blocking(move || (0..3).find_map(|_| directory.unsaved_files().ok())).await;
-        let mut found = found.unwrap_or_default();
+        let sandbox = self.config.sandbox.clone();
+        let scan = move || {
+            let list_guest = |directories: &[Vec<u8>]| sandbox.list_changes(directories);
+            // The program keeps running, and a concurrent change can fail a scan.
+            (0..3).find_map(|_| directory.unsaved_files_with(list_guest).ok())
+        };
+        let mut found = blocking(scan).await.unwrap_or_default();
         found.extend(is_unchecked.then(|| UNCHECKED.to_owned()));
         (found, began.elapsed())
     }

@@ -1,5 +1,6 @@
 //! Builds the guest's root file system and switches to it.
 
+mod changes;
 mod mounts;
 mod overlay;
 mod staging;
@@ -12,9 +13,11 @@ use std::sync::{Mutex, MutexGuard};
 
 use prism_sandbox::guest::UserFiles;
 use prism_sys::guest::set_frozen;
+use prism_types::agent::LayerListing;
 use prism_vm_protocol::guest::{GuestMount, GuestSetup};
 
 use crate::{ErrorContext, lock};
+use changes::WritableLayer;
 use mounts::MountedCopy;
 pub use mounts::{mount, mount_kernel_file_systems};
 use staging::Staging;
@@ -30,6 +33,8 @@ pub struct GuestRoot {
     /// New volumes that the image has no directory for.
     empty_volumes: Vec<OwnedFd>,
     copies: Mutex<Vec<MountedCopy>>,
+    /// Present if the guest runs a durable agent.
+    changes: Option<WritableLayer>,
     /// The scratch disk's mount, locked while frozen.
     disk: Mutex<Option<File>>,
 }
@@ -61,7 +66,10 @@ impl GuestRoot {
             .scratch_disk
             .map(|_| File::open(staging.path(overlay::SCRATCH)));
         (setup.layers, setup.mounts) = Default::default();
+        let read_layer = || WritableLayer::new(staging.path(overlay::UPPER));
+        let changes = setup.is_agent.then(read_layer);
         Ok(Self {
+            changes,
             disk: Mutex::new(disk.transpose()?),
             copies: Mutex::new(copies),
             setup,
@@ -81,6 +89,12 @@ impl GuestRoot {
         let upper = self.staging.path(overlay::UPPER);
         path.strip_prefix("/")
             .is_ok_and(|path| upper.join(path).is_file())
+    }
+
+    /// Lists what a durable agent has written to these directories of the root.
+    pub fn list_changes(&self, directories: &[Vec<u8>]) -> LayerListing {
+        let listing = self.changes.as_ref().map(|it| it.list(directories));
+        listing.unwrap_or_default()
     }
 
     /// Mounts the overlay's upper directory for `dir` on top of it.

@@ -10,6 +10,7 @@ mod wire;
 
 use prism_runtime::{Entry, RuntimeError, byte_string};
 use prism_types::Endpoint;
+use prism_types::agent::LayerListing;
 use serde::{Deserialize, Serialize};
 
 pub use channel::{open_channel, splice};
@@ -96,6 +97,8 @@ pub enum Request {
     RefreshWorkdir,
     /// Returns [`Reply::Flag`]: whether a finished command left a process running.
     HasBackgroundProcess,
+    /// Returns [`Reply::Changes`] for these directories, which are relative to a durable agent's root.
+    ListChanges(Vec<Vec<u8>>),
 }
 
 /// The operations of [`prism_runtime::HostFiles`] on a path in the guest.
@@ -150,6 +153,8 @@ pub enum Reply {
     Pid(Option<u32>),
     /// The answer to a question.
     Flag(bool),
+    /// Entries of the root's writable layer.
+    Changes(LayerListing),
 }
 
 /// The guest's answer to a [`Request`].

@@ -42,7 +42,7 @@ pub fn read_message<T: DeserializeOwned>(mut from: impl Read, limit: usize) -> i
 pub fn call(mut stream: impl Read + Write, request: &Request) -> Response {
     let limit = match request {
         Request::File(FileRequest::Read { max, .. }) => max.saturating_add(MAX_EVENT_BYTES),
-        Request::File(FileRequest::List(_)) => MAX_LISTING_BYTES,
+        Request::File(FileRequest::List(_)) | Request::ListChanges(_) => MAX_LISTING_BYTES,
         _ => MAX_EVENT_BYTES,
     };
     match write_message(&mut stream, request) {
@@ -63,7 +63,10 @@ pub(super) fn unavailable(error: io::Error) -> RuntimeError {
 
 #[cfg(test)]
 mod tests {
+    use prism_types::agent::{LayerEntry, LayerListing};
+
     use super::*;
+    use crate::guest::Reply;
 
     #[test]
     fn the_bytes_after_a_message_stay_unread() {
@@ -73,6 +76,23 @@ mod tests {
         let mut rest = &bytes[..];
         let request: Request = read_message(&mut rest, 100).unwrap();
         assert_eq!((request, rest), (Request::Attach(7), &[1][..]));
+    }
+
+    #[test]
+    fn a_listing_of_changes_survives_encoding() {
+        let entry = LayerEntry {
+            path: b"opt/\xff".to_vec(),
+            mode: 0o100_644,
+            size: 1,
+            modified: (-1, 2),
+        };
+        let sent: Response = Ok(Reply::Changes(LayerListing {
+            entries: vec![entry],
+            is_truncated: true,
+        }));
+        let mut bytes = Vec::new();
+        write_message(&mut bytes, &sent).unwrap();
+        assert_eq!(read_message::<Response>(&bytes[..], 1000).unwrap(), sent);
     }
 
     #[test]

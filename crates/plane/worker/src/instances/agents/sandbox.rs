@@ -8,6 +8,7 @@ use prism_driver::{AgentFacet, DriverError, DriverResult};
 use prism_lifecycle::SavedInstance;
 use prism_protocol::BoxFuture;
 use prism_spec::InstanceSpec;
+use prism_types::agent::LayerListing;
 use prism_types::{InstanceId, Millis, Reason, Rejection, RunId};
 
 use super::commands;
@@ -105,6 +106,16 @@ impl RunSandbox for AgentSandbox {
         }
         self.root()
             .is_ok_and(|root| prism_runtime::has_orphaned_session(&root.join("proc")))
+    }
+
+    fn list_changes(&self, directories: &[Vec<u8>]) -> LayerListing {
+        match self.with_driver(|driver| driver.list_changes(self.id, directories)) {
+            Ok(listing) => listing.unwrap_or_default(),
+            Err(error) => {
+                tracing::debug!(id = %self.id, %error, "cannot list an agent's changed files");
+                LayerListing::default()
+            }
+        }
     }
 
     fn is_short_of_memory(&self) -> bool {

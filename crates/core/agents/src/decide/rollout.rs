@@ -129,7 +129,8 @@ impl Draft<'_> {
         };
         let template = &to.template;
         let is_new_program = agent.program != template.program;
-        let (resumes, moved) = (is_new_program && of.resumes(agent), agent.fence > 0);
+        let resumes = is_new_program && of.resumes(agent);
+        let moved = agent.fence > u64::from(agent.is_starting());
         let upgrade = Upgrade {
             request: template.program,
             program: template.program,

@@ -84,6 +84,9 @@ impl Draft<'_> {
                 rejected: false,
                 created: self.now,
             });
+            if new.changes_owner {
+                record.owned_since = number;
+            }
             self.begin_rollout(&mut record, number);
             prune(&mut record);
         } else if record.upgrade != new.upgrade {
@@ -119,6 +122,7 @@ impl Draft<'_> {
             name: name.clone(),
             versions: Vec::new(),
             current: 0,
+            owned_since: 0,
             upgrade: new.upgrade,
             max_failure_percent: new.max_failure_percent,
             rollout: TypeRollout::default(),

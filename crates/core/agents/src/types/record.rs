@@ -19,6 +19,9 @@ pub struct AgentType {
     pub versions: Vec<TypeVersion>,
     /// The version of the last deploy or rollback.
     pub current: u32,
+    /// The version whose deploy last changed the owner.
+    #[serde(default)]
+    pub owned_since: u32,
     /// Which existing agents move to the current version.
     pub upgrade: UpgradePolicy,
     /// The share of failures above which a rollout halts.

@@ -101,6 +101,17 @@ impl AgentRecord {
         let is_stopped = matches!(self.phase, AgentPhase::Parked | AgentPhase::Failed);
         (is_fault && is_stopped).then_some(reason)
     }
+
+    /// Whether the agent has a run whose process has not started, for example for lack of capacity.
+    pub(crate) fn is_starting(&self) -> bool {
+        let run = self.run.as_ref();
+        run.is_some_and(|run| run.metered.is_none() && run.frozen.is_none())
+    }
+
+    fn is_orphaned(&self) -> bool {
+        let cause = self.phase_cause.as_ref();
+        cause.is_some_and(|cause| cause.reason == AgentReason::Orphaned)
+    }
 }
 
 impl AgentType {
@@ -124,8 +135,12 @@ impl AgentType {
             }
             Some(_) => None,
             None => {
-                let is_working = member.trial == Trial::Passed && agent.program_fault().is_none();
+                let is_working = member.trial == Trial::Passed
+                    && agent.program_fault().is_none()
+                    && !agent.is_orphaned();
+                // An orphan cannot keep its version, because only a version brings a new owner.
                 let follows = self.upgrade == UpgradePolicy::Waiting
+                    || (agent.is_orphaned() && member.version < self.owned_since)
                     || (self.is_rejected(member.version) && !is_working);
                 follows.then_some(self.current)
             }
@@ -134,10 +149,12 @@ impl AgentType {
     }
 
     /// Whether the agent can move now. A rejected version may never wait, so its process is replaced.
+    /// So is a run that has not started. If it starts meanwhile, its calls are held until it stops.
     pub fn can_move(&self, agent: &AgentRecord) -> bool {
         agent.run.is_none()
             || agent.phase == AgentPhase::Waiting
-            || (agent.phase == AgentPhase::Active && self.has_rejected(agent))
+            || (agent.phase == AgentPhase::Active
+                && (agent.is_starting() || self.has_rejected(agent)))
     }
 
     /// Whether a move resumes the agent. A failure that the program itself reported stands, unless

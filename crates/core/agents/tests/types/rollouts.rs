@@ -91,6 +91,49 @@ fn a_running_agent_moves_when_it_next_waits() {
 }
 
 #[test]
+fn an_agent_whose_run_has_not_started_moves_at_once() {
+    let mut w = deployed();
+    let id = w.message("alice");
+    w.run(C::StartRun(id, InstanceId::new(0, 1)));
+    w.settle(deploy("v2"));
+    assert_eq!((w.version(id), w.must_stop(id)), (2, true));
+    assert!(!w.agent(id).membership.as_ref().unwrap().moved);
+}
+
+#[test]
+fn a_run_that_starts_during_its_move_cannot_use_the_old_program() {
+    let mut w = deployed();
+    let (id, instance) = (w.message("alice"), InstanceId::new(0, 1));
+    w.run(C::StartRun(id, instance));
+    w.settle(deploy("v2"));
+    w.run(C::RunReady(id, instance, prism_types::NodeNo(1)));
+    assert_eq!(w.call(id, P::Start { methods: None }), CommandReply::Held);
+    assert_eq!(w.refuses(id, fail()), Reason::Fenced);
+    w.restart(id);
+    w.finish_turn(id);
+    assert_eq!(w.chat().rollout.fresh.passed, 1);
+}
+
+#[test]
+fn only_a_takeover_moves_a_pinned_orphan() {
+    let mut w = deployed();
+    let (orphan, sleeper) = (w.message("alice"), w.sleeper("bob"));
+    w.run(C::Park(orphan, AgentReason::Orphaned, "revoked".into()));
+    w.settle(deploy_with("v2", |new| {
+        new.upgrade = UpgradePolicy::Pinned;
+        new.changes_owner = true;
+    }));
+    assert_eq!([orphan, sleeper].map(|id| w.version(id)), [2, 1]);
+    assert_eq!(w.state(orphan), AgentState::Pending);
+    w.run(C::Park(orphan, AgentReason::Orphaned, "revoked".into()));
+    w.settle(pinned("v3"));
+    assert_eq!(
+        (w.version(orphan), w.state(orphan)),
+        (2, AgentState::Parked)
+    );
+}
+
+#[test]
 fn pinned_agents_stay_until_the_policy_changes() {
     let mut w = deployed();
     let old = w.sleeper("alice");

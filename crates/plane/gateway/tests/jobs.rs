@@ -520,7 +520,5 @@ fn every_kind_of_event_is_listed() {
         });
         found.extend(kinds.map(str::to_owned));
     }
-    let mut listed = prism_types::EVENT_KINDS.to_vec();
-    listed.sort_unstable();
-    assert_eq!(Vec::from_iter(found), listed);
+    assert_eq!(Vec::from_iter(found), prism_types::EVENT_KINDS);
 }

@@ -95,6 +95,10 @@ pub(crate) trait AreaCommand {
 
     /// `state` is the state before the command.
     fn audit_subject(&self, state: &State) -> AuditSubject;
+
+    /// Names a subject that [`Self::audit_subject`] cannot: one that the decision in `d` creates, or
+    /// one that has no [`crate::Subject`].
+    fn refine_audit(&self, _d: &ChangeBuilder<'_>, _event: &mut crate::EventRecord) {}
 }
 
 /// An area's variant of [`Change`].

@@ -487,3 +487,40 @@ fn a_cluster_cannot_be_removed_before_it_confirms_a_removal() {
     run(&mut w, remove_cluster);
     assert_eq!(w.state.removed_sent_services().count(), 0);
 }
+
+#[test]
+fn audit_events_name_the_work_that_is_sent() {
+    let (mut w, web) = with_sent_workload();
+    let shop = SentService {
+        id: WorkloadId::new(2, 2),
+        kind: SentKind::Stack,
+        name: name("shop"),
+        ..web.clone()
+    };
+    let claim = Service(SentCommand::Claim(Box::new(shop)));
+    let relayed = AccessCommand::RecordAudit {
+        subject: Subject::Workload(web.id),
+        outcome: Outcome::Applied,
+    };
+    for (command, resource) in [
+        (Command::Federation(claim), "stack/shop"),
+        (Command::Access(relayed), "workload/web"),
+    ] {
+        let origin = Some(Origin {
+            actor: Actor::Certificate("ci".into()),
+            op: "apply".into(),
+            from: "127.0.0.1:1".into(),
+            request_id: "r".into(),
+        });
+        let proposal = Proposal {
+            command,
+            key: None,
+            origin,
+        };
+        w.propose(&proposal).unwrap();
+        let event = w.events().into_iter().rfind(|it| it.audit.is_some());
+        let event = event.unwrap();
+        assert_eq!(event.resource.as_deref(), Some(resource));
+        assert_eq!(event.namespace, Some(name("default")));
+    }
+}

@@ -153,3 +153,35 @@ fn a_type_keeps_its_namespace() {
     let remove = Command::Access(AccessCommand::RemoveNamespace { name: name("team") });
     assert_eq!(c.refusal(&remove), Reason::WrongState);
 }
+
+#[test]
+fn audit_events_name_the_type_or_the_agent_that_a_message_creates() {
+    let mut c = deployed("");
+    let audit = |c: &TestCluster, command: Command| {
+        let origin = prism_state::Origin {
+            actor: prism_state::Actor::Certificate("ci".into()),
+            op: "test".into(),
+            from: "127.0.0.1:1".into(),
+            request_id: "r".into(),
+        };
+        let proposal = prism_state::Proposal {
+            command,
+            key: None,
+            origin: Some(origin),
+        };
+        let decided = prism_state::propose(&c.state, &proposal, c.now).unwrap();
+        let event = decided.changes.into_iter().find_map(|change| match change {
+            Change::Cluster(ClusterChange::Event(it)) if it.audit.is_some() => Some(it),
+            _ => None,
+        });
+        event.unwrap()
+    };
+    let remove = AgentTypeCommand::Remove(name("default"), name("chat"), false);
+    for command in [deploy("args: [new]"), table(AgentCommand::Type(remove))] {
+        assert_eq!(audit(&c, command).resource.unwrap(), "agent-type/chat");
+    }
+    let sent = audit(&c, send("al"));
+    c.run(send("al"));
+    assert_eq!(sent.subject, prism_state::Subject::Agent(first(&c).id));
+    assert_eq!(sent.resource.unwrap(), "agent/chat/al");
+}

@@ -195,7 +195,10 @@ pub(crate) fn with_namespace(state: &State, subject: Subject) -> AuditSubject {
         Subject::Job(id) => state.job(*id).map(|job| job.spec().namespace.clone()),
         Subject::Sandbox(id) => state.sandbox(*id).map(|s| s.spec.namespace.clone()),
         Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
-        Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
+        Subject::Workload(id) => match state.workload(*id) {
+            Some(workload) => Some(workload.namespace.clone()),
+            None => state.sent_service(*id).map(|sent| sent.namespace.clone()),
+        },
         Subject::Agent(id) => state.agents.agent(*id).map(|a| a.namespace.clone()),
         Subject::Namespace(name) => Some(name.clone()),
         _ => None,

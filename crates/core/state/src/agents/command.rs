@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use prism_agents::{AgentCommand, AgentId, NewAgent, Upgrade};
+use prism_agents::{
+    AgentChange, AgentCommand, AgentId, AgentName, AgentTypeCommand, NewAgent, Record, Upgrade,
+};
 use prism_spec::AgentProgram;
-use prism_types::{JobId, Rejection, TimeMs, TokenId};
+use prism_types::{JobId, Name, Rejection, TimeMs, TokenId};
 
 use super::decide;
 use crate::access::audit::{AuditSubject, with_namespace};
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Reply, State, Subject, Submission};
+use crate::{AgentStateChange, Change, EventRecord, Reply, State, Subject, Submission};
 
 /// A command on agents.
 #[derive(Clone, Debug)]
@@ -133,10 +135,56 @@ impl AreaCommand for AgentStateCommand {
         };
         with_namespace(state, subject)
     }
+
+    fn refine_audit(&self, d: &ChangeBuilder<'_>, event: &mut EventRecord) {
+        use AgentTypeCommand::{Call, Open, Pause, Remove, Rollback};
+        let of_type = |name: &Name| Some(format!("agent-type/{name}"));
+        let recipient = match self {
+            Self::Deploy(new, _) => {
+                event.resource = of_type(&new.name);
+                None
+            }
+            Self::Table(AgentCommand::Type(
+                Rollback(_, name, _) | Pause(_, name) | Remove(_, name, _),
+            )) => {
+                event.resource = of_type(name);
+                None
+            }
+            Self::Table(AgentCommand::Send(namespace, message)) => {
+                agent_named(d, namespace, &message.to)
+            }
+            Self::Table(AgentCommand::Type(Open(namespace, name))) => {
+                agent_named(d, namespace, name)
+            }
+            Self::Table(AgentCommand::Type(Call(call))) => {
+                agent_named(d, &call.namespace, &call.to)
+            }
+            _ => None,
+        };
+        if let Some(id) = recipient {
+            event.subject = Subject::Agent(id);
+        }
+    }
 }
 
-fn type_subject(command: &prism_agents::AgentTypeCommand) -> Subject {
-    use prism_agents::AgentTypeCommand::{Call, Deploy, Fire, Open, Pause, Remove, Rollback};
+/// Finds an agent that exists or that the decision creates.
+fn agent_named(d: &ChangeBuilder<'_>, namespace: &Name, name: &AgentName) -> Option<AgentId> {
+    let created = || {
+        d.changes.iter().find_map(|change| match change {
+            Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Agent(it))))
+                if it.namespace == *namespace && it.name == *name =>
+            {
+                Some(it.id)
+            }
+            _ => None,
+        })
+    };
+    let existing = d.state.agents.named(namespace, name);
+    existing.map(|it| it.id).or_else(created)
+}
+
+fn type_subject(command: &AgentTypeCommand) -> Subject {
+    use AgentTypeCommand::{Call, Deploy, Fire, Open, Pause, Remove, Rollback};
     match command {
         Rollback(namespace, ..)
         | Pause(namespace, _)

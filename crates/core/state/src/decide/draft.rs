@@ -160,7 +160,7 @@ impl<'a> ChangeBuilder<'a> {
         };
         let caller = origin.actor_name();
         self.audit_only = matches!(command, Command::Access(AccessCommand::RecordAudit { .. }));
-        self.audit = Some(EventRecord {
+        let mut event = EventRecord {
             seq: 0,
             at: self.now,
             kind: format!("{AUDIT_PREFIX}{}", origin.op).into(),
@@ -175,7 +175,9 @@ impl<'a> ChangeBuilder<'a> {
                 outcome,
                 prev: self.meta.audit_head,
             })),
-        });
+        };
+        command.of_area().refine_audit(self, &mut event);
+        self.audit = Some(event);
     }
 
     /// A namespace's usage, including pending changes.

@@ -1,10 +1,11 @@
 //! Names the subjects of events as `KIND/NAME`.
 
+use prism_agents::{AgentChange, Record};
 use prism_spec::JobSpec;
 
 use crate::{
-    Change, InstanceChange, InstanceRecord, JobChange, ScheduleRecordChange, State, Subject,
-    WorkloadRecordChange,
+    AgentStateChange, Change, FederationChange, InstanceChange, InstanceRecord, JobChange,
+    ScheduleRecordChange, SentKind, SentService, State, Subject, WorkloadRecordChange,
 };
 
 fn job_name(spec: &JobSpec) -> String {
@@ -19,6 +20,13 @@ fn sandbox_name(record: &InstanceRecord) -> String {
     }
 }
 
+fn sent_name(sent: &SentService) -> String {
+    match sent.kind {
+        SentKind::Workload => format!("workload/{}", sent.name),
+        SentKind::Stack => format!("stack/{}", sent.name),
+    }
+}
+
 impl State {
     /// The `KIND/NAME` of existing work or of a node, such as `job/train.7` for a task.
     pub fn subject_name(&self, subject: &Subject) -> Option<String> {
@@ -26,7 +34,10 @@ impl State {
             Subject::Job(id) => job_name(self.job(*id)?.spec()),
             Subject::Task(id, index) => format!("{}.{index}", job_name(self.job(*id)?.spec())),
             Subject::Sandbox(id) => sandbox_name(self.sandbox(*id)?),
-            Subject::Workload(id) => format!("workload/{}", self.workload(*id)?.name),
+            Subject::Workload(id) => match self.workload(*id) {
+                Some(workload) => format!("workload/{}", workload.name),
+                None => sent_name(self.sent_service(*id)?),
+            },
             Subject::Schedule(id) => format!("schedule/{}", self.schedule(*id)?.name),
             Subject::Agent(id) => format!("agent/{}", self.agents().agent(*id)?.name),
             Subject::Node(id) => format!("node/{}", self.node(*id)?.record().name),
@@ -60,6 +71,15 @@ pub(super) fn of_created(subject: &Subject, changes: &[Change]) -> Option<String
         {
             Some(format!("schedule/{}", it.name))
         }
+        (Subject::Workload(id), Change::Federation(FederationChange::Service(it)))
+            if it.id == *id =>
+        {
+            Some(sent_name(it))
+        }
+        (
+            Subject::Agent(id),
+            Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Agent(it)))),
+        ) if it.id == *id => Some(format!("agent/{}", it.name)),
         _ => None,
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prism_types::{JobId, JobState, Name, Reason, Rejection, TimeMs};
 
 use super::{ClusterRecord, CopyKey};
-use crate::access::audit::{AuditSubject, namespace_subject};
+use crate::access::audit::AuditSubject;
 use crate::area::AreaCommand;
 use crate::decide::draft::ChangeBuilder;
 use crate::{BestTrial, Reply, State, Subject};
@@ -93,7 +93,7 @@ impl AreaCommand for FederationCommand {
             _ => None,
         };
         sent.map_or((Subject::Cluster, None), |it| {
-            namespace_subject(&it.namespace)
+            (Subject::Workload(it.id), Some(it.namespace.clone()))
         })
     }
 }

@@ -128,6 +128,51 @@ async fn a_journal_longer_than_one_batch_arrives_whole() {
 }
 
 #[tokio::test]
+async fn a_reader_beyond_the_limit_is_refused_until_another_leaves() {
+    let server = server().await;
+    let client = Client::started(&server).await;
+    let agent = client.get("agents/a").await.json();
+    let id = agent["id"].as_str().unwrap().parse().unwrap();
+    let mut readers =
+        Vec::from_iter((0..StepTap::PER_AGENT_MAX).map(|_| server.control.tap_steps(id).unwrap()));
+    let refusal = server.send(client.feed_request("follow=false", "")).await;
+    assert_eq!(refusal.error(429)["retryable"], true);
+    readers.pop();
+    // The second request needs the slot that the first one released.
+    for _ in 0..2 {
+        assert_eq!(client.catch_up("").await.0, ["reset start"]);
+    }
+}
+
+#[tokio::test]
+async fn a_stalled_reader_blocks_no_step_and_then_gets_each_once() {
+    let server = server().await;
+    let client = Client::started(&server).await;
+    let names = Vec::from_iter((0..=StepTap::STEPS_MAX).map(|number| format!("get{number}")));
+    let work = async {
+        // 6 MB of approvals exceed the socket buffers, so the tap overflows behind a blocked writer.
+        let approval = json!({"prompt": "Pay?", "details": "x".repeat(60_000)});
+        for number in 0..100 {
+            let step = json!({"name": format!("ask{number}"), "approval": approval, "wait": false});
+            client.step(step).await;
+        }
+        for name in &names {
+            client
+                .step(json!({"name": name, "get": {"key": "k"}}))
+                .await;
+        }
+        client.call("complete", "{}").await.ok();
+    };
+    let (events, _) = client.follow_during(work).await;
+    let steps = events.iter().filter_map(|it| it.strip_prefix("step "));
+    assert_eq!(
+        Vec::from_iter(steps.filter(|it| it.starts_with("get"))),
+        names
+    );
+    assert_eq!(events.last().unwrap(), "end finished");
+}
+
+#[tokio::test]
 async fn an_expiring_token_ends_the_feed() {
     let server = server().await;
     let owner = Client::started(&server).await;

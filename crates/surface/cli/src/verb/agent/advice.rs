@@ -7,7 +7,7 @@ use crate::output::text::{escape, fit, quoted};
 
 const DETAILS_COLUMNS: usize = 2_000;
 
-fn command_in(subcommand: &str, agent: &str, namespace: &str) -> String {
+pub(super) fn command_in(subcommand: &str, agent: &str, namespace: &str) -> String {
     let agent = quoted(agent);
     match namespace {
         "default" => format!("prismctl agent {subcommand} {agent}"),

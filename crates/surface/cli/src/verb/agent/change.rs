@@ -130,7 +130,8 @@ pub(super) async fn resume(
                 .exact_json(&body)
                 .untyped()
         };
-        return select::apply(&agents, &request, "resumed", server, out).await;
+        let resumed = select::apply(&agents, &request, "resumed", server, out).await?;
+        return select::report(&resumed, "resumed", out);
     };
     let agent = get::view(name, server).await?;
     let request = get::request(routes::AgentResume, &agent).exact_json(&body);
@@ -156,12 +157,15 @@ async fn remove_selected(
 ) -> Result<(), Failure> {
     let agents = args.selector.fetch(server).await?;
     let request = |it: &AgentView| routes::AgentDelete.at(it.id.to_string()).untyped();
-    select::apply(&agents, &request, "removed", server, out).await?;
+    let removed = select::apply(&agents, &request, "removed", server, out).await?;
+    if args.detach {
+        return select::report(&removed, "removing", out);
+    }
     let limit = TimeLimit::start(args.time_limit);
-    for agent in agents.iter().filter(|_| !args.detach) {
+    for agent in &agents {
         await_removal(agent, limit, server).await?;
     }
-    Ok(())
+    select::report(&removed, "removed", out)
 }
 
 fn pending_removal(agent: &AgentView) -> String {

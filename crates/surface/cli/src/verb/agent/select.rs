@@ -78,14 +78,15 @@ impl SelectorArgs {
     }
 }
 
-/// Sends a request for each agent, and continues after refusals. `done` is a past participle.
+/// Sends a request for each agent, and continues after refusals. Returns the changed agents.
+/// `done` is a past participle.
 pub(super) async fn apply(
     agents: &[AgentView],
     request: &dyn Fn(&AgentView) -> ApiRequest,
     done: &str,
     server: &Server,
     out: &CliOutput,
-) -> Result<(), Failure> {
+) -> Result<Vec<AgentId>, Failure> {
     let (mut changed, mut failures) = (Vec::<AgentId>::new(), Vec::new());
     let mut answers = stream::iter(agents)
         .map(|agent| async move { (agent, server.request(request(agent)).await) })
@@ -102,14 +103,23 @@ pub(super) async fn apply(
             }
         }
     }
-    let summary = format!("{done} {}", human::plural(changed.len() as u64, "agent"));
     let count = failures.len();
-    if let Some(first) = failures.into_iter().next() {
-        return Err(first.with_message(format!("{summary}, but not the {count} above")));
-    }
+    let Some(first) = failures.into_iter().next() else {
+        return Ok(changed);
+    };
+    let message = format!("{}, but not the {count} above", summary(&changed, done));
+    Err(first.with_message(message))
+}
+
+fn summary(changed: &[AgentId], done: &str) -> String {
+    format!("{done} {}", human::plural(changed.len() as u64, "agent"))
+}
+
+/// Prints the result of [`apply`].
+pub(super) fn report(changed: &[AgentId], done: &str, out: &CliOutput) -> Result<(), Failure> {
     if out.format != Format::Table {
         return out.doc(&serde_json::json!({ done: changed }), Table::fields);
     }
-    out.note(&summary);
+    out.note(&summary(changed, done));
     Ok(())
 }

@@ -7,6 +7,7 @@ use prism_api::agent::{AgentTypeVersion, AgentTypeView};
 use prism_api::{Op, routes};
 use prism_types::Reason;
 
+use super::advice;
 use crate::exit::Failure;
 use crate::impact::{DataLossArgs, ImpactReport};
 use crate::listing::{self, ListArgs};
@@ -101,8 +102,9 @@ pub(super) async fn undeploy(
 
 pub(super) fn halt_advice(of: &AgentTypeView) -> String {
     format!(
-        "deploy a fix, run `prismctl agent rollback {}`, or retry by adding `--to {}`",
-        of.name, of.version
+        "deploy a fix, run `{}`, or retry by adding `--to {}`",
+        advice::command_in("rollback", &of.name, &of.namespace),
+        of.version
     )
 }
 
@@ -187,4 +189,17 @@ fn versions(items: &[AgentTypeVersion]) -> Table {
         ]);
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_api::Described;
+
+    use super::*;
+
+    #[test]
+    fn the_advice_after_a_halt_names_the_namespace() {
+        let expected = "`prismctl --namespace text agent rollback text`";
+        assert!(halt_advice(&AgentTypeView::sample()).contains(expected));
+    }
 }

@@ -68,7 +68,7 @@ function serve<State extends object>(initial: State, writers: Methods<State>, re
     const handlers = new Map<string, (body: never) => unknown>();
     for (const [name, method] of Object.entries(writers)) handlers.set(name, (body) => method(state, body));
     for (const [name, method] of Object.entries(readers)) {
-      const handler = (body: never) => method(decode(encode(state, "state")) as State, body);
+      const handler = (body: unknown) => method(decode(encode(state, "state")) as State, (body ?? undefined) as never);
       query(name, handler);
       // A call that arrived before the method was declared read-only is an ordinary message.
       handlers.set(name, (body) => read(session, () => handler(body)));

@@ -4,7 +4,7 @@ import type { Connection } from "./connection.ts";
 import { UsageError, ignore } from "./errors.ts";
 import { type Recipient, nameOf } from "./recipient.ts";
 import type { Session } from "./session.ts";
-import { plain } from "./values.ts";
+import { type Json, plain } from "./values.ts";
 import type { StepView, Usage } from "./wire.ts";
 
 // A character takes up to six bytes in JSON, so a whole stream may not fit in one request.
@@ -37,7 +37,7 @@ export class Attempt implements StepContext {
   readonly attempt: number;
   readonly effectKey: string;
   readonly signal: AbortSignal;
-  readonly effects = { send: [] as object[], set: [] as object[] };
+  readonly effects = { send: [] as Json[], set: [] as Json[] };
   /** Stops the waits that the attempt's code has begun. */
   readonly waits = new Set<() => void>();
   /** The steps that the attempt's code is running. */
@@ -63,29 +63,29 @@ export class Attempt implements StepContext {
     if (!Number.isSafeInteger(tokens) || tokens < 0 || !Number.isFinite(cost) || cost < 0) {
       throw new UsageError(`invalid usage of ${tokens} tokens at a cost of ${cost}; use a count and a finite cost, from 0`);
     }
-    this.#checkOpen("reportUsage");
+    this.checkOpen("reportUsage");
     this.#usage.tokens += tokens;
     this.#usage.cost += cost;
   };
 
   readonly send: StepContext["send"] = (to, body, { subject } = {}) => {
-    this.#checkOpen("send");
-    this.effects.send.push({ to: nameOf(to), subject, body: plain(body, "body") });
+    this.checkOpen("send");
+    this.effects.send.push(plain({ to: nameOf(to), subject, body: body ?? null }, "send"));
   };
 
   readonly setKey: StepContext["setKey"] = (key, value, { ifVersion } = {}) => {
-    this.#checkOpen("setKey");
-    this.effects.set.push({ key, value: plain(value, "value"), if_version: ifVersion });
+    this.checkOpen("setKey");
+    this.effects.set.push(plain({ key, value: value ?? null, if_version: ifVersion }, "set"));
   };
 
   readonly deleteKey: StepContext["deleteKey"] = (key, { ifVersion } = {}) => {
-    this.#checkOpen("deleteKey");
-    this.effects.set.push({ key, delete: true, if_version: ifVersion });
+    this.checkOpen("deleteKey");
+    this.effects.set.push(plain({ key, delete: true, if_version: ifVersion }, "set"));
   };
 
   readonly stream: StepContext["stream"] = (text) => {
     if (!this.#session.environment.directory) throw new UsageError("an external agent cannot stream; print the text instead");
-    this.#checkOpen("stream");
+    this.checkOpen("stream");
     this.#unstreamed += text;
     this.#streaming = this.#streaming.then(() => this.#sendText(this.#session.connection));
     this.#streaming.catch(ignore);
@@ -103,7 +103,7 @@ export class Attempt implements StepContext {
     }
   }
 
-  #checkOpen(operation: string): void {
+  checkOpen(operation: string): void {
     if (this.#ended) throw new UsageError(`step ${this.name} has ended; call ${operation} before its function returns`);
   }
 

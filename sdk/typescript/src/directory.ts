@@ -21,6 +21,7 @@ export function directory(): string {
 export function db<Result>(transaction: (database: DatabaseSync) => Result): Result {
   const { attempt, reading } = readingScope();
   if (!attempt && !reading) throw new UsageError("a replay would repeat this use of the database; move it into a step");
+  attempt?.checkOpen("db");
   return transact(directory(), reading, transaction);
 }
 

@@ -80,7 +80,7 @@ export class Dispatcher {
     if (waiter.call.kind === "barrier" || !this.waiters.has(waiter)) return false;
     const { cancellations, history } = this.#session;
     this.#forget(waiter);
-    if (!keep && (waiter.sent || history.has(waiter.name))) {
+    if (!keep && !waiter.paused && (waiter.sent || history.has(waiter.name))) {
       waiter.cancellation = cancellations.add(waiter.name, waiter.call.stop?.bind(waiter.call));
     }
     waiter.controller.abort(new StepCancelled(waiter.name));
@@ -88,9 +88,18 @@ export class Dispatcher {
     return true;
   }
 
-  cancel(waiter: Waiter, reason?: string): boolean {
-    if (!this.withdraw(waiter)) return false;
-    waiter.settled.reject(new StepCancelled(waiter.name, reason));
+  /** Cancels a wait's step, but keeps the waiter, so that a later cancellation still reaches the code that awaits it. */
+  pause(waiter: Waiter): void {
+    if (waiter.paused || waiter.call.scope.isCancelled() || !this.withdraw(waiter)) return;
+    waiter.paused = true;
+    waiter.sent = false;
+    this.waiters.add(waiter);
+  }
+
+  cancel(waiter: Waiter, error: Error = new StepCancelled(waiter.name)): boolean {
+    if (!this.withdraw(waiter) && !waiter.paused) return false;
+    waiter.paused = false;
+    waiter.settled.reject(error);
     return true;
   }
 
@@ -228,15 +237,16 @@ export class Dispatcher {
   async #send(waiter: Waiter): Promise<void> {
     waiter.sent = true;
     this.#unsent.delete(waiter);
+    const isAwaited = () => !waiter.controller.signal.aborted;
     let reply: Waiter["reply"];
     try {
       // Prism may hold a cancellation until the recorded steps have been requested.
       if (!waiter.ordered || !this.#session.history.has(waiter.name)) await this.#session.prepare();
-      reply = { step: this.waiters.has(waiter) ? await waiter.call.run(waiter) : undefined };
+      reply = { step: isAwaited() ? await waiter.call.run(waiter) : undefined };
     } catch (error) {
       reply = { error };
     }
-    if (!this.waiters.has(waiter) || this.#session.connection.stopped) return;
+    if (!isAwaited() || this.#session.connection.stopped) return;
     waiter.reply = reply;
     this.#replaying.delete(waiter);
     this.#running.delete(waiter);

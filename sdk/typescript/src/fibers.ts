@@ -2,7 +2,7 @@
 
 import { actionCall } from "./action.ts";
 import type { Duration } from "./duration.ts";
-import { StepTimeout, UsageError, ignore } from "./errors.ts";
+import { StepCancelled, StepTimeout, UsageError, ignore } from "./errors.ts";
 import { type Pending, pending } from "./pending.ts";
 import { barrier, perform } from "./perform.ts";
 import { type Scope, currentScope } from "./scope.ts";
@@ -66,7 +66,11 @@ async function stash(scope: Scope, state: unknown): Promise<unknown> {
     await nextTurn(caller);
   }
   if (scope.stashing) throw new UsageError(`fiber ${path} is still stashing; await the stash before the next`);
-  for (const waiter of unread()) session.dispatcher.cancel(waiter, "its fiber stashed");
+  for (const waiter of unread()) {
+    // A paused receive has no open step, and can resume after the stash.
+    if (waiter.paused) session.dispatcher.withdraw(waiter);
+    else session.dispatcher.cancel(waiter, new StepCancelled(waiter.name, "its fiber stashed"));
+  }
   const saved = { number: scope.stash + 1, state: encoded };
   scope.stashing = true;
   try {
@@ -125,7 +129,8 @@ async function cleanedUp(scope: Scope): Promise<void> {
     // By the next turn, the cancellation has reached the next block or another step that it refuses.
     await nextTurn(scope);
     const blocks = [...cleanups].filter(({ path }) => path.startsWith(prefix));
-    if (blocks.length === 0 && ![...dispatcher.waiters].some(({ name }) => name.startsWith(prefix))) return;
+    const refused = [...dispatcher.waiters].some(({ name, call }) => name.startsWith(prefix) && call.scope.isCancelled());
+    if (blocks.length === 0 && !refused) return;
     await Promise.all(blocks.map(({ ended }) => ended));
   }
 }
@@ -137,7 +142,10 @@ export async function cleanup<Result>(body: () => Result): Promise<Awaited<Resul
   const block = { path: scope.path, ended: promise };
   scope.session.cleanups.add(block);
   try {
-    return await scope.enter(body);
+    const result = scope.enter(async () => await body());
+    // The agent waits for the block even if its caller has lost a race.
+    result.then(ignore, ignore);
+    return await result;
   } finally {
     scope.session.cleanups.delete(block);
     scope.session.dispatcher.wake();

@@ -4,6 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 
 import { Attempt } from "./attempt.ts";
+import { demandFor, listenFor } from "./demand.ts";
 import { ApiError, Cancelled, PermanentError, StepFailed, StepTimeout, UsageError, ValueError } from "./errors.ts";
 import { describe, ignore, kindOf } from "./errors.ts";
 import type { Scope, StepIdentity } from "./scope.ts";
@@ -76,7 +77,7 @@ export class LocalStep implements Call {
     const attempt = new Attempt(session, begun, AbortSignal.any([outer, limit.signal]));
     const expire = () => limit.abort(new StepTimeout(this.name, `the attempt did not finish within ${timeoutMs} ms`));
     const timer = timeoutMs === undefined || timeoutMs > TIMER_MS_MAX ? undefined : setTimeout(expire, timeoutMs);
-    this.#current = { attempt, outcome: this.#execute(attempt) };
+    this.#current = { attempt, outcome: this.#execute(attempt, waiter) };
     const outcome = await this.#current.outcome;
     clearTimeout(timer);
     // If the cancellation is discarded, this outcome counts. Otherwise only its usage does.
@@ -94,7 +95,7 @@ export class LocalStep implements Call {
     }
   }
 
-  async #execute(attempt: Attempt): Promise<Outcome> {
+  async #execute(attempt: Attempt, waiter: Waiter): Promise<Outcome> {
     const inner = this.scope.child(this.name);
     inner.attempt = attempt;
     if (this.#work.request.writes) inner.writer = this.name;
@@ -102,7 +103,7 @@ export class LocalStep implements Call {
     attempt.signal.addEventListener("abort", stopWaits);
     try {
       attempt.signal.throwIfAborted();
-      const result = await this.#inContext(() => inner.enter(this.#work.body));
+      const result = await this.#inContext(() => inner.enter(() => this.#callBody(waiter)));
       const bytes = Buffer.byteLength(JSON.stringify(result));
       if (bytes > VALUE_BYTES_MAX) throw new ValueError("result", `has ${bytes} bytes; keep data above 16 MiB in a file`);
       return { result };
@@ -115,6 +116,12 @@ export class LocalStep implements Call {
       stopWaits();
       await attempt.end();
     }
+  }
+
+  /** Calls the step's function, which counts as awaited only while the program waits for the step. */
+  #callBody(waiter: Waiter): Promise<Json> {
+    const result = (async () => this.#work.body())();
+    return new Promise((resolve, reject) => listenFor(demandFor(waiter.settled.promise), () => result.then(resolve, reject)));
   }
 
   #failure({ signal, attempt }: Attempt, error: unknown): Outcome {

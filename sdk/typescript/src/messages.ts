@@ -1,14 +1,14 @@
 // Messages, calls, topics and timers.
 
 import { type ActionOptions, type WaitOptions, action, actionCall, unchanged } from "./action.ts";
+import { demandFor } from "./demand.ts";
 import { type Duration, span } from "./duration.ts";
-import { StepCancelled, UsageError, ignore } from "./errors.ts";
-import { Demand, type Pending, WatchedPromise, afterEnclosingRace, pending } from "./pending.ts";
+import { UsageError, ignore } from "./errors.ts";
+import { type Pending, pending } from "./pending.ts";
 import { begin, outcomeOf } from "./perform.ts";
 import { type Recipient, nameOf } from "./recipient.ts";
 import { currentScope } from "./scope.ts";
 import type { Json } from "./values.ts";
-import type { Waiter } from "./waiter.ts";
 
 /** A message from the mailbox. */
 export interface Message<Body = unknown> {
@@ -30,43 +30,35 @@ export function send(to: Recipient, body: unknown, options: ActionOptions & { su
 /**
  * Takes the next message, or the next with `subject`. Nothing checks that its body has the type `Body`.
  *
- * After it has lost a `Promise.race`, it takes no message until you wait for it again.
+ * It takes a message only while the program waits for it. Once it has lost a race, or the function, fiber or step
+ * that awaits it has, it pauses until you await the loser again.
  */
 export function receive<Body = unknown>(options: WaitOptions & { subject?: string } = {}): Pending<Message<Body>> {
   const scope = currentScope();
   const { dispatcher } = scope.session;
   const { promise, resolve, reject } = Promise.withResolvers<Message<Body>>();
-  /** The current step, unless the receive is paused. */
-  let waiter: Waiter | undefined;
-  let cancelled = false;
   const listen = () => {
-    waiter = begin(actionCall(scope, "receive", { subject: options.subject }, options));
-    outcomeOf(waiter, unchanged as (result: Json) => never).then(resolve, reject);
+    const begun = begin(actionCall(scope, "receive", { subject: options.subject }, options));
+    outcomeOf(begun, unchanged as (result: Json) => never).then(resolve, reject);
+    return begun;
   };
-  const pause = () => {
-    if (!demand.wanted && waiter && dispatcher.withdraw(waiter)) waiter = undefined;
-  };
-  const demand = new Demand((wanted) => {
+  let waiter = listen();
+  const demand = demandFor(promise);
+  const adjust = () => {
     try {
-      // A loop that races the same promise again in this turn keeps its step.
-      if (!wanted) dispatcher.atTurnEnd(pause);
-      else if (!waiter && !cancelled) listen();
+      if (!demand.wanted) return dispatcher.pause(waiter);
+      if (!waiter.paused) return;
+      dispatcher.withdraw(waiter);
+      waiter = listen();
     } catch (error) {
       reject(error);
     }
-  });
-  const warnIfAbandoned = () => {
-    if (!demand.hasListeners || !waiter || !dispatcher.waiters.has(waiter)) return;
-    const advice = "if its function lost the race, run that in a `fiber` and use `race`";
-    scope.session.warn(`a receive outlasted a race and still takes the next message; ${advice}`);
   };
-  listen();
-  afterEnclosingRace(() => dispatcher.atTurnEnd(warnIfAbandoned));
-  return pending(new WatchedPromise(promise, demand), () => {
-    if (waiter) return dispatcher.cancel(waiter);
-    reject(new StepCancelled(options.name ?? "receive"));
-    return !cancelled && (cancelled = true);
-  });
+  demand.passive = true;
+  // A loop that races the same promise again in this turn keeps its step.
+  demand.onChange = () => dispatcher.atTurnEnd(adjust);
+  demand.onChange();
+  return pending(promise, () => dispatcher.cancel(waiter));
 }
 
 /** Calls an agent's method and returns the reply. The default timeout is one hour. */

@@ -1,8 +1,8 @@
 // Turns a call into the promise that the program gets.
 
+import { ignore } from "./errors.ts";
 import { type Pending, pending } from "./pending.ts";
-import type { Scope } from "./scope.ts";
-import { segment } from "./scope.ts";
+import { type Scope, segment } from "./scope.ts";
 import type { Json } from "./values.ts";
 import type { Call, Waiter } from "./waiter.ts";
 import { type StepView, resultOf } from "./wire.ts";
@@ -38,7 +38,7 @@ export function begin(call: Call): Waiter {
   };
   if (call.kind === "local") attempt.nested.add(settled);
   else attempt.waits.add(stop);
-  settled.then(forget, forget);
+  settled.finally(forget).catch(ignore);
   return waiter;
 }
 

@@ -1,9 +1,9 @@
 // A program's run from its input to its result.
 
 import { Connection } from "./connection.ts";
+import { trackPromises } from "./demand.ts";
 import { Cancelled, StepFailed, UsageError, causes, describe } from "./errors.ts";
 import { within } from "./local.ts";
-import { watchCombinators } from "./pending.ts";
 import { Scope } from "./scope.ts";
 import { type Environment, Session } from "./session.ts";
 import type { Transport } from "./transport.ts";
@@ -40,7 +40,7 @@ export async function connect(entry: Entry, transport: Transport, environment: E
 /** Runs an entry and records its end. Rejects with the program's error, `Cancelled` or `Stopped`. */
 export async function drive(entry: Entry, session: Session): Promise<unknown> {
   const { connection, dispatcher } = session;
-  watchCombinators();
+  trackPromises();
   try {
     const main = async () => await entry.main(session.started.input as never);
     const result = await session.guard(new Scope(session).enter(main));
@@ -74,7 +74,11 @@ async function complete(session: Session, result: Json): Promise<void> {
 /** Lets all branches finish their cleanup. Prism enforces the grace period. */
 async function endCancelled(session: Session): Promise<void> {
   const { connection, dispatcher } = session;
-  await dispatcher.haltWhen(() => session.cleanups.size === 0 && dispatcher.waiters.size === 0);
+  const paused = () => [...dispatcher.waiters].filter((waiter) => waiter.paused);
+  // Prism cannot cancel a paused receive, which has no open step. Those of cleanup blocks outlast a cancellation.
+  await new Promise<void>((resolve) => dispatcher.atTurnEnd(resolve));
+  for (const waiter of paused()) if (!waiter.call.scope.cleanup) dispatcher.cancel(waiter, new Cancelled("the agent was cancelled"));
+  await dispatcher.haltWhen(() => session.cleanups.size === 0 && dispatcher.waiters.size === paused().length);
   await connection.send("complete", {});
 }
 

@@ -34,7 +34,6 @@ export class Session {
   readonly attempts = new Set<Promise<unknown>>();
   /** The `cleanup` blocks in progress. */
   readonly cleanups = new Set<{ path: string; ended: Promise<void> }>();
-  readonly #warnings = new Set<string>();
   readonly #failure = Promise.withResolvers<never>();
 
   constructor(connection: Connection, started: StartReply, environment: Environment) {
@@ -47,12 +46,6 @@ export class Session {
     this.dispatcher = new Dispatcher(this);
     this.queries = new Queries(this);
     this.#failure.promise.catch(ignore);
-  }
-
-  /** Logs a warning once, so that a loop does not repeat it. */
-  warn(message: string): void {
-    if (!this.#warnings.has(message)) this.environment.log(message);
-    this.#warnings.add(message);
   }
 
   /** Fails the agent for an error that no code of the program can handle. */

@@ -7,7 +7,7 @@ import { LocalStep } from "./local.ts";
 import type { Pending } from "./pending.ts";
 import { define, defined, perform } from "./perform.ts";
 import { currentScope } from "./scope.ts";
-import { decode, digest, encode } from "./values.ts";
+import { decode, digest, encode, plain } from "./values.ts";
 
 // Prism masks secrets in the text before it keeps the first 200 bytes.
 const PREVIEW_CHARS = 16 << 10;
@@ -59,6 +59,8 @@ export function step<Args extends unknown[], Result>(
     backoff: backoff && { initial: span(backoff.initial), max: span(backoff.max), factor: backoff.factor },
     timeout: span(timeout),
   };
+  // JSON would turn `Infinity` and `NaN` into null, which selects the default.
+  plain({ maxAttempts: options.maxAttempts, backoff }, `${name}: options`);
   define(name, fixedName);
   return (...args) => {
     const scope = currentScope();

@@ -32,6 +32,8 @@ export class Waiter {
   name: string;
   renewals = 0;
   sent = false;
+  /** Whether its step was cancelled because the program does not wait for it at present. */
+  paused = false;
   reply: { step: StepView | undefined; error?: never } | { step?: never; error: unknown } | undefined;
   /** The place of its outcome in the journal, which can be known before the reply arrives. */
   position: number | undefined;

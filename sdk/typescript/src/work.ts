@@ -7,6 +7,7 @@ import type { Pending } from "./pending.ts";
 import { perform } from "./perform.ts";
 import { currentScope } from "./scope.ts";
 import type { StepOptions } from "./steps.ts";
+import { plain } from "./values.ts";
 
 /** Waits for a duration. Unlike `setTimeout`, it needs no process and survives restarts. */
 export function sleep(duration: Duration, options: Omit<WaitOptions, "timeout"> = {}): Pending<void> {
@@ -58,6 +59,7 @@ export function command(argv: readonly string[], options: CommandOptions = {}): 
   if (typeof argv === "string") throw new UsageError('argv must be an array; for a shell command, use ["sh", "-c", TEXT]');
   const [scope, { name, env, cwd, socket, writes = true }] = [currentScope(), options];
   if (writes) scope.checkCanSave("a command");
+  plain({ maxAttempts: options.maxAttempts }, "command: options");
   const policy = { on_crash: options.onCrash, max_attempts: options.maxAttempts, writes };
   return perform(actionCall(scope, "command", { argv, env, cwd, socket, timeout: span(options.timeout) }, { name }, policy), (result) => {
     const { exit_code, timed_out, ...output } = result as unknown as CommandResult & { exit_code: number; timed_out: boolean };

@@ -30,6 +30,14 @@ function generate(seed: number, effect: (id: string) => Promise<unknown>): Block
         if (message) events.push(`message ${String(message.body)}`);
       },
       () => prism.pin(id, time),
+      async (events) => {
+        const next = async () => {
+          await prism.sleep(2500);
+          return (await prism.receive()).body;
+        };
+        const body = await Promise.race([next(), prism.sleep(time)]);
+        if (body !== undefined) events.push(`message ${String(body)}`);
+      },
     ];
     const nodes: Block[] = [
       sequence,
@@ -38,7 +46,8 @@ function generate(seed: number, effect: (id: string) => Promise<unknown>): Block
       (events) => prism.timeout(time, () => sequence(events)).catch((error: unknown) => events.push((error as Error).name)),
       (events) => sequence(events).finally(() => prism.cleanup(() => effect(`${id} ${events.join()}`))),
     ];
-    const body = (depth > 0 ? nodes : leaves)[random(5)] as Block;
+    const choices = depth > 0 ? nodes : leaves;
+    const body = choices[random(choices.length)] as Block;
     return async (events) => body(events).then(() => events.push(id));
   };
   return block(3);

@@ -151,3 +151,40 @@ test("misuse is refused", () => {
   assert.throws(() => prism.step("a", () => 1, { on_crash: "retry" } as object), prism.UsageError);
   assert.throws(() => prism.actor("a", { init: () => ({}), methods: { then: () => 1 } }), prism.UsageError);
 });
+
+test("the database refuses code that outlives its step", async (context) => {
+  const ended = Promise.withResolvers<undefined>();
+  let late = Promise.resolve("");
+  const leak = prism.step("leak", () => void (late = errorName(ended.promise.then(() => prism.db(() => 1)))));
+  await start(context, () => leak()).main.result();
+  ended.resolve(undefined);
+  assert.equal(await late, "UsageError");
+});
+
+test("a version of NaN does not make a step's write unconditional", async (context) => {
+  const save = prism.step("save", () => prism.currentStep().setKey("k", 1, { ifVersion: NaN }));
+  const { runner, main } = start(context, () => save().catch((error: unknown) => (error as prism.StepFailed).kind));
+  assert.deepEqual([await main.result(), runner.getKey("k").version], ["ValueError", 0]);
+});
+
+test("unlimited attempts are refused instead of becoming the default", () => {
+  assert.throws(() => prism.step("a", () => 1, { maxAttempts: Infinity }), prism.ValueError);
+});
+
+test("a read-only method gets its default for an omitted body", async (context) => {
+  const { runner } = start(context, () => null);
+  const pages = prism.actor("pages", { init: () => ({}), methods: {}, readOnly: { size: (_, size: number = 10) => size } });
+  const actor = runner.start(pages, undefined, { name: "pages" });
+  assert.equal(await actor.call("size"), 10);
+});
+
+test("a publish that one full mailbox refuses reaches nobody", async (context) => {
+  const subscriber = prism.agent("subscriber", () => prism.subscribe("news").then(() => prism.receive({ subject: "news" })));
+  const { runner } = start(context, () => null);
+  const [first, full] = ["first", "full"].map((name) => runner.start(subscriber, undefined, { name }));
+  await runner.settle();
+  for (let n = 0; n < 1000; n++) full?.send(n);
+  assert.throws(() => runner.publish("news", 1));
+  await runner.settle();
+  assert.equal(first?.state, "WAITING");
+});

@@ -97,8 +97,9 @@ export class Clock {
 
 function runningStep(agent: AgentRecord): string | undefined {
   // A step that waits for an action inside it is not working.
-  const isWaiting = (name: string) =>
-    [...agent.steps.values()].some((inner) => inner.name.startsWith(`${name}/`) && inner.state !== "COMPLETED" && !inner.finished);
+  const open = [...agent.steps.values()].filter((step) => step.state !== "COMPLETED" && !step.finished);
+  const paused = [...(agent.run?.session?.dispatcher.waiters ?? [])].filter((waiter) => waiter.paused);
+  const isWaiting = (name: string) => [...open, ...paused].some((inner) => inner.name.startsWith(`${name}/`));
   return [...agent.steps.values()].find(({ name, state }) => state === "RUNNING" && !isWaiting(name))?.name;
 }
 

@@ -95,8 +95,7 @@ export function finish(world: World, agent: AgentRecord, request: FinishRequest)
   if (step.state === "RUNNING") {
     const stale = set.find(({ key, if_version }) => if_version !== undefined && if_version !== world.getKey(key).version);
     if (stale) throw new Refusal("conflict", `key ${stale.key} is at version ${world.getKey(stale.key).version}`);
-    const finished = send.map(({ to }) => world.find(to)).find((to) => to.finished);
-    if (finished) throw new Refusal("wrong_state", `agent ${finished.name} is ${finished.state} and cannot receive messages`);
+    for (const { to } of send) world.checkCanReceive(world.find(to));
     for (const { key, value } of set) world.setKey(key, value);
     for (const { to, subject = null, body } of send) world.post(world.find(to), { from: agent.name, subject, body });
     const recorded = error && { code: error.timed_out ? "timeout" : "step_failed", message: error.message, kind: error.kind };

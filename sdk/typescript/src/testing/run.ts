@@ -139,8 +139,10 @@ export class Run implements Transport {
   }
 
   #conflict(call: string, body: StepRequest & { fiber: string }): StepRecord | undefined {
-    if (call === "step") this.#replay.visit(body.name);
-    if (call === "step") return this.#replay.stepConflict(body);
+    if (call === "step") {
+      this.#replay.visit(body.name);
+      return this.#replay.stepConflict(body);
+    }
     if (call === "stash") return this.#replay.stashConflict(body.fiber);
     return call === "complete" ? this.#replay.strict() : undefined;
   }

@@ -4,8 +4,7 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { milliseconds } from "../duration.ts";
-import type { Duration } from "../duration.ts";
+import { type Duration, milliseconds } from "../duration.ts";
 import type { Entry } from "../program.ts";
 import type { Json } from "../values.ts";
 import { AgentRecord, type Mail, type Outcome, Refusal, type StepRecord } from "./records.ts";
@@ -63,9 +62,14 @@ export class World {
     Object.assign(step, { state, finished: this.now, sequence: ++agent.sequence });
   }
 
-  post(to: AgentRecord, mail: Omit<Mail, "id">): string {
+  /** Refuses a message that `post` would refuse, so that a commit of several is all or nothing. */
+  checkCanReceive(to: AgentRecord): void {
     if (to.finished) throw new Refusal("wrong_state", `agent ${to.name} is ${to.state} and cannot receive messages`);
     if (to.mailbox.length >= MAILBOX_MAX) throw new Refusal("mailbox_full", `agent ${to.name} has ${MAILBOX_MAX} unread messages`);
+  }
+
+  post(to: AgentRecord, mail: Omit<Mail, "id">): string {
+    this.checkCanReceive(to);
     const id = String(++to.sequence);
     to.mailbox.push({ id, ...mail });
     this.deliver(to);
@@ -86,6 +90,7 @@ export class World {
 
   publish(from: string | null, topic: string, body: Json): number {
     const subscribers = [...this.agents.values()].filter((agent) => agent.topics.has(topic) && !agent.finished);
+    for (const to of subscribers) this.checkCanReceive(to);
     for (const to of subscribers) this.post(to, { from, subject: topic, body });
     return subscribers.length;
   }

@@ -1,6 +1,6 @@
 //! Schedules pending sandboxes. They go before all other work, because a user is waiting for each.
 
-use prism_spec::InstanceSpec;
+use prism_spec::{InstanceSpec, KindSpec};
 use prism_state::{InstanceRecord, Plan, State};
 
 use crate::Config;
@@ -75,6 +75,7 @@ fn needs_at_least(spec: &InstanceSpec, other: &InstanceSpec) -> bool {
     other.resources.fits(&spec.resources)
         && other.requests.fits(&spec.requests)
         && other.kind.name() == spec.kind.name()
+        && (!spec.is_guest() || needs_same_monitor(spec, other))
         && other.image() == spec.image()
         && (spec.needs_staging() || !other.needs_staging())
         && (others.paths.is_empty() || !own.paths.is_empty())
@@ -83,4 +84,16 @@ fn needs_at_least(spec: &InstanceSpec, other: &InstanceSpec) -> bool {
         && others.publish.iter().all(|p| own.publish.contains(p))
         && others.volumes.iter().all(|v| own.volumes.contains(v))
         && others.devices.iter().all(|d| own.devices.contains(d))
+}
+
+/// Whether two guests ask for the same monitor, and for the features that only some monitors have.
+fn needs_same_monitor(spec: &InstanceSpec, other: &InstanceSpec) -> bool {
+    let monitor = |it: &InstanceSpec| match &it.kind {
+        KindSpec::MicroVm(microvm) => microvm.monitor,
+        _ => None,
+    };
+    monitor(spec) == monitor(other)
+        && spec.resources.cpu == other.resources.cpu
+        && spec.attached == other.attached
+        && spec.mounts == other.mounts
 }

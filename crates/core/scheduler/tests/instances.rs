@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_scheduler::*;
-use prism_spec::{InstanceSpec, KindSpec};
+use prism_spec::{InstanceSpec, IsolationSpec, KindSpec, SandboxSpec};
 use prism_state::*;
 use prism_types::*;
 
@@ -70,4 +70,30 @@ fn many_oversized_workloads_block_neither_sandboxes_nor_other_workloads() {
         spec,
     }));
     assert_eq!(placed(&mut w), [id, fitting]);
+}
+
+#[test]
+fn a_missing_monitor_affects_only_the_sandbox_that_asks_for_it() {
+    for (monitors, fitting) in [(["firecracker", "qemu"], 2), (["qemu", "firecracker"], 1)] {
+        let mut w = World::for_workloads();
+        let mut node = registration(0, 2);
+        node.offers.kinds.insert("microvm".to_owned());
+        let driver = node.offers.drivers.entry("microvm".to_owned()).or_default();
+        driver.monitors.insert("qemu".to_owned(), "7.2".to_owned());
+        w.ok(ClusterCommand::RegisterNode(Box::new(node)));
+        for (n, monitor) in (1..).zip(monitors) {
+            let spec = Arc::new(SandboxSpec {
+                isolation: IsolationSpec::MicroVm,
+                monitor: monitor.parse().ok(),
+                resources: cores(1_000, 128),
+                ..sandbox_spec(None)
+            });
+            let id = sandbox_id(n);
+            w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+                id,
+                spec,
+            }));
+        }
+        assert_eq!(placed(&mut w), [sandbox_id(fitting)]);
+    }
 }

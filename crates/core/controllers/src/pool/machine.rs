@@ -1,17 +1,19 @@
 //! Decides when each machine of a pool is drained or retired (returned to its provider).
 
+use std::collections::BTreeMap;
+
 use prism_state::{
     Job, MachinePhase, MachineRecord, Node, PoolCommand, PoolRecord, State, infeasible_reason,
     instance_mismatch, may_outlive_node,
 };
-use prism_types::{Millis, NodeState, TimeMs};
+use prism_types::{Millis, NodeId, NodeState, TimeMs};
 
 use super::ReconcilePass;
 use super::demand::PoolDemand;
 
 /// Time after `max_lifetime` for a worker to save its logs and leave the cluster by itself.
 const LEAVE_GRACE: Millis = Millis(120_000);
-/// The longest time before `max_lifetime` at which a machine's replicas start to move.
+/// The longest time allowed for replacing one machine's replicas before its `max_lifetime`.
 const REPLACEMENT_LEAD: Millis = Millis(600_000);
 /// Time for the leader to copy the logs of replicas from a drained machine.
 const LOG_GRACE: Millis = Millis(5_000);
@@ -24,6 +26,27 @@ struct MachineReconciler<'a> {
     excess: u32,
     /// Whether some workload may use the pool.
     has_workloads: bool,
+    /// When the replicas of each node must start to move.
+    replace_at: BTreeMap<NodeId, TimeMs>,
+}
+
+/// Replicas are replaced one after another, so machines that expire together get consecutive turns.
+/// No turn starts in the first half of a machine's life.
+fn replacement_times<'a>(nodes: impl Iterator<Item = &'a Node>) -> BTreeMap<NodeId, TimeMs> {
+    let mut expiring: Vec<_> = nodes
+        .filter(|node| !node.instances().is_empty())
+        .filter_map(|node| Some((node.record().leaves?, node.record())))
+        .collect();
+    expiring.sort_by_key(|(leaves, record)| (*leaves, record.no));
+    let (mut times, mut turn) = (BTreeMap::new(), u64::MAX);
+    for (leaves, record) in expiring.into_iter().rev() {
+        let life = leaves.since(record.registered).0;
+        let lead = REPLACEMENT_LEAD.0.min(life / 4);
+        turn = turn.min(leaves.0).saturating_sub(lead);
+        let earliest = record.registered.after(Millis(life / 2));
+        times.insert(record.id, TimeMs(turn).max(earliest));
+    }
+    times
 }
 
 pub(super) fn reconcile_machines(
@@ -53,6 +76,7 @@ pub(super) fn reconcile_machines(
             .workloads()
             .filter_map(|it| state.workload_spec(it.id))
             .any(|spec| spec.attached.offload.pools.matches(&pool.spec.name)),
+        replace_at: replacement_times(machines.iter().filter_map(|(_, node)| *node)),
     };
     for (machine, node) in machines {
         match (machine.phase, node) {
@@ -179,12 +203,8 @@ impl MachineReconciler<'_> {
 
     /// The reason to drain a machine whose replicas need replacements before its life ends.
     fn must_replace_replicas(&mut self, node: &Node) -> Option<&'static str> {
-        let record = node.record();
-        let leaves = record.leaves.filter(|_| !node.instances().is_empty())?;
-        let lead = REPLACEMENT_LEAD
-            .0
-            .min(leaves.since(record.registered).0 / 4);
-        let is_due = self.pass.has_passed(TimeMs(leaves.0.saturating_sub(lead)));
+        let at = *self.replace_at.get(&node.record().id)?;
+        let is_due = self.pass.has_passed(at);
         is_due.then_some("it is close to its max_lifetime")
     }
 

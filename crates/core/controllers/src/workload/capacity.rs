@@ -76,6 +76,18 @@ impl<'a> PlacementNeed<'a> {
         self.state.can_borrow_for(self.spec, now) && self.fits_quota(without)
     }
 
+    /// Like [`Self::can_borrow`], once idle machines are replaced and any backoff has passed.
+    pub(super) fn can_borrow_eventually(&self) -> bool {
+        let state = self.state;
+        let has_spare_machine = state.pools_for(self.spec).any(|pool| {
+            let machines = state.machines(&pool.spec.name);
+            let nodes = machines.filter_map(|machine| state.node(machine.node?));
+            let busy = nodes.filter(|node| !node.is_idle()).count();
+            pool.pause.is_none() && busy < pool.spec.max as usize
+        });
+        has_spare_machine && self.fits_quota(None)
+    }
+
     /// The node outside all pools that has the most free memory, if one more instance fits there.
     pub(super) fn own_node(&self) -> Option<NodeId> {
         let own = self

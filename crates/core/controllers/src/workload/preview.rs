@@ -247,6 +247,13 @@ impl PreviewBuilder<'_> {
                 "The rollout would wait for node {}, which has the data but accepts no work.",
                 node.record().name
             ));
+        } else if !stops_first
+            && ready().all(|old| required_id(old).is_none())
+            && need.can_borrow_eventually()
+        {
+            if ready().next().is_some() && !need.fits_now(None) {
+                self.warn("The rollout would wait for a new machine from a pool.");
+            }
         } else if ready().any(|old| !need.fits_without(required_id(old), old)) {
             self.warn("The rollout would fail: a new instance does not fit even with the old one stopped.");
         } else if !stops_first && ready().any(|old| !need.fits_now(required_id(old))) {

@@ -139,6 +139,19 @@ fn a_replacement_is_requested_before_a_machines_life_ends() {
 }
 
 #[test]
+fn machines_that_expire_together_are_replaced_in_turn() {
+    let mut cluster = cluster_with(2, "max: 3\nmax_lifetime: 2h", bursting("v1", 6));
+    cluster.add_machine(8);
+    cluster.add_machine(9);
+    for (minutes, expected) in [(95, 0), (7, 1), (10, 2)] {
+        cluster.pass(minutes * 60_000);
+        let phases = cluster.phases().into_iter();
+        let draining = phases.filter(|it| *it == MachinePhase::Draining);
+        assert_eq!(draining.count(), expected);
+    }
+}
+
+#[test]
 fn an_update_waits_for_a_machine_instead_of_stopping_a_replica() {
     let mut cluster = cluster_with(2, "max: 1", bursting("v1", 2));
     cluster.min_ready = 2;
@@ -153,6 +166,15 @@ fn an_update_waits_for_a_machine_instead_of_stopping_a_replica() {
         (cluster.serving(), cluster.min_ready),
         (vec![(0, "v2"), (1, "v2")], 2)
     );
+}
+
+#[test]
+fn a_preview_predicts_a_failure_only_if_the_pool_cannot_grow() {
+    for (pool, expected) in [("max: 1", "would wait"), ("max: 0", "would fail")] {
+        let cluster = cluster_with(1, pool, bursting("v1", 1));
+        let plan = prism_controllers::preview(&cluster.state, &bursting("v2", 1));
+        assert!(plan.warnings[0].contains(expected), "{:?}", plan.warnings);
+    }
 }
 
 #[test]

@@ -100,7 +100,10 @@ fn advance(w: &mut World, silent: &[&str]) {
         true => Reachability::Silent(now, "timed out".into()),
         false => Reachability::Reachable,
     };
-    for command in w.state.federation_commands(reachability, |_| None, now) {
+    for command in w
+        .state
+        .federation_commands(reachability, |_| None, |_| false, now)
+    {
         run(w, command);
     }
 }
@@ -377,6 +380,7 @@ fn overflow_prefers_the_nearest_cluster_only_if_asked() {
         let commands = w.state.federation_commands(
             |_| Reachability::Reachable,
             latency,
+            |_| false,
             w.now.after(Millis(5_000)),
         );
         assert_eq!(
@@ -386,6 +390,22 @@ fn overflow_prefers_the_nearest_cluster_only_if_asked() {
                 cluster: name(expected)
             }]
         );
+    }
+}
+
+#[test]
+fn overflow_uses_a_cluster_without_open_nodes_only_as_the_last_choice() {
+    let mut w = world();
+    let job = w.submit(1, overflowing(array(1)));
+    for (closed, expected) in [(&["c"][..], "b"), (&["b", "c"][..], "c")] {
+        let commands = w.state.federation_commands(
+            |_| Reachability::Reachable,
+            |_| None,
+            |it| closed.contains(&it.as_str()),
+            w.now.after(Millis(5_000)),
+        );
+        let cluster = name(expected);
+        assert_eq!(commands, [Overflow { job, cluster }]);
     }
 }
 

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_state::{ClusterRecord, CopyKey, CopyRecord, CopyStep, Reachability, State};
+use prism_state::{
+    ClusterRecord, CopyKey, CopyRecord, CopyStep, FederationCommand, Reachability, State,
+};
 use prism_types::Name;
 use tokio::task::JoinSet;
 
@@ -39,6 +41,8 @@ struct Calls {
     running: BTreeMap<CopyKey, (Name, CopyStep)>,
     /// When a copy may repeat its last step.
     not_before: BTreeMap<CopyKey, (CopyStep, Instant)>,
+    /// Since when jobs have waited to overflow to each cluster.
+    overflow_due: BTreeMap<Name, Instant>,
 }
 
 impl Calls {
@@ -85,17 +89,21 @@ impl Federation {
     async fn pass(self: &Arc<Self>, calls: &mut Calls) -> bool {
         let reachability = |name: &Name| self.health(name).reachability();
         let latency = |name: &Name| self.health(name).latency;
+        let is_closed = |name: &Name| self.health(name).is_closed();
         let plan = |state: &State| {
             let clusters: Vec<ClusterRecord> = state.clusters().cloned().collect();
             let with_step = |copy: &CopyRecord| Some((state.copy_step(copy)?, copy.clone()));
             let steps: Vec<_> = state.copies().filter_map(with_step).collect();
             let commands = match clusters.is_empty() {
                 true => Vec::new(),
-                false => state.federation_commands(reachability, latency, self.control.now()),
+                false => {
+                    state.federation_commands(reachability, latency, is_closed, self.control.now())
+                }
             };
             (clusters, steps, commands)
         };
-        let (clusters, steps, commands) = self.control.read(plan).await;
+        let (clusters, steps, mut commands) = self.control.read(plan).await;
+        self.hold_unchecked_overflows(calls, &mut commands);
         self.entries()
             .retain(|name, _| clusters.iter().any(|cluster| cluster.name == *name));
         for cluster in clusters {
@@ -108,6 +116,28 @@ impl Federation {
         // A rejected command was overtaken by another change, and the next pass decides again.
         futures::future::join_all(commands.map(|command| self.propose(command))).await;
         has_steps
+    }
+
+    /// Delays each overflow until its cluster has passed a new check. The last one may be stale, and
+    /// a job that was assigned to a cluster waits out that cluster's outage.
+    fn hold_unchecked_overflows(&self, calls: &mut Calls, commands: &mut Vec<FederationCommand>) {
+        let earlier = std::mem::take(&mut calls.overflow_due);
+        let mut entries = self.entries();
+        commands.retain(|command| {
+            let FederationCommand::Overflow { cluster, .. } = command else {
+                return true;
+            };
+            let Some(entry) = entries.get_mut(cluster) else {
+                return false;
+            };
+            let due = earlier.get(cluster).copied().unwrap_or_else(Instant::now);
+            if entry.health.checked >= Some(due) {
+                return entry.health.failure.is_none();
+            }
+            entry.is_suspect = true;
+            calls.overflow_due.insert(cluster.clone(), due);
+            false
+        });
     }
 
     fn start_check(self: &Arc<Self>, calls: &mut Calls, cluster: ClusterRecord, has_work: bool) {

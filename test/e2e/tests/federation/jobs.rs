@@ -18,6 +18,21 @@ fn a_run_follows_its_job_when_it_overflows() {
 }
 
 #[test]
+fn a_job_does_not_overflow_to_a_cluster_that_failed_since_its_last_check() {
+    let sites = Sites::start();
+    cordon(&sites.home, true);
+    sites.link.cut();
+    let overflow = json!({"clusters": ["b"], "after": "1s"});
+    let spec = json!({"job": "late", "command": "true", "overflow": overflow});
+    let job = sites.home.submit(&spec);
+    prism_e2e::until("a failed check", || {
+        get(&sites.home, "clusters/b")["error"].as_str().map(drop)
+    });
+    cordon(&sites.home, false);
+    assert!(sites.home.finished(&job)["remote"].is_null());
+}
+
+#[test]
 fn a_job_that_fits_nowhere_there_ends_with_that_clusters_message() {
     let sites = Sites::start();
     let spec = json!({"job": "big", "command": "true", "cluster": "b", "resources": {"cpu": 900}});

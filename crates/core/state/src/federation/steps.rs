@@ -85,10 +85,12 @@ impl State {
     }
 
     /// The commands that follow from the time and from the clusters' reachability and latency.
+    /// Jobs overflow to a cluster that `is_closed` to new work only if no other is reachable.
     pub fn federation_commands(
         &self,
         reachability: impl Fn(&Name) -> Reachability,
         latency: impl Fn(&Name) -> Option<Duration>,
+        is_closed: impl Fn(&Name) -> bool,
         now: TimeMs,
     ) -> Vec<FederationCommand> {
         let mut commands = Vec::new();
@@ -125,7 +127,10 @@ impl State {
             let targets = self.overflow_targets(job, now).into_iter();
             let reachable = targets.filter(|it| reachability(it) == Reachability::Reachable);
             // The first of equal keys wins, so the job's order decides otherwise.
-            let key = |name: &&Name| by_latency.then(|| latency(name).unwrap_or(Duration::MAX));
+            let key = |name: &&Name| {
+                let distance = by_latency.then(|| latency(name).unwrap_or(Duration::MAX));
+                (is_closed(name), distance)
+            };
             if let Some(cluster) = reachable.min_by_key(key) {
                 let (job, cluster) = (job.id(), cluster.clone());
                 commands.push(FederationCommand::Overflow { job, cluster });

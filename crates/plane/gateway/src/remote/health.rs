@@ -38,6 +38,14 @@ impl ClusterHealth {
         self.latency = Some(self.latency.map_or(sample, |old| (old * 3 + sample) / 4));
     }
 
+    /// Whether the latest response shows that no node accepts new work.
+    pub fn is_closed(&self) -> bool {
+        self.response.as_ref().is_some_and(|(_, summary)| {
+            let nodes = &summary.nodes;
+            nodes.healthy == 0 || nodes.cordoned >= nodes.total
+        })
+    }
+
     /// The result of the latest check.
     pub fn reachability(&self) -> Reachability {
         match (&self.failure, &self.response) {

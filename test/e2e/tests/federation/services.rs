@@ -46,6 +46,7 @@ fn a_workload_is_applied_read_and_removed_from_home() {
         until_logged(&home, "web", &format!("{page} ******"));
     }
     home.ctl(&["wait", "web"]).expect(0);
+    assert_contains!(home.ctl(&["explain", "web"]).stdout, "RUNNING");
     assert_contains!(home.ctl(&["ls"]).stdout, "on cluster b");
     assert_contains!(home.ctl(&["events"]).stdout, "cluster.work_sent");
     assert_contains!(apply(&home, "command: sleep 1").stderr, "cannot move");
@@ -53,6 +54,22 @@ fn a_workload_is_applied_read_and_removed_from_home() {
     home.ctl(&["workload", "rm", "web"]).expect(0);
     assert!(items(&other, "workloads").is_empty());
     assert!(items(&other, "secrets?namespace=guests").is_empty());
+}
+
+#[test]
+fn a_secret_is_there_only_while_the_workload_uses_it() {
+    let sites = Sites::start();
+    for name in ["A", "B"] {
+        let set = ["secret", "set", name];
+        sites.home.place.ctl_with(b"hidden", &set).expect(0);
+    }
+    for (secrets, expected) in [("A, B", 2), ("B", 1), ("A, B", 2)] {
+        let fields = "cluster: b\ncommand: sleep 600\nexport_secrets: true";
+        apply(&sites.home, &format!("{fields}\nsecrets: [{secrets}]")).expect(0);
+        until("the secrets there", || {
+            (items(&sites.other, "secrets?namespace=guests").len() == expected).then_some(())
+        });
+    }
 }
 
 #[test]
@@ -103,6 +120,23 @@ fn a_workload_of_the_other_clusters_users_is_never_changed() {
         (&theirs["revision"], &theirs["status"]),
         (&json!(2), &json!("RUNNING"))
     );
+}
+
+#[test]
+fn new_cluster_settings_must_reach_the_sent_workloads() {
+    let sites = Sites::start();
+    apply(&sites.home, "cluster: b\ncommand: sleep 600").expect(0);
+    sites
+        .other
+        .ctl(&["namespace", "create", "elsewhere"])
+        .expect(0);
+    let url = format!("http://{}", sites.link.address);
+    for (namespace, status) in [("elsewhere", 409), ("guests", 200)] {
+        let rights = ["--role=submitter", "--namespace", namespace];
+        let body =
+            json!({"url": url, "token": token(&sites.other, &rights), "namespace": namespace});
+        put_cluster(&sites.home, "b", &body).expect(status);
+    }
 }
 
 #[test]

@@ -17,8 +17,8 @@ use prism_types::{
 };
 use serde_json::{Value, json};
 
-use crate::api_instances::workloads;
 use crate::api_instances::workloads::explain::candidates;
+use crate::api_instances::{sent, workloads};
 use crate::api_jobs::{attempts, history, jobs, tasks};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -102,7 +102,13 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let visibility = request.visibility();
-    let (subject, status, reason) = app.control.read(|s| resolve(s, text, &visibility)).await?;
+    let resolved = app.control.read(|s| resolve(s, text, &visibility)).await;
+    if matches!(&resolved, Err(why) if why.reason == Reason::NotFound)
+        && let Some(answer) = sent::explain(app, request, text).await
+    {
+        return answer;
+    }
+    let (subject, status, reason) = resolved?;
     if let Subject::Task(job, index) = subject
         && let Some(view) = crate::api_jobs::clusters::explain_task(app, text, job, index).await?
     {

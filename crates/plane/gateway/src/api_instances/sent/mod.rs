@@ -9,6 +9,7 @@ mod link;
 mod placeholder;
 mod read;
 mod removal;
+mod secrets;
 mod view;
 mod volumes;
 
@@ -32,6 +33,7 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 use crate::listener::leader_router::LeaderRouter;
 pub(crate) use export::{ExportBody, ServiceExport, check_workload};
+pub(crate) use read::explain;
 pub(crate) use view::{listed_stacks, listed_workloads, stack_engine};
 
 const POLL_PAUSE: Duration = Duration::from_secs(2);
@@ -227,7 +229,11 @@ async fn poll(app: &App, id: WorkloadId) {
         return;
     };
     if sent.phase == SentPhase::Active {
-        link::refresh(app, &mut sent).await;
+        let view = link::refresh(app, &mut sent).await;
+        if view.is_some_and(|view| !secrets::unused(&sent, &view).is_empty()) {
+            let _lock = lock(app, sent.kind, &sent.namespace, &sent.name).await;
+            let _the_next_poll_repeats_it = secrets::delete_unused(app, id).await;
+        }
     } else {
         let _lock = lock(app, sent.kind, &sent.namespace, &sent.name).await;
         removal::advance(app, id, false).await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::Response;
+use axum::http::{Method, Response};
 use prism_api::{Op, PREFIX};
 use prism_state::SentKind;
 use prism_types::Reason;
@@ -82,6 +82,22 @@ pub(super) async fn forward(
     };
     link::record_view(app, &mut target.sent, &view).await;
     relay(app, &target.sent.cluster, &target.request(request)).await
+}
+
+/// Relays the explanation of the sent workload that `text` names, if there is one.
+pub(crate) async fn explain(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    text: &str,
+) -> Option<ApiResult<Response<Body>>> {
+    let namespace = app.namespace(request).await.ok()?;
+    let SentTarget { sent, service } = app
+        .control
+        .read(|s| super::find_workload(s, request, &namespace, text))
+        .await?;
+    let id = service.or(sent.status.workloads.first().map(|it| it.0))?;
+    let remote = RemoteRequest::new(Method::GET, format!("/workloads/{id}/explain"));
+    Some(relay(app, &sent.cluster, &remote).await)
 }
 
 /// Previews a removal. Its errors are not retryable, because a removal does not need the cluster.

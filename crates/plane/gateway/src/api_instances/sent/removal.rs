@@ -133,7 +133,11 @@ async fn finish(app: &App, sent: &SentService, with_volumes: bool) -> ApiResult<
 }
 
 /// Returns whether the resource existed.
-async fn delete_there(app: &App, sent: &SentService, request: RemoteRequest) -> ApiResult<bool> {
+pub(super) async fn delete_there(
+    app: &App,
+    sent: &SentService,
+    request: RemoteRequest,
+) -> ApiResult<bool> {
     match link::call::<IgnoredAny>(app, &sent.cluster, request).await {
         Err(error) if error.rejection.reason != Reason::NotFound => Err(error),
         answer => Ok(answer.is_ok()),

@@ -14,6 +14,18 @@ sb execs box | grep -i running; ends 124 wait $!; grep 'time limit' said
 }
 
 #[test]
+fn input_that_is_sent_during_a_pause_arrives_after_it() {
+    with_box(
+        r#"
+mkfifo lines; sb exec -i box -- cat < lines > out & client=$!
+exec 7> lines; echo before >&7; soon grep before out
+sb pause box; echo during >&7; exec 7>&-; sleep 0.5; sb resume box
+soon grep during out; wait $client
+"#,
+    );
+}
+
+#[test]
 fn a_sandbox_pauses_on_timeout_and_wakes_with_its_processes() {
     with_box(
         r#"

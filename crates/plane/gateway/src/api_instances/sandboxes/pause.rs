@@ -49,7 +49,12 @@ pub(super) async fn wake(
         Some(false) => {
             let message =
                 format!("sandbox {id} is paused; resume it with: prismctl sandbox resume {id}");
-            Err(ApiError::new(Reason::WrongState, message).detail("status", "PAUSED"))
+            let error = ApiError::new(Reason::WrongState, message).detail("status", "PAUSED");
+            // Clients take a final refusal of input to mean that the command has closed it.
+            Err(match request.route.op {
+                Op::ExecInput => error.retryable(),
+                _ => error,
+            })
         }
         Some(true) => {
             let _turn = take_turn(app, id).await;

@@ -15,6 +15,15 @@ same "$(on s1 node info s1 -o json | field tasks_handled)" 3"#,
 }
 
 #[test]
+fn a_mistyped_command_does_not_lower_a_nodes_reliability() {
+    TestEnv::new().bash(&script(
+        r#"first --pressure-threshold=1; healthy s1 s1
+if submit s1 --wait -- /no/such/program; then false; fi
+says '^tasks handled +[1-9]' on s1 node info s1; says '^reliability +1.00' on s1 node info s1"#,
+    ));
+}
+
+#[test]
 fn the_pack_weight_decides_whether_jobs_share_a_node() {
     for (pack, expected) in [(100, "0 2"), (-100, "1 1")] {
         TestEnv::new().bash(&script(&format!(

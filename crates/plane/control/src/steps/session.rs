@@ -6,12 +6,18 @@ use std::time::Duration;
 use prism_protocol::{Readings, ToControl};
 use prism_scheduler::{NodeView, Utilization};
 use prism_state::DataFormat;
-use prism_types::{JobId, StopCause, TimeMs};
+use prism_types::{JobId, RunNote, StopCause, TimeMs};
 
 use crate::LiveNode;
 
 /// Weight of one outcome in a node's reliability.
 pub(super) const RELIABILITY_STEP: f64 = 0.02;
+/// Failed starts that the job's spec causes.
+const SPEC_ERRORS: &[RunNote] = &[
+    RunNote::ProgramNotFound,
+    RunNote::UserNotFound,
+    RunNote::DirectoryNotFound,
+];
 
 /// How a node has handled tasks under this leader.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -107,6 +113,7 @@ impl<L: SessionLink> Session<L> {
             for outcome in outcomes {
                 // Reliability reflects the node's faults, not the task's.
                 let score = match outcome.report.cause {
+                    StopCause::StartFailed if outcome.report.notes.has_any(SPEC_ERRORS) => 1.0,
                     StopCause::Lost | StopCause::StartFailed => 0.0,
                     _ => 1.0,
                 };

@@ -223,6 +223,7 @@ impl Draft<'_> {
 fn halt(record: &mut AgentType, message: Text, is_settled: bool) {
     let fallback = record.earlier().map(|it| it.number).filter(|_| !is_settled);
     record.rollout.halt = Some(RolloutHalt { message, fallback });
+    record.restore_schedule();
     record.sweep = Some(record.prefix());
     for version in &mut record.versions {
         version.rejected |= version.number == record.current;

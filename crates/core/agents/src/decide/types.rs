@@ -81,6 +81,7 @@ impl Draft<'_> {
             record.versions.push(TypeVersion {
                 number,
                 template: new.template.clone(),
+                schedule: None,
                 rejected: false,
                 created: self.now,
             });
@@ -94,7 +95,7 @@ impl Draft<'_> {
         }
         record.upgrade = new.upgrade;
         record.max_failure_percent = new.max_failure_percent;
-        record.schedule = new.schedule.clone().map(|it| continued(&record, it));
+        set_schedule(&mut record, new.schedule.as_ref());
         record.paused = false;
         let reply = CommandReply::Deployed(record.current, old.as_deref() != Some(&record));
         self.put_type(record);
@@ -160,6 +161,7 @@ impl Draft<'_> {
                 version.rejected = version.number > to;
             }
             self.begin_rollout(&mut record, to);
+            record.restore_schedule();
             self.put_type(record);
         }
         Ok(CommandReply::Deployed(to, changed))
@@ -286,6 +288,17 @@ fn prune(record: &mut AgentType) {
         let earlier = record.earlier().map(|it| it.number);
         let is_needed = earlier == Some(record.versions[0].number);
         record.versions.remove(usize::from(is_needed));
+    }
+}
+
+/// Sets the current version's schedule. It has no effect while a halt serves an earlier version.
+fn set_schedule(record: &mut AgentType, new: Option<&TypeSchedule>) {
+    let current = record.current;
+    if let Some(version) = record.versions.iter_mut().find(|it| it.number == current) {
+        version.schedule = new.map(TypeSchedule::settings);
+    }
+    if record.serving().number == current {
+        record.schedule = new.map(|it| continued(record, it.clone()));
     }
 }
 

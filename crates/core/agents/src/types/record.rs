@@ -30,7 +30,7 @@ pub struct AgentType {
     pub rollout: TypeRollout,
     /// While ticks visit the agents to move or delete them, the last name visited.
     pub sweep: Option<Text>,
-    /// The schedule.
+    /// The schedule of the version that new agents get, with its progress.
     pub schedule: Option<TypeSchedule>,
     /// Whether the type creates no agents and its schedule sends nothing, until the next deploy.
     pub paused: bool,
@@ -47,6 +47,9 @@ pub struct TypeVersion {
     pub number: u32,
     /// The program and settings of its agents.
     pub template: TypeTemplate,
+    /// The schedule of its last deploy, without progress. Changing it adds no version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<TypeSchedule>,
     /// Whether its rollout halted, or a rollback left it.
     pub rejected: bool,
     /// The time of the deploy.
@@ -87,6 +90,19 @@ pub struct TypeSchedule {
     pub error: Option<Text>,
 }
 
+impl TypeSchedule {
+    /// A copy without due times or progress.
+    pub(crate) fn settings(&self) -> Self {
+        Self {
+            next_due: None,
+            last_due: None,
+            cursor: None,
+            error: None,
+            ..self.clone()
+        }
+    }
+}
+
 impl AgentType {
     /// A retained version.
     pub fn version(&self, number: u32) -> Option<&TypeVersion> {
@@ -98,6 +114,15 @@ impl AgentType {
         let fallback = self.rollout.halt.as_ref().and_then(|halt| halt.fallback);
         self.version(fallback.unwrap_or(self.current))
             .expect("the current and fallback versions are retained")
+    }
+
+    /// Returns to the serving version's schedule, because its program may not expect the messages
+    /// of another. The embedding state adds the first due time.
+    pub(crate) fn restore_schedule(&mut self) {
+        let wanted = self.serving().schedule.clone();
+        if !self.deleting && self.schedule.as_ref().map(TypeSchedule::settings) != wanted {
+            self.schedule = wanted;
+        }
     }
 
     /// The newest version before the current one that was not rejected.

@@ -173,6 +173,18 @@ fn a_failing_version_gives_back_the_agents_that_have_not_run_it() {
 }
 
 #[test]
+fn a_halt_withdraws_the_schedule_of_its_version_even_if_the_deploy_is_repeated() {
+    let mut w = deployed();
+    let scheduled = || deploy_with("v2", |new| new.schedule = Some(schedules::daily(None)));
+    w.settle(scheduled());
+    w.break_agent("alice");
+    assert_eq!(w.run(scheduled()), CommandReply::Deployed(2, false));
+    assert_eq!(w.chat().schedule, None);
+    w.settle(rollback(2));
+    assert_eq!(w.chat().schedule, Some(schedules::daily(None)));
+}
+
+#[test]
 fn repeated_crashes_halt_a_rollout_before_the_agent_parks() {
     let mut w = deployed();
     w.settle(deploy("v2"));

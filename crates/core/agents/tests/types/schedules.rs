@@ -2,9 +2,8 @@
 
 use super::*;
 
-fn scheduled(key: Option<&str>) -> World {
-    let mut w = deployed();
-    let schedule = TypeSchedule {
+pub(super) fn daily(key: Option<&str>) -> TypeSchedule {
+    TypeSchedule {
         cron: "@daily".into(),
         time_zone: "UTC".into(),
         key: key.map(Text::from),
@@ -12,8 +11,12 @@ fn scheduled(key: Option<&str>) -> World {
         last_due: None,
         cursor: None,
         error: None,
-    };
-    w.settle(deploy_with("v1", |new| new.schedule = Some(schedule)));
+    }
+}
+
+fn scheduled(key: Option<&str>) -> World {
+    let mut w = deployed();
+    w.settle(deploy_with("v1", |new| new.schedule = Some(daily(key))));
     w
 }
 

@@ -185,3 +185,33 @@ fn audit_events_name_the_type_or_the_agent_that_a_message_creates() {
     assert_eq!(sent.subject, prism_state::Subject::Agent(first(&c).id));
     assert_eq!(sent.resource.unwrap(), "agent/chat/al");
 }
+
+fn roll_back(c: &mut TestCluster) {
+    let rollback = AgentTypeCommand::Rollback(name("default"), name("chat"), 1);
+    c.run(table(AgentCommand::Type(rollback)));
+}
+
+fn next_due(c: &TestCluster) -> Option<TimeMs> {
+    c.state.agents().types().next().unwrap().next_due()
+}
+
+#[test]
+fn a_rollback_stops_the_schedule_that_the_later_version_added() {
+    let mut c = deployed("");
+    c.run(deploy("args: [new]\ntype: {schedule: {cron: '@hourly'}}"));
+    assert!(next_due(&c).is_some());
+    roll_back(&mut c);
+    assert_eq!(next_due(&c), None);
+}
+
+#[test]
+fn a_rollback_brings_back_a_schedule_without_its_missed_times() {
+    let mut c = deployed("type: {schedule: {cron: '@hourly'}}");
+    let due = next_due(&c).unwrap();
+    c.run(deploy("args: [new]"));
+    c.now = c.now.after(Millis::DAY);
+    roll_back(&mut c);
+    c.advance(1);
+    assert_eq!(next_due(&c), Some(due.after(Millis::DAY)));
+    assert_eq!(c.state.agents().agents().len(), 0);
+}

@@ -95,7 +95,8 @@ fn known(state: &State, id: AgentId) -> Result<&AgentRecord, Rejection> {
 }
 
 fn accept(d: &mut ChangeBuilder<'_>, decision: Decision) -> CommandReply {
-    for change in decision.changes {
+    for mut change in decision.changes {
+        types::plan_schedule(&mut change, d.now);
         match &change {
             AgentChange::Transition(None, agent) => created(d, agent),
             AgentChange::Transition(Some(_), agent) => entered_state(d, agent),

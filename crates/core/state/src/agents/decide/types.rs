@@ -81,6 +81,17 @@ fn timing(schedule: &TypeSchedule) -> ScheduleSpec {
     AgentTypeSpec::timing(&schedule.cron, &schedule.time_zone)
 }
 
+/// Adds the first due time to a schedule that a rollback or a halt has brought back.
+pub(super) fn plan_schedule(change: &mut AgentChange, now: TimeMs) {
+    let is_unplanned = |schedule: &TypeSchedule| schedule.next_due.is_none();
+    if let AgentChange::Put(Record::Type(record)) = change
+        && record.schedule.as_ref().is_some_and(is_unplanned)
+        && let Some(schedule) = &mut Arc::make_mut(record).schedule
+    {
+        schedule.next_due = timing(schedule).next_after(now);
+    }
+}
+
 /// The command for a tick. A schedule that has missed several times fires only the latest.
 pub(crate) fn tick_command(state: &State, now: TimeMs) -> AgentCommand {
     let (mut firings, mut used) = (Vec::new(), BTreeMap::<&Name, usize>::new());

@@ -25,7 +25,10 @@ pub(crate) fn affected(state: &State, change: &AgentChange) -> Vec<ParentId> {
     let table = state.agents();
     match change {
         AgentChange::Put(Record::Agent(agent)) => {
-            Vec::from_iter(state.backlog_of(agent).map(ParentId::AgentBacklog))
+            let backlog = state.backlog_of(agent).map(ParentId::AgentBacklog);
+            let is_stale = state.holds_stale_secret(agent);
+            let run = is_stale.then_some(ParentId::Agent(agent.id));
+            backlog.into_iter().chain(run).collect()
         }
         AgentChange::SubmitJob(_, job) => vec![ParentId::AgentJob(*job)],
         AgentChange::Reconcile(id) => {
@@ -38,6 +41,14 @@ pub(crate) fn affected(state: &State, change: &AgentChange) -> Vec<ParentId> {
         }
         _ => Vec::new(),
     }
+}
+
+/// The agents to reconcile after a secret has changed.
+pub(crate) fn with_stale_secrets(state: &State) -> impl Iterator<Item = ParentId> {
+    state
+        .frozen_runs()
+        .filter(move |(agent, _)| state.holds_stale_secret(agent))
+        .map(|(agent, _)| ParentId::Agent(agent.id))
 }
 
 pub(crate) fn reconcile_backlog(state: &State, queue: StartQueue, now: TimeMs) -> Reconciled {
@@ -78,8 +89,9 @@ pub(crate) fn reconcile_run(state: &State, id: AgentId, now: TimeMs) -> Option<R
     } else if run.stopping {
         (!instance.is_deleted()).then_some(Command::Agent(AgentStateCommand::StopRun(id)))
     } else {
-        let must_move = node.is_some_and(|node| node.record().drain.is_some()) && !run.replace;
-        must_move.then_some(Command::Agent(AgentStateCommand::Table(
+        let is_draining = node.is_some_and(|node| node.record().drain.is_some());
+        let must_replace = (is_draining || state.holds_stale_secret(agent)) && !run.replace;
+        must_replace.then_some(Command::Agent(AgentStateCommand::Table(
             AgentCommand::ReplaceRun(id, instance.id),
         )))
     };

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prism_state::{
-    AgentStateChange, Change, ClusterChange, InstanceChange, InstanceRecord, JobChange, Parent,
-    ScheduleRecordChange, State, WorkloadRecord, WorkloadRecordChange,
+    AccessChange, AgentStateChange, Change, ClusterChange, InstanceChange, InstanceRecord,
+    JobChange, Parent, ScheduleRecordChange, State, WorkloadRecord, WorkloadRecordChange,
 };
 use prism_types::{Millis, Name, TimeMs, WorkloadId};
 
@@ -105,6 +105,9 @@ impl ReconcileQueue {
                 Change::Agent(AgentStateChange::Table(change)) => agent::affected(state, change)
                     .into_iter()
                     .for_each(|parent| self.push(parent)),
+                Change::Access(AccessChange::Secret(_) | AccessChange::SecretRemoved(..)) => {
+                    agent::with_stale_secrets(state).for_each(|parent| self.push(parent))
+                }
                 Change::Agent(AgentStateChange::JobUsage(job, _)) => {
                     self.push(ParentId::AgentJob(*job))
                 }

@@ -1,7 +1,9 @@
 //! Tests how the agent controller starts, moves and stops an agent's process.
 
 use prism_agents::AgentState;
-use prism_state::{AgentStateCommand, ClusterCommand, NodeAffinity, PENDING_RUNS_MAX};
+use prism_state::{
+    AccessCommand, AgentStateCommand, ClusterCommand, NodeAffinity, PENDING_RUNS_MAX, SecretRecord,
+};
 
 use super::*;
 use crate::cluster::node;
@@ -150,4 +152,58 @@ fn agents_that_wait_for_an_allowance_stay_in_the_backlog_until_it_rises() {
     c.run(crate::allowances::cpu_hours(1000.0));
     c.advance(30);
     assert_eq!(c.state.agents().count(AgentState::Running), 70);
+}
+
+impl TestCluster {
+    fn with_secret_user() -> Self {
+        let mut c = Self::new(&[4]);
+        c.set_secret("key");
+        c.run(create(1, "secrets: [key]"));
+        c.advance(2);
+        c
+    }
+
+    fn set_secret(&mut self, name: &str) {
+        self.now = self.now.after(Millis(1));
+        self.run(Command::Access(AccessCommand::SetSecret(SecretRecord {
+            namespace: "default".parse().unwrap(),
+            name: name.to_owned(),
+            sealed: vec![1],
+            updated: self.now,
+            vault: None,
+        })));
+        self.advance(3);
+    }
+
+    fn freeze_agent(&mut self) {
+        self.run(self.begin(StepAction::SleepFor(Millis::DAY)));
+        self.run(self.call(ProgramCall::Freeze {
+            awaited: vec!["step".into()],
+            directory: None,
+        }));
+        self.advance(3);
+    }
+}
+
+#[test]
+fn a_frozen_process_stops_when_one_of_its_secrets_changes() {
+    let mut c = TestCluster::with_secret_user();
+    c.freeze_agent();
+    c.set_secret("other");
+    assert!(c.agent().is_frozen());
+    c.set_secret("key");
+    assert_eq!(c.agent().instance(), None);
+    assert_eq!(c.agent().state(), AgentState::Waiting);
+}
+
+#[test]
+fn a_process_with_an_old_secret_runs_until_it_is_idle() {
+    let mut c = TestCluster::with_secret_user();
+    c.set_secret("key");
+    assert_eq!(
+        (c.agent().state(), c.agent().fence),
+        (AgentState::Running, 1)
+    );
+    c.freeze_agent();
+    assert_eq!(c.agent().instance(), None);
 }

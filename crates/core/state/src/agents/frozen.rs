@@ -1,6 +1,6 @@
 //! The frozen processes of waiting agents. They keep their reservations until other work needs them.
 
-use prism_agents::AgentRecord;
+use prism_agents::{AgentRecord, AgentState};
 use prism_types::Millis;
 
 use crate::{DataFormat, InstanceRecord, Node, State};
@@ -27,6 +27,20 @@ impl State {
             let run = self.agent_instance(agent)?;
             (!run.state.is_final()).then_some((&**agent, run))
         })
+    }
+
+    /// Whether the agent waits in a frozen process whose secrets have since changed or been removed.
+    /// An agent that wakes often enough would otherwise never get the new values.
+    pub fn holds_stale_secret(&self, agent: &AgentRecord) -> bool {
+        let is_stale = |run: &InstanceRecord| {
+            run.spec.attached.secrets.iter().any(|used| {
+                let secret = self.secret(&agent.namespace, &used.name);
+                secret.is_none_or(|secret| secret.updated > run.created)
+            })
+        };
+        agent.is_frozen()
+            && agent.state() == AgentState::Waiting
+            && self.agent_instance(agent).is_some_and(is_stale)
     }
 
     /// Calls `read` with the state as it would be once all frozen processes have stopped, and leaves

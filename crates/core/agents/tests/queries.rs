@@ -105,6 +105,22 @@ fn an_upgrade_takes_its_new_query_back_from_an_unread_receive() {
 }
 
 #[test]
+fn a_call_wakes_an_upgraded_agent_so_that_it_can_declare_the_method() {
+    let (mut w, a) = running();
+    w.act(a, "ask", approval());
+    w.sleep_on(a, "ask");
+    w.run(upgrade(a));
+    w.run(send("a", "1"));
+    assert_eq!(w.state(a), AgentState::Waiting);
+    w.run(outside_call(a, CALL));
+    assert_eq!(w.state(a), AgentState::Pending);
+    w.start(a);
+    w.call(a, P::DeclareQueries(vec!["add".into()]));
+    w.call(a, P::Replay(ReplayUpdate::Stage(ReplayStage::Done)));
+    assert_eq!(next_query(&w, a), Some(CALL));
+}
+
+#[test]
 fn a_call_that_the_program_has_read_stays_in_its_journal() {
     let (mut w, a) = running();
     w.run(outside_call(a, CALL));

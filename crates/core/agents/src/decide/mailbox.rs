@@ -42,8 +42,11 @@ impl<'a> Draft<'a> {
             return self.wrong_state(to, "receive messages");
         }
         let is_query = call.is_some() && subject.is_some_and(|method| agent.is_query(method));
-        let wakes = is_query && agent.phase == AgentPhase::Waiting;
         let receiver = self.receiver(to, subject).filter(|_| !is_query);
+        let wakes = agent.phase == AgentPhase::Waiting
+            && call.is_some()
+            && receiver.is_none()
+            && (is_query || self.waits_across_upgrade(to));
         if receiver.is_none() {
             if agent.counts.messages >= MAILBOX_MAX {
                 return reject(

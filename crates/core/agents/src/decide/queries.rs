@@ -55,6 +55,14 @@ impl Draft<'_> {
         Vec::from_iter(messages.filter(|it| agent.is_query_call(it)).cloned())
     }
 
+    /// Whether a wait began under an earlier program. The current one may then have read-only methods
+    /// that it has had no run to declare.
+    pub fn waits_across_upgrade(&self, id: AgentId) -> bool {
+        let current = self.agent(id).epochs.current;
+        let steps = self.open_steps(id);
+        steps.iter().any(|step| step.replay.epoch < current)
+    }
+
     pub fn declare_queries(&mut self, id: AgentId, methods: &[Text]) -> Result<()> {
         if methods.len() > QUERY_METHODS_MAX {
             let message = format!(

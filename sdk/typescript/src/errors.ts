@@ -37,7 +37,7 @@ export class StepFailed extends PrismError {
   override name = "StepFailed";
   readonly step: string;
   readonly code: string;
-  /** The name of the error that failed the step, such as `RangeError`. */
+  /** The name of the error that failed the step, such as `RangeError`, or the code of a plain `Error`, such as `ENOENT`. */
   readonly kind: string | undefined;
 
   constructor(step: string, code: string, message: string, kind?: string) {
@@ -81,17 +81,33 @@ export class Stopped extends PrismError {
   override name = "Stopped";
 }
 
-/** Returns the name of an error, or of its class if it has not set one. */
-export function kindOf(error: unknown): string {
-  if (!(error instanceof Error)) return "Error";
-  return error.name === "Error" ? error.constructor.name || error.name : error.name;
+/** Returns the code that Node.js and many libraries give an error, such as `ENOENT`. */
+function codeOf(error: unknown): string | undefined {
+  const hasCode = error instanceof Error && !(error instanceof PrismError) && "code" in error;
+  return hasCode && typeof error.code === "string" && error.code ? error.code : undefined;
 }
 
-/** Returns an error's name and message, bounded and valid as UTF-8. */
+/** Returns the name of an error, or of its class if it has not set one. A plain `Error` is known by its code. */
+export function kindOf(error: unknown): string {
+  if (!(error instanceof Error)) return "Error";
+  const name = error.name === "Error" ? error.constructor.name || error.name : error.name;
+  return name === "Error" ? (codeOf(error) ?? name) : name;
+}
+
+/**
+ * Returns an error's name, code and message, bounded and valid as UTF-8.
+ * Of its causes it gives only names and codes, because the text can reach outside callers.
+ */
 export function describe(error: unknown): string {
   const { inspect } = process.getBuiltinModule("node:util");
   const message = error instanceof Error ? error.message : typeof error === "string" ? error : inspect(error);
-  return `${kindOf(error)}: ${message}`.slice(0, 4096).toWellFormed();
+  const inner = [...new Set(causes(error).slice(1).map(labelOf))].join(", ");
+  return `${labelOf(error)}: ${message}${inner && ` (caused by ${inner})`}`.slice(0, 4096).toWellFormed();
+}
+
+function labelOf(error: unknown): string {
+  const [kind, code] = [kindOf(error), codeOf(error)];
+  return code && code !== kind ? `${kind} [${code}]` : kind;
 }
 
 /** Lists an error with its causes. */

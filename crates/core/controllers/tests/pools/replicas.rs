@@ -169,6 +169,14 @@ fn an_update_waits_for_a_machine_instead_of_stopping_a_replica() {
 }
 
 #[test]
+fn a_machine_accepts_the_prefetch_for_its_replica() {
+    let cluster = with_borrowed_replica("max: 1");
+    let machine = cluster.state.node(node(8)).unwrap().record();
+    let prefetch = bursting("v2", 2).instance.for_prefetch();
+    assert!(instance_mismatch(machine, &prefetch).is_none());
+}
+
+#[test]
 fn a_preview_predicts_a_failure_only_if_the_pool_cannot_grow() {
     for (pool, expected) in [("max: 1", "would wait"), ("max: 0", "would fail")] {
         let cluster = cluster_with(1, pool, bursting("v1", 1));

@@ -35,6 +35,8 @@ impl InstanceSpec {
         spec.resources = Resources::default();
         spec.requests = Resources::default();
         spec.attached = Attachments::default();
+        // A pool's machine accepts only work that names the pool.
+        spec.attached.offload.clone_from(&self.attached.offload);
         spec.service = ServiceSpec {
             isolated: true,
             ..ServiceSpec::default()

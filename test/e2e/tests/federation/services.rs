@@ -114,7 +114,8 @@ fn a_workload_of_the_other_clusters_users_is_never_changed() {
         apply(&home, "cluster: b\ncommand: sleep 602").stderr,
         "already has a workload web"
     );
-    home.ctl(&["workload", "rm", "web"]).expect(0);
+    let removal = home.ctl(&["workload", "rm", "web"]);
+    assert_contains!(removal.expect(0).stderr, "Keeps workload web");
     let theirs = get(&other, THERE);
     assert_eq!(
         (&theirs["revision"], &theirs["status"]),
@@ -204,6 +205,44 @@ fn only_volumes_that_the_workload_created_are_used() {
     assert_eq!(items(&other, "volumes?namespace=guests").len(), 1);
 }
 
+const WITH_VOLUME: &str =
+    "cluster: b\nvolumes: [{name: data, at: /data, size: 16Mi, keep: true}]\ncommand: sleep 600";
+
+#[test]
+fn a_volume_that_was_replaced_there_is_not_mounted_again() {
+    let sites = Sites::start();
+    apply(&sites.home, WITH_VOLUME).expect(0);
+    sites.home.ctl(&["workload", "rm", "web"]).expect(0);
+    for args in [&["rm", "data"][..], &["create", "data", "--size=16Mi"]] {
+        let args = [&["volume"][..], args, &["--namespace=guests"][..]].concat();
+        sites.other.ctl(&args).expect(0);
+    }
+    assert_contains!(
+        apply(&sites.home, WITH_VOLUME).stderr,
+        "already has a volume data"
+    );
+    assert!(items(&sites.other, "workloads").is_empty());
+}
+
+#[test]
+fn a_second_removal_says_where_the_volumes_remain() {
+    let sites = Sites::start();
+    apply(&sites.home, WITH_VOLUME).expect(0);
+    sites.home.ctl(&["workload", "rm", "web"]).expect(0);
+    let again = sites.home.ctl(&["workload", "rm", "web", "--volumes"]);
+    assert_contains!(again.expect(1).stderr, "namespace guests of cluster b");
+}
+
+#[test]
+fn the_hint_for_a_stopped_workload_names_its_cluster() {
+    let sites = Sites::start();
+    apply(&sites.home, "cluster: b\ncommand: sleep 600").expect(0);
+    let stop = ["workload", "stop", "web", "--namespace=guests"];
+    sites.other.ctl(&stop).expect(0);
+    let waited = sites.home.ctl(&["workload", "wait", "web"]);
+    assert_contains!(waited.expect(1).stderr, "on cluster b");
+}
+
 #[test]
 fn a_pending_removal_deletes_only_its_own_volumes_after_the_work_is_gone() {
     let sites = Sites::start();
@@ -277,6 +316,8 @@ fn a_stack_runs_there_with_its_binds() {
     }
     home.ctl(&["wait", "shop"]).expect(0);
     assert_eq!(items(&home, "stacks")[0]["cluster"], "b");
+    let refusal = home.ctl(&["stack", "restart", "-p", "shop"]);
+    assert!(!refusal.expect(1).stderr.contains("stack start"));
     home.ctl(&["stack", "down", "shop"]).expect(0);
     assert!(items(&other, "stacks").is_empty());
 }

@@ -115,7 +115,7 @@ async fn services(
         if view.stopped {
             return Err(Failure::internal(format!("workload {name} is stopped"))
                 .with_reason(Reason::WrongState, "")
-                .next(format!("prismctl workload start {name}")));
+                .next(crate::verb::workload::change::start_hint(&view)));
         }
         if out.format == Format::Table {
             out.print(&format!(

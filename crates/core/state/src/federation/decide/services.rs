@@ -37,6 +37,7 @@ pub(super) fn decide(d: &mut ChangeBuilder<'_>, command: &SentCommand) -> Result
                 return Ok(());
             }
             (new.phase, new.status, new.unknown) = (SentPhase::Removed, Default::default(), None);
+            new.status.volumes.clone_from(&old.status.volumes);
             new.claims.secrets.clear();
         }
         SentCommand::Claim(_) | SentCommand::Removed { .. } => {}

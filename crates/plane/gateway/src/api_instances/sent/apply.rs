@@ -32,9 +32,11 @@ pub(super) async fn apply(
         .control
         .read(|s| record_for(s, &request, &export, WorkloadId::new(ms, entropy)))
         .await?;
-    let is_new = find_own(&app, &before).await?.is_none() && before.status.workloads.is_empty();
+    let own = find_own(&app, &before).await?;
+    let is_new = own.is_none() && before.status.workloads.is_empty();
     check_implied_rights(&app, &request, &export).await?;
-    let mut sent = with_claims(&app, &before, &export).await?;
+    check_volumes(&app, &before, own, &export).await?;
+    let mut sent = with_claims(&before, &export);
     claim(&app, &request, &sent).await?;
     let answer = send(&app, &request, &export, &mut sent).await;
     // A retryable refusal keeps the record, because the other cluster may be pulling for it.
@@ -87,7 +89,7 @@ fn record_for(
             remote_namespace: remote_namespace.clone(),
             phase: SentPhase::Active,
             claims: earlier.map(|it| it.claims.clone()).unwrap_or_default(),
-            status: Default::default(),
+            status: earlier.map(|it| it.status.clone()).unwrap_or_default(),
             unknown: None,
         },
     };
@@ -149,29 +151,48 @@ async fn check_implied_rights(
     }
 }
 
-/// Adds the names that the apply uses, unless a volume there already has one of them.
-async fn with_claims(
+/// Refuses to mount a volume of other work. A claim on the name is not enough, because the other
+/// cluster's users may have replaced the volume since.
+async fn check_volumes(
     app: &App,
     before: &SentService,
+    own: Option<RemoteView>,
     export: &ServiceExport,
-) -> ApiResult<SentService> {
+) -> ApiResult<()> {
+    let mut wanted = before.clone();
+    wanted.claims.volumes.clone_from(&export.volumes);
+    wanted.claims.workloads.clone_from(&export.workloads);
+    let workloads = own.map(RemoteView::into_workloads).unwrap_or_default();
+    let names = Vec::from_iter(workloads.into_iter().map(|it| it.name));
+    let listed = volumes::claimed(app, &wanted).await?;
+    let is_own = |name: &str| {
+        // An image volume is named after its workload, so it stays with the work that has that name.
+        let is_image_volume = export.volumes.iter().all(|it| it.as_str() != name);
+        // A moved volume leaves an old copy of the same name.
+        let mut copies = listed.iter().filter(|it| it.name == name);
+        before.claims.covers_volume(name)
+            && ((is_image_volume && !names.is_empty())
+                || copies.any(|it| it.belongs_to(before, &names)))
+    };
+    match listed.iter().find(|it| !is_own(&it.name)) {
+        Some(taken) => Err(in_use(before, &format!("volume {}", taken.name))),
+        None => Ok(()),
+    }
+}
+
+/// Adds the names that the apply uses.
+fn with_claims(before: &SentService, export: &ServiceExport) -> SentService {
     let mut sent = before.clone();
     sent.claims.volumes.extend(export.volumes.iter().cloned());
     sent.claims
         .workloads
         .extend(export.workloads.iter().cloned());
-    if sent.claims != before.claims {
-        let mut claimed = volumes::claimed(app, &sent).await?.into_iter();
-        if let Some(taken) = claimed.find(|it| !before.claims.covers_volume(&it.name)) {
-            return Err(in_use(before, &format!("volume {}", taken.name)));
-        }
-    }
     for name in export.secrets.keys() {
         if sent.claims.secrets.iter().all(|it| it.0 != *name) {
             sent.claims.secrets.push((name.clone(), None));
         }
     }
-    Ok(sent)
+    sent
 }
 
 /// Only a new record is audited here. The relayed apply has its own audit event.

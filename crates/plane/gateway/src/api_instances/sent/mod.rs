@@ -71,6 +71,9 @@ pub(crate) async fn dispatch(app: &Arc<App>, request: ApiRequest) -> ApiResult<R
             if let Some(target) = locate(app, &request).await {
                 return Box::pin(serve(app, request, target)).await;
             }
+            if matches!(op, Op::WorkloadDelete | Op::StackDelete) && request.query.flag("volumes") {
+                Box::pin(removal::check_no_volumes_left(app, &request)).await?;
+            }
         }
     }
     clusters::dispatch(app, request).await

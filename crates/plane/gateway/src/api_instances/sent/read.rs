@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
-use prism_api::{Op, PREFIX};
-use prism_state::SentKind;
+use prism_api::{DataImpactPreview, DataImpactView, Op, PREFIX};
+use prism_state::{SentKind, SentService};
 use prism_types::Reason;
 
 use super::view::RemoteView;
@@ -16,6 +16,7 @@ use crate::api_jobs::clusters::relay::{relay, request_for};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
 use crate::remote::RemoteRequest;
 
 /// The length of a long poll while the other cluster cannot hold it.
@@ -118,6 +119,11 @@ pub(super) async fn impact(
         )
     };
     if link::refresh(app, &mut sent).await.is_none() {
+        if sent.unknown.is_none()
+            && let Ok(link::RemoteLookup::Foreign) = link::fetch(app, &sent).await
+        {
+            return response::json(&replacement_is_kept(&sent));
+        }
         return Err(unavailable(&format!(
             "cluster {} does not report {sent}",
             sent.cluster
@@ -126,4 +132,28 @@ pub(super) async fn impact(
     let remote = link::in_namespace(&sent, request_for(request, "/data-impact", &["namespace"]));
     let answer = relay(app, &sent.cluster, &remote).await;
     answer.map_err(|error| unavailable(&error.rejection.message))
+}
+
+/// The removal drops only the record here, so the user must learn that the name is still in use.
+fn replacement_is_kept(sent: &SentService) -> DataImpactPreview {
+    let (cluster, namespace) = (&sent.cluster, &sent.remote_namespace);
+    let kind = match sent.kind {
+        SentKind::Workload => "files",
+        SentKind::Stack => "stack",
+    };
+    let entry = DataImpactView {
+        effect: "keep".to_owned(),
+        loss: false,
+        kind: kind.to_owned(),
+        name: sent.name.to_string(),
+        namespace: Some(namespace.to_string()),
+        node: None,
+        users: vec![sent.to_string()],
+        message: format!(
+            "Keeps {sent} in namespace {namespace} of cluster {cluster}, because a user there replaced it. To stop it, remove it on that cluster."
+        ),
+    };
+    DataImpactPreview {
+        data_impact: vec![entry],
+    }
 }

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Response, header};
-use prism_api::WorkloadState;
-use prism_state::{SentCommand, SentPhase, SentService};
-use prism_types::{Reason, WorkloadId};
+use prism_api::{Op, WorkloadState};
+use prism_state::{SentCommand, SentKind, SentPhase, SentService, State};
+use prism_types::{Name, Reason, WorkloadId};
 use serde::de::IgnoredAny;
 
 use super::view::RemoteView;
 use super::{link, volumes};
+use crate::api_instances::stacks::request::StackKey;
 use crate::api_instances::workloads;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -46,6 +47,43 @@ pub(super) async fn delete(
         None => (sent.phase, sent.unknown) = (SentPhase::Removed, None),
     }
     RemoteView::stored(&sent).at_home(&sent).respond()
+}
+
+/// Refuses to delete the volumes of work that was already removed, and says where they are.
+pub(super) async fn check_no_volumes_left(app: &App, request: &ApiRequest) -> ApiResult<()> {
+    let Some(sent) = find_removed(app, request).await else {
+        return Ok(());
+    };
+    let listed = volumes::claimed(app, &sent).await;
+    if listed.is_ok_and(|all| !all.iter().any(|it| it.is_left_by(&sent))) {
+        return Ok(());
+    }
+    let (cluster, namespace) = (&sent.cluster, &sent.remote_namespace);
+    let message = format!(
+        "{sent} was already removed, but left volumes in namespace {namespace} of cluster {cluster}; to delete them, apply it to that cluster again and remove it with --volumes"
+    );
+    Err(ApiError::new(Reason::NotFound, message))
+}
+
+/// The removed work that a delete request names, unless work of this cluster has its name.
+async fn find_removed(app: &App, request: &ApiRequest) -> Option<SentService> {
+    let (kind, name) = if request.route.op == Op::StackDelete {
+        (SentKind::Stack, StackKey::of(app, request).await.ok()?.name)
+    } else {
+        let text = request.param("id").or_else(|_| request.param("name"));
+        (SentKind::Workload, text.ok()?.parse::<Name>().ok()?)
+    };
+    let namespace = app.namespace(request).await.ok()?;
+    let find = |s: &State| {
+        let is_here = match kind {
+            SentKind::Workload => s.workload_named(&namespace, &name).is_some(),
+            SentKind::Stack => s.stack(&namespace, &name).is_some(),
+        };
+        s.removed_sent_services()
+            .find(|it| !is_here && it.kind == kind && it.namespace == namespace && it.name == name)
+            .cloned()
+    };
+    app.control.read(find).await
 }
 
 /// Once the work is gone, only volumes that are known to be its own can be deleted.
@@ -92,6 +130,12 @@ async fn deliver(
     view: &RemoteView,
     volumes: bool,
 ) -> ApiResult<()> {
+    if !volumes {
+        // This is the last chance to identify the volumes that a later apply may use again.
+        let mut status = sent.status.clone();
+        status.volumes = volumes::identify(&sent.status, volumes::claimed(app, sent).await?);
+        link::record(app, sent, Ok(status)).await;
+    }
     let target = format!("{}?volumes={volumes}", link::path(sent));
     let mut request = link::in_namespace(sent, RemoteRequest::new(Method::DELETE, target));
     request.headers.insert(header::IF_MATCH, etag_header(view)?);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::http::Method;
 use prism_api::Page;
 use prism_state::{SentService, SentStatus, VolumeUser};
-use prism_types::{Name, Reason, TimeMs};
+use prism_types::{Reason, TimeMs};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -33,6 +33,20 @@ impl RemoteVolume {
         known.is_some_and(|since| self.since == Some(*since))
             && self.users.as_ref().is_some_and(Vec::is_empty)
     }
+
+    /// Whether the work left this volume, or mounts it in one of its current `workloads`. An older
+    /// server reports too little to doubt the claim.
+    pub(super) fn belongs_to(&self, sent: &SentService, workloads: &[String]) -> bool {
+        let (Some(users), Some(_)) = (&self.users, self.since) else {
+            return true;
+        };
+        self.is_left_by(sent) || workloads.iter().any(|it| users.contains(&as_user(it)))
+    }
+}
+
+fn as_user(workload: &str) -> String {
+    let (kind, name) = ("workload", workload.to_owned());
+    VolumeUser { kind, name }.to_string()
 }
 
 /// The managed volumes there whose names the work has claimed.
@@ -55,11 +69,7 @@ pub(super) async fn claimed(app: &App, sent: &SentService) -> ApiResult<Vec<Remo
 
 /// Adds the volumes that only the reported workloads mount, and drops those that other work mounts.
 pub(super) fn identify(report: &SentStatus, listed: Vec<RemoteVolume>) -> BTreeMap<String, TimeMs> {
-    let as_user = |name: &Name| {
-        let (kind, name) = ("workload", name.to_string());
-        VolumeUser { kind, name }.to_string()
-    };
-    let own = Vec::from_iter(report.workloads.iter().map(|it| as_user(&it.1)));
+    let own = Vec::from_iter(report.workloads.iter().map(|it| as_user(it.1.as_str())));
     let mut known = report.volumes.clone();
     for volume in listed {
         let users = volume.users.unwrap_or_default();

@@ -88,6 +88,10 @@ impl LifecycleArgs {
             services = with_followers(&control.stack, services);
         }
         if let Err(failure) = control.stop(&services).await {
+            // The server stops no service of a stack on another cluster.
+            if control.stack.cluster.is_some() {
+                return Err(failure);
+            }
             let next = format!(
                 "services may be stopped; run prismctl stack start -p {}",
                 control.stack.name

@@ -1,7 +1,9 @@
 //! `workload scale`, `stop`, `start`, `restart` and `rollback`, and the flags of every change.
 
 use clap::Args;
-use prism_api::{ApiRequest, RollbackBody, ScaleBody, WorkloadApplied, WorkloadTag, routes};
+use prism_api::{
+    ApiRequest, RollbackBody, ScaleBody, WorkloadApplied, WorkloadTag, WorkloadView, routes,
+};
 use prism_types::{Millis, parse_duration};
 use serde_json::json;
 
@@ -60,7 +62,8 @@ impl ChangeArgs {
         let view = &mut applied.workload;
         if view.stopped && !goal.expects_stopped {
             out.note(&format!(
-                "the workload is stopped; start it with: prismctl workload start {name}"
+                "the workload is stopped; start it with: {}",
+                start_hint(view)
             ));
         }
         let result = rollout::wait(view, goal, self.detach, limit, server, out).await;
@@ -173,6 +176,15 @@ impl WorkloadAction {
         goal.expects_stopped = matches!(self, Self::Stop | Self::Scale(0));
         args.finish(applied, self.verb(), goal, limit, server, out)
             .await
+    }
+}
+
+/// The command that starts a stopped workload. Only its own cluster can start a sent one.
+pub(crate) fn start_hint(view: &WorkloadView) -> String {
+    let command = format!("prismctl workload start {}", view.name);
+    match &view.cluster {
+        Some(cluster) => format!("{command} (run it on cluster {cluster})"),
+        None => command,
     }
 }
 

@@ -1,7 +1,7 @@
 //! `workload`: subcommand definitions.
 
 mod apply;
-pub(super) mod change;
+pub(crate) mod change;
 mod console;
 pub(super) mod deploy;
 mod exec;

@@ -97,15 +97,16 @@ fn label(machine: &MachineView) -> String {
 fn progress(pool: &PoolView) -> String {
     let machines = human::plural(pool.machines.len() as u64, "machine");
     let tasks = pool.machines.iter().map(|machine| u64::from(machine.tasks));
-    let tasks = human::plural(tasks.sum(), "task");
+    // The view counts no replicas, which a machine without tasks may still be waiting for.
+    let work = match tasks.sum::<u64>() {
+        0 => "to drain and stop".to_owned(),
+        count => format!("with {}", human::plural(count, "task")),
+    };
     let error = pool
         .error
         .as_ref()
         .map(|error| format!("; last error: {error}"));
-    format!(
-        "waiting for {machines} with {tasks}{}",
-        error.unwrap_or_default()
-    )
+    format!("waiting for {machines} {work}{}", error.unwrap_or_default())
 }
 
 /// Returns the machines that are left after `limit`.

@@ -116,6 +116,17 @@ fn a_copy_that_returns_after_its_replacement_is_not_offered() {
 }
 
 #[test]
+fn removing_a_node_says_that_its_copy_was_replaced() {
+    let mut w = with_lost_volume(DB);
+    w.ok(abandon(&w, DB));
+    w.ok(report(1, &[DB]));
+    w.ok(report(0, &[DB]));
+    let action = prism_state::DataAction::RemoveNode(node_id(0), &[]);
+    let impact = prism_state::data_impact(&w.state, &action);
+    assert_eq!(impact[0].detail, "it is an outdated copy that no work uses");
+}
+
+#[test]
 fn an_old_copy_does_not_stand_in_for_its_lost_replacement() {
     let mut w = with_lost_volume(DB);
     w.ok(abandon(&w, DB));

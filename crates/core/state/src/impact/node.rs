@@ -63,6 +63,8 @@ pub(super) fn remove(
                     true => "writes since its latest backup are lost; `prismctl node recover` restores that backup",
                     false => "it is lost unless the node joins again",
                 });
+            } else {
+                entry = entry.because("it is an outdated copy that no work uses");
             }
             entries.push(entry);
         }

@@ -1,6 +1,6 @@
 //! Tables of workloads and their instances.
 
-use prism_api::{InstanceView, WorkloadMetrics, WorkloadView, routes};
+use prism_api::{InstanceView, ReplicaState, WorkloadMetrics, WorkloadView, routes};
 use prism_types::InstanceRole;
 use serde_json::Value;
 
@@ -223,7 +223,11 @@ fn instances(all: &[InstanceView]) -> Table {
             slot(instance),
             instance.revision.to_string(),
             instance.status.to_string(),
-            instance.health.to_string(),
+            // The last check of an instance on an offline node says nothing about it now.
+            match instance.status {
+                ReplicaState::Disconnected => "unknown".to_owned(),
+                _ => instance.health.to_string(),
+            },
             instance.restarts.to_string(),
             guests::mark_emulated(
                 instance.node.clone().unwrap_or_default(),

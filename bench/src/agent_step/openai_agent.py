@@ -1,6 +1,4 @@
-"""An agent that imports a large package, and answers each call with the number of its run."""
-
-import os
+"""An agent that imports a large package, and answers every call."""
 
 import openai  # noqa: F401  (a cold start pays for this import)
 import prism
@@ -9,7 +7,7 @@ import prism
 @prism.agent
 def main() -> None:
     while True:
-        prism.reply(prism.receive(), int(os.environ["PRISM_FENCE"]))
+        prism.reply(prism.receive(), "pong")
 
 
 main.run()

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use prism_api::routes;
 use serde_json::{Value, json};
 
 use super::prism::AgentNode;
@@ -20,7 +21,7 @@ pub async fn measure(node: &AgentNode, scale: Scale) -> Result<Value> {
             json!({"skipped": "openai is not installed; run `sudo scripts/setup-test-host`"}),
         );
     }
-    let (samples, pause) = scale.pick((5, 60), (1, 1));
+    let (samples, pause) = scale.pick((5, 60), (2, 1));
     let idle_after = scale.pick("5s", "200ms");
     for (name, keep_warm) in [("warm", "10m"), ("cold", "0s")] {
         let flags = format!(
@@ -50,10 +51,12 @@ pub async fn measure(node: &AgentNode, scale: Scale) -> Result<Value> {
 
 async fn time_call(node: &AgentNode, name: &str, expected_run: u64) -> Result<Duration> {
     let began = Instant::now();
-    let run = node.call(name, "ping", Value::Null).await?;
+    node.call(name, "ping", Value::Null).await?;
     let took = began.elapsed();
+    let agent = node.client.request(routes::AgentGet.at(name)).await?;
+    let run = &agent["fence"];
     ensure!(
-        run == expected_run,
+        *run == expected_run,
         "run {run} of agent {name} answered, instead of run {expected_run}"
     );
     Ok(took)

@@ -68,7 +68,7 @@ async fn forward(
     let grpc = headers::is_grpc(&head);
     let upgrade = headers::requested_upgrade(&head).zip(head.extensions.remove::<OnUpgrade>());
     headers::rewrite_request(&mut head, &authority, grpc, !body.is_end_stream())?;
-    origin.write_headers(&mut head.headers, &authority);
+    origin.write_headers(&mut head.headers, &authority, &session.forwarded);
     if let Some((protocol, _)) = &upgrade {
         headers::set_upgrade(&mut head.headers, protocol.clone());
     }

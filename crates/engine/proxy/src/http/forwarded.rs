@@ -2,15 +2,35 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::Authority;
+use parking_lot::Mutex;
 use prism_types::IpRange;
 
 use super::headers::list_items;
 
 const MAX_HOPS: usize = 16;
 
-#[derive(Debug)]
+// A name given as a string would be parsed and copied for every request.
+static FORWARDED: HeaderName = header::FORWARDED;
+static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+static X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+static X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+static X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+
+/// The header values of a connection's last request. The next request usually needs the same ones.
+#[derive(Default)]
+pub(super) struct ForwardedCache(Mutex<Option<ForwardedValues>>);
+
+struct ForwardedValues {
+    origin: RequestOrigin,
+    host: String,
+    port: HeaderValue,
+    fields: Vec<(&'static HeaderName, HeaderValue)>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct RequestOrigin {
     pub(super) client: IpAddr,
     pub(super) https: bool,
@@ -39,8 +59,8 @@ impl RequestOrigin {
             origin.proxies.push(origin.client);
             origin.client = address;
         }
-        let scheme = list_items(headers, "x-forwarded-proto").next().or_else(|| {
-            list_items(headers, "forwarded").find_map(|element| parameter(element, "proto"))
+        let scheme = list_items(headers, &X_FORWARDED_PROTO).next().or_else(|| {
+            list_items(headers, &FORWARDED).find_map(|element| parameter(element, "proto"))
         });
         if let Some(scheme) = scheme {
             origin.https =
@@ -49,7 +69,12 @@ impl RequestOrigin {
         origin
     }
 
-    pub(super) fn write_headers(&self, headers: &mut HeaderMap, authority: &Authority) {
+    pub(super) fn write_headers(
+        self,
+        headers: &mut HeaderMap,
+        authority: &Authority,
+        cache: &ForwardedCache,
+    ) {
         let forged = |name: &&HeaderName| {
             is_forwarding_header(name.as_str())
                 && (!self.peer_is_trusted || name.as_str().contains('_'))
@@ -58,18 +83,33 @@ impl RequestOrigin {
         for name in forged {
             headers.remove(name);
         }
-        let reported_host = list_items(headers, "x-forwarded-host")
+        let reported_host = list_items(headers, &X_FORWARDED_HOST)
             .next_back()
             .and_then(|host| host.parse::<Authority>().ok());
         let host = reported_host.as_ref().unwrap_or(authority);
+
+        let mut cached = cache.0.lock();
+        if cached
+            .as_ref()
+            .is_some_and(|last| last.origin != self || last.host != host.as_str())
+        {
+            *cached = None;
+        }
+        let values = cached.get_or_insert_with(|| self.into_values(host));
+        headers
+            .entry(&X_FORWARDED_PORT)
+            .or_insert_with(|| values.port.clone());
+        for (name, value) in &values.fields {
+            headers.insert(*name, value.clone());
+        }
+    }
+
+    fn into_values(self, host: &Authority) -> ForwardedValues {
         let (scheme, default_port) = if self.https {
             ("https", 443)
         } else {
             ("http", 80)
         };
-        let port = HeaderValue::from(host.port_u16().unwrap_or(default_port));
-        headers.entry("x-forwarded-port").or_insert(port);
-
         let client = self.client.to_string();
         let chain = self
             .proxies
@@ -80,17 +120,23 @@ impl RequestOrigin {
             IpAddr::V4(_) => format!("for={client};host=\"{host}\";proto={scheme}"),
             IpAddr::V6(_) => format!("for=\"[{client}]\";host=\"{host}\";proto={scheme}"),
         };
-        for (name, value) in [
-            ("x-forwarded-for", chain.as_str()),
-            ("x-forwarded-host", host.as_str()),
-            ("x-forwarded-proto", scheme),
-            ("x-real-ip", client.as_str()),
-            ("forwarded", forwarded.as_str()),
-        ] {
-            // Addresses and authorities are visible ASCII, which is always a valid value.
-            if let Ok(value) = HeaderValue::from_str(value) {
-                headers.insert(name, value);
-            }
+        let texts = [
+            (&X_FORWARDED_FOR, chain.as_str()),
+            (&X_FORWARDED_HOST, host.as_str()),
+            (&X_FORWARDED_PROTO, scheme),
+            (&X_REAL_IP, client.as_str()),
+            (&FORWARDED, forwarded.as_str()),
+        ];
+        // Addresses and authorities are visible ASCII, which is always a valid value.
+        let fields = texts
+            .into_iter()
+            .filter_map(|(name, text)| Some((name, HeaderValue::from_str(text).ok()?)))
+            .collect();
+        ForwardedValues {
+            origin: self,
+            host: host.as_str().to_owned(),
+            port: HeaderValue::from(host.port_u16().unwrap_or(default_port)),
+            fields,
         }
     }
 }
@@ -108,15 +154,15 @@ fn is_forwarding_header(name: &str) -> bool {
 
 /// Lists the addresses that the peer reports, nearest first.
 fn reported_hops(headers: &HeaderMap) -> Vec<&str> {
-    let nearest = |name: &'static str| list_items(headers, name).rev().take(MAX_HOPS);
-    if headers.contains_key("x-forwarded-for") {
-        nearest("x-forwarded-for").collect()
-    } else if headers.contains_key("forwarded") {
-        nearest("forwarded")
+    let nearest = |name: &'static HeaderName| list_items(headers, name).rev().take(MAX_HOPS);
+    if headers.contains_key(&X_FORWARDED_FOR) {
+        nearest(&X_FORWARDED_FOR).collect()
+    } else if headers.contains_key(&FORWARDED) {
+        nearest(&FORWARDED)
             .map(|element| parameter(element, "for").unwrap_or_default())
             .collect()
     } else {
-        nearest("x-real-ip").collect()
+        nearest(&X_REAL_IP).collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Rewrites the headers that apply to one connection only.
 
-use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{self, AsHeaderName, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, PathAndQuery};
 use hyper::{Uri, Version};
@@ -18,12 +18,13 @@ static HOP_BY_HOP: [HeaderName; 9] = [
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
 ];
+static PROXY: HeaderName = HeaderName::from_static("proxy");
 
 /// Iterates over the comma-separated items of all lines of a header. Invalid UTF-8 is an empty item.
-pub(super) fn list_items<'a>(
-    headers: &'a HeaderMap,
-    name: &'static str,
-) -> impl DoubleEndedIterator<Item = &'a str> {
+pub(super) fn list_items(
+    headers: &HeaderMap,
+    name: impl AsHeaderName,
+) -> impl DoubleEndedIterator<Item = &str> {
     headers
         .get_all(name)
         .into_iter()
@@ -31,7 +32,7 @@ pub(super) fn list_items<'a>(
         .map(|item| std::str::from_utf8(item.trim_ascii()).unwrap_or_default())
 }
 
-fn has_item(headers: &HeaderMap, name: &'static str, wanted: &str) -> bool {
+fn has_item(headers: &HeaderMap, name: HeaderName, wanted: &str) -> bool {
     list_items(headers, name).any(|item| item.eq_ignore_ascii_case(wanted))
 }
 
@@ -46,14 +47,14 @@ pub(super) fn is_grpc(request: &Parts) -> bool {
 /// the later requests would bypass routing and could forge forwarded headers.
 pub(super) fn requested_upgrade(request: &Parts) -> Option<HeaderValue> {
     let protocol = request.headers.get(header::UPGRADE)?;
-    let carries_http = list_items(&request.headers, "upgrade").any(|item| {
+    let carries_http = list_items(&request.headers, header::UPGRADE).any(|item| {
         let name = item.split(['/', ' ', '\t', ';']).next().unwrap_or_default();
         ["", "h2", "h2c", "http", "tls"]
             .iter()
             .any(|known| name.eq_ignore_ascii_case(known))
     });
-    let requested =
-        request.version == Version::HTTP_11 && has_item(&request.headers, "connection", "upgrade");
+    let requested = request.version == Version::HTTP_11
+        && has_item(&request.headers, header::CONNECTION, "upgrade");
     (requested && !carries_http).then(|| protocol.clone())
 }
 
@@ -65,7 +66,7 @@ pub(super) fn set_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
 /// Fails for a transfer coding that hyper has not decoded, since the header must not be lost then.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) -> Result<(), RequestRefusal> {
     if headers.contains_key(header::TRANSFER_ENCODING) {
-        if !list_items(headers, "transfer-encoding")
+        if !list_items(headers, header::TRANSFER_ENCODING)
             .map(|coding| coding.eq_ignore_ascii_case("chunked"))
             .eq([true])
         {
@@ -73,7 +74,7 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) -> Result<(), RequestRe
         }
         headers.remove(header::CONTENT_LENGTH);
     }
-    let listed: Vec<HeaderName> = list_items(headers, "connection")
+    let listed: Vec<HeaderName> = list_items(headers, header::CONNECTION)
         .filter(|name| headers.contains_key(*name))
         .filter_map(|name| name.parse().ok())
         .collect();
@@ -91,12 +92,12 @@ pub(super) fn rewrite_request(
     has_body: bool,
 ) -> Result<(), RequestRefusal> {
     let headers = &mut request.headers;
-    let accepts_trailers = has_item(headers, "te", "trailers");
+    let accepts_trailers = has_item(headers, header::TE, "trailers");
     remove_hop_by_hop(headers)?;
     // hyper sends `100 Continue` itself when the body is first read.
     headers.remove(header::EXPECT);
     // CGI servers would turn this header into the variable HTTP_PROXY.
-    headers.remove("proxy");
+    headers.remove(&PROXY);
     if grpc || accepts_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
@@ -115,9 +116,11 @@ pub(super) fn rewrite_request(
         request.uri = uri.build().map_err(|_| RequestRefusal::InvalidPath)?;
         return Ok(());
     }
-    let host =
-        HeaderValue::from_str(authority.as_str()).map_err(|_| RequestRefusal::InvalidHost)?;
-    headers.insert(header::HOST, host);
+    let host = authority.as_str();
+    if headers.get(header::HOST).map(HeaderValue::as_bytes) != Some(host.as_bytes()) {
+        let host = HeaderValue::from_str(host).map_err(|_| RequestRefusal::InvalidHost)?;
+        headers.insert(header::HOST, host);
+    }
     match (has_body, headers.contains_key(header::CONTENT_LENGTH)) {
         // Without the header, hyper would drop the body of a GET.
         (true, false) => {
@@ -139,14 +142,15 @@ pub(super) fn rewrite_request(
 
 /// HTTP/2 clients send each cookie as a field of its own, but HTTP/1.1 allows only one.
 fn join_cookies(headers: &mut HeaderMap) {
+    if headers.get_all(header::COOKIE).iter().nth(1).is_none() {
+        return;
+    }
     let cookies: Vec<&[u8]> = headers
         .get_all(header::COOKIE)
         .iter()
         .map(HeaderValue::as_bytes)
         .collect();
-    if cookies.len() > 1
-        && let Ok(joined) = HeaderValue::from_bytes(&cookies.join(b"; ".as_slice()))
-    {
+    if let Ok(joined) = HeaderValue::from_bytes(&cookies.join(b"; ".as_slice())) {
         headers.insert(header::COOKIE, joined);
     }
 }

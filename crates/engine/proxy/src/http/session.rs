@@ -9,6 +9,7 @@ use prism_types::WorkloadId;
 use tokio_util::sync::CancellationToken;
 
 use super::body::ResponseSlot;
+use super::forwarded::ForwardedCache;
 use super::upgrade::PendingUpgrade;
 use crate::upstream::{ClientAddresses, EndpointHandle};
 
@@ -34,6 +35,7 @@ pub(super) struct ClientSession {
     /// The instance to which NTLM or Negotiate authentication has bound this connection.
     pub(super) bound: Mutex<Option<(WorkloadId, EndpointHandle)>>,
     pub(super) upgrade: Mutex<Option<PendingUpgrade>>,
+    pub(super) forwarded: ForwardedCache,
     activity: Mutex<SessionActivity>,
 }
 
@@ -52,6 +54,7 @@ impl ClientSession {
             closed: CancellationToken::new(),
             bound: Mutex::default(),
             upgrade: Mutex::default(),
+            forwarded: ForwardedCache::default(),
             activity: Mutex::new(SessionActivity {
                 requests: Vec::new(),
                 idle_left: FIRST_HEAD_TIMEOUT,

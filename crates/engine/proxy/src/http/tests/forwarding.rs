@@ -56,6 +56,34 @@ async fn the_client_is_the_nearest_untrusted_address() {
 }
 
 #[tokio::test]
+async fn each_request_of_a_connection_reports_its_own_client_host_and_scheme() {
+    let site = TestSite::new().await;
+    let mut client = site.connect(BALANCER, false).await;
+    send(&mut client, GET).await;
+    let mut instance = site.accept().await;
+    answer(&mut instance, &mut client).await;
+    for (address, host, scheme, port) in [
+        ("192.0.2.1", "app.test", "http", 80),
+        ("192.0.2.1", "app.test", "http", 80),
+        ("192.0.2.2", "app.test", "http", 80),
+        ("192.0.2.2", "app.test", "https", 443),
+        ("192.0.2.2", "app.test:8443", "https", 8443),
+    ] {
+        let fields = format!("X-Forwarded-For: {address}\r\nX-Forwarded-Proto: {scheme}");
+        let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n\r\n");
+        send(&mut client, &request).await;
+        assert_contains(
+            &answer(&mut instance, &mut client).await,
+            &[
+                &format!("\nhost: {host}\r"),
+                &format!("x-forwarded-port: {port}\r"),
+                &format!("forwarded: for={address};host=\"{host}\";proto={scheme}\r"),
+            ],
+        );
+    }
+}
+
+#[tokio::test]
 async fn hop_by_hop_headers_and_h2c_upgrades_are_removed() {
     let fields = [
         "Connection: upgrade, x-hop",

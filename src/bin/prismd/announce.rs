@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::caveats::caveats;
 use crate::settings::{Mode, Settings};
-use crate::{notify, output};
+use crate::{notify, output, startup_memory};
 
 /// The API URL for clients on this machine.
 fn local_url(node: &Node) -> String {
@@ -93,6 +93,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         node.name.clone(),
     ));
     notify::ready();
+    startup_memory::release_soon();
     let (data, footer) = (
         settings.data_dir.display(),
         caveats(settings, node.unsandboxed_tasks()),
@@ -113,6 +114,7 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
 pub(crate) fn worker(settings: &Settings, node: &WorkerNode) {
     prism_telemetry::trace::set_node_name(node.name.as_str());
     notify::ready();
+    startup_memory::release_soon();
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
     let grpc = node.grpc.map_or_else(String::new, |address| {
         format!("\n  grpc     {address} (TLS name {}.node.prism)", node.id)

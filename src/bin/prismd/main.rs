@@ -32,6 +32,7 @@ mod score;
 mod services;
 mod settings;
 mod signals;
+mod startup_memory;
 mod telemetry;
 mod timeouts;
 

@@ -88,9 +88,17 @@ fn measure(server: u32, data: &Path, time: Duration) -> Value {
     let elapsed = begin.elapsed().as_secs_f64();
     let pids = all_pids();
     let rss: u64 = pids.iter().map(|pid| procs::rss_kib(*pid)).sum();
+    let rollup_mib = |field: &str| {
+        let kib: u64 = pids.iter().map(|pid| procs::rollup_kib(*pid, field)).sum();
+        round(kib as f64 / 1024.0)
+    };
     json!({
         // Summed over processes, so shared pages are counted more than once.
         "rss_mib": round(rss as f64 / 1024.0),
+        // Each shared page is divided among all processes that map it, including other servers.
+        "pss_mib": rollup_mib("Pss:"),
+        // Heap, stacks and relocated data, which the kernel cannot reclaim without swap.
+        "anonymous_mib": rollup_mib("Anonymous:"),
         "cpu_percent": round(100.0 * used / elapsed),
         "processes": pids.len(),
         "seconds": round(elapsed),

@@ -129,6 +129,12 @@ pub fn rss_kib(pid: u32) -> u64 {
     field_kib(&status, "VmRSS:").unwrap_or(0)
 }
 
+/// A field of `/proc/PID/smaps_rollup`, such as `Pss:`, in KiB.
+pub fn rollup_kib(pid: u32, field: &str) -> u64 {
+    let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
+    field_kib(&rollup, field).unwrap_or(0)
+}
+
 /// Reads a line such as `VmRSS: 12 kB`.
 pub fn field_kib(text: &str, field: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(field))?;

@@ -112,11 +112,19 @@ fn task_throughput() {
 
 #[test]
 fn sandbox_start() {
-    check(
+    let metrics = check(
         "sandbox-start",
         &["p50_ms_1", "p99_ms_1", "p50_ms_50", "p99_ms_50"],
         &[],
     );
+    let is_skipped = metrics["skipped"]["released"].is_string();
+    for figure in ["p50_ms", "current_p50_ms", "ratio"] {
+        assert_ne!(
+            metrics["released"][figure].is_number(),
+            is_skipped,
+            "{metrics}"
+        );
+    }
 }
 
 #[test]
@@ -319,7 +327,8 @@ fn beside_xargs() {
 /// Needs `prismd`, in `PRISM_BIN_DIR` or next to the benchmark binary.
 #[test]
 fn idle_footprint() {
-    check("idle-footprint", &["rss_mib", "cpu_percent"], &[]);
+    let metrics = ["rss_mib", "pss_mib", "anonymous_mib", "cpu_percent"];
+    check("idle-footprint", &metrics, &[]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub(crate) use prism_runtime::IDS_PER_SLOT;
 use prism_runtime::Limits;
@@ -38,6 +38,10 @@ const MAX_POOLED: usize = 64;
 /// descriptors, which every unsandboxed launch copies and closes.
 const PREWARM_INITIAL: usize = 8;
 const PREWARM_PER_RUN: usize = 2;
+
+/// How long a nearly full pool is not refilled after a sandbox starts. Prewarming a slot blocks the
+/// supervisor, and would do so just as the sandbox's first command arrives.
+const PREWARM_POSTPONEMENT: Duration = Duration::from_millis(50);
 
 /// The cgroup, namespaces and ID range for one run.
 #[derive(Debug)]
@@ -111,6 +115,13 @@ impl SlotNeeds {
     }
 }
 
+/// When to add a slot to a pool of `free` slots. `None` if the pool has reached its target.
+fn refill_time(free: usize, target: usize, postponed: Instant, now: Instant) -> Option<Instant> {
+    // A steady stream of starts must not use up the reserve for bursts.
+    let is_nearly_full = free >= target - target / 4;
+    (free < target).then_some(if is_nearly_full { postponed } else { now })
+}
+
 /// The name of a slot's cgroup.
 pub fn group_name(index: u32) -> String {
     format!("s{index}")
@@ -133,6 +144,8 @@ pub struct Slots {
     active: usize,
     /// Target number of prewarmed slots, based on peak concurrency.
     prewarm: usize,
+    /// A nearly full pool is not refilled before this time.
+    prewarm_after: Instant,
     /// Slots of unsandboxed runs whose processes are being killed.
     draining: Vec<Slot>,
 }
@@ -154,6 +167,7 @@ impl Slots {
             active: 0,
             prewarm: PREWARM_INITIAL
                 .min(PREWARM_PER_RUN * std::thread::available_parallelism().map_or(1, usize::from)),
+            prewarm_after: Instant::now(),
             draining: Vec::new(),
         }
     }
@@ -310,14 +324,20 @@ impl Slots {
         self.prewarm = MAX_POOLED;
     }
 
-    /// Whether the pool is below its prewarming target.
-    pub fn needs_prewarming(&self) -> bool {
-        self.free.len() < self.prewarm
+    /// Keeps the supervisor free for the first command of a sandbox that has just started.
+    pub fn postpone_prewarming(&mut self, now: Instant) {
+        self.prewarm_after = now + PREWARM_POSTPONEMENT;
     }
 
-    /// Prewarms one slot, if the pool is below its target.
+    /// When [`Slots::prewarm`] has work to do.
+    pub fn prewarm_due(&self, now: Instant) -> Option<Instant> {
+        refill_time(self.free.len(), self.prewarm, self.prewarm_after, now)
+    }
+
+    /// Prewarms one slot, if that is due.
     pub fn prewarm(&mut self, driver: Option<&dyn Driver>) {
-        if self.needs_prewarming()
+        let now = Instant::now();
+        if self.prewarm_due(now).is_some_and(|due| due <= now)
             && let Ok(mut slot) = self.reuse_or_create(driver, true)
         {
             if let Ok((net, user)) = self.create_namespaces(slot.base) {
@@ -454,6 +474,17 @@ pub fn own_ids() -> (u32, u32) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_nearly_full_pool_postpones_its_refill() {
+        let now = Instant::now();
+        let later = now + PREWARM_POSTPONEMENT;
+        let due = |free| refill_time(free, 64, later, now);
+        assert_eq!(due(64), None);
+        assert_eq!(due(63), Some(later));
+        assert_eq!(due(48), Some(later));
+        assert_eq!(due(47), Some(now));
+    }
 
     #[test]
     fn sandboxes_prewarm_the_full_pool_and_tasks_scale_with_concurrency() {

@@ -252,8 +252,8 @@ impl Supervisor {
         if draining {
             wake_by(now + DRAIN_POLL_INTERVAL);
         }
-        if self.is_quiet() && self.slots.needs_prewarming() {
-            wake_by(now + PREWARM_IDLE_DELAY);
+        if let Some(due) = self.slots.prewarm_due(now).filter(|_| self.is_quiet()) {
+            wake_by(due.max(now + PREWARM_IDLE_DELAY));
         }
         if let Some(since) = self.idle_since {
             wake_by(since + self.idle_timeout);

@@ -127,6 +127,10 @@ impl Supervisor {
         }
         let (id, is_instance) = (run.id.clone(), run.is_instance());
         let is_stopping = run.stop_cause.is_some();
+        // A parked slot has no namespaces, so a new slot should take its place in the pool.
+        if is_instance && active <= park_threshold {
+            self.slots.postpone_prewarming(Instant::now());
+        }
         self.events.push(RunEvent::Started {
             id: id.clone(),
             at: run.started,

@@ -43,7 +43,12 @@ pub struct Server {
 impl Server {
     /// Bootstraps a new cluster, with the server's files in `dir`.
     pub async fn bootstrap(dir: &Path) -> Result<Self> {
-        Self::launch(dir, &["--bootstrap", "--serf=127.0.0.1:0"]).await
+        Self::bootstrap_from(&bin_dir()?, dir).await
+    }
+
+    /// Like [`Self::bootstrap`], but runs the `prismd` in `programs`.
+    pub async fn bootstrap_from(programs: &Path, dir: &Path) -> Result<Self> {
+        Self::launch_from(programs, dir, &["--bootstrap", "--serf=127.0.0.1:0"]).await
     }
 
     /// Starts another server that joins the cluster through this one.
@@ -69,8 +74,12 @@ impl Server {
     }
 
     async fn launch(dir: &Path, args: &[&str]) -> Result<Self> {
+        Self::launch_from(&bin_dir()?, dir, args).await
+    }
+
+    async fn launch_from(programs: &Path, dir: &Path, args: &[&str]) -> Result<Self> {
         fs::create_dir_all(dir)?;
-        let prismd = bin_dir()?.join("prismd");
+        let prismd = programs.join("prismd");
         ensure!(
             prismd.exists(),
             "there is no {}; build it with `cargo build --release`, or set PRISM_BIN_DIR",

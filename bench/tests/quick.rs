@@ -112,11 +112,8 @@ fn task_throughput() {
 
 #[test]
 fn sandbox_start() {
-    let metrics = check(
-        "sandbox-start",
-        &["p50_ms_1", "p99_ms_1", "p50_ms_50", "p99_ms_50"],
-        &[],
-    );
+    let figures = ["p50_ms_1", "p99_ms_1", "p50_ms_50", "p99_ms_50"];
+    let metrics = &check("sandbox-start", &figures, &[])["metrics"];
     let is_skipped = metrics["skipped"]["released"].is_string();
     for figure in ["p50_ms", "current_p50_ms", "ratio"] {
         assert_ne!(

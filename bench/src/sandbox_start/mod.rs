@@ -1,4 +1,8 @@
 //! `sandbox-start`: time from the HTTP request that creates a sandbox to the first output byte of its first command.
+//!
+//! `released` compares this build with an earlier release. Without that release's binaries it is `null`, with a reason under `skipped`.
+
+mod released;
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +31,9 @@ pub fn run(scale: Scale) -> Result<Value> {
         let node = BenchNode::start(Some(ample_capacity())).await?;
         let measured = measure(&node.client, scale).await;
         node.stop().await;
-        measured
+        let mut metrics = measured?;
+        released::add_metrics(&mut metrics, scale).await?;
+        Ok(metrics)
     })
 }
 

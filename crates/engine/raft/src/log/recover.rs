@@ -298,6 +298,7 @@ impl<'a> Scan<'a> {
             path,
             offset: self.end,
             allocated,
+            zeros: super::zero_fill::ZeroFill::new(&indexed.file, allocated),
         })
     }
 }

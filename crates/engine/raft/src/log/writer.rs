@@ -14,6 +14,7 @@ use super::frame;
 use super::index::{EntryLocation, Index, IndexedSegment};
 use super::recover::location;
 use super::segment::{self, Header};
+use super::zero_fill::ZeroFill;
 use crate::disk::{Disk, Tail, TailFile, fatal, write_vote};
 use crate::raft::{Entry, LogId, Types, Vote};
 
@@ -40,6 +41,7 @@ pub(super) struct ActiveSegment {
     pub(super) offset: u64,
     /// The end of the preallocated space.
     pub(super) allocated: u64,
+    pub(super) zeros: ZeroFill,
 }
 
 /// The log's size limit, and the notification that it was exceeded.
@@ -138,17 +140,20 @@ impl Writer {
     }
 
     fn flush(&mut self, locations: &[EntryLocation]) {
+        let start = self.active.offset;
+        let end = start + self.buffer.len() as u64;
+        let padded_end = self.active.zeros.padded_end(start, end);
+        self.buffer.resize((padded_end - start) as usize, 0);
         let ActiveSegment { file, path, .. } = &self.active;
-        let end = self.active.offset + self.buffer.len() as u64;
-        let from = self.active.offset.max(self.active.allocated);
+        let from = start.max(self.active.allocated);
         segment::reserve(&self.disk, file, path, from, end);
         point!("raft.log.before_write")
-            .and_then(|()| file.write_all_at(&self.buffer, self.active.offset))
+            .and_then(|()| file.write_all_at(&self.buffer, start))
             .unwrap_or_else(|error| fatal("write", path, &error));
         self.disk
             .sync_after(point!("raft.log.before_sync"), file, path);
         point!("raft.log.after_sync").unwrap_or_else(|error| fatal("sync", path, &error));
-        self.active.offset += self.buffer.len() as u64;
+        self.active.offset = end;
         self.buffer.clear();
         self.buffer.shrink_to(RETAINED_BUFFER_BYTES);
         let (committed, bytes) = {
@@ -195,6 +200,7 @@ impl Writer {
         let offset = segment::SEGMENT_HEADER as u64;
         self.active = ActiveSegment {
             number: header.number,
+            zeros: ZeroFill::new(&file, self.disk.preallocate_bytes),
             file: Arc::new(file),
             path,
             offset,
@@ -231,9 +237,11 @@ impl Writer {
         };
         let number = u64::from(cut_point.segment);
         let path = segment::path(&self.disk, number);
+        let file = segment::open(&path);
         self.active = ActiveSegment {
             number,
-            file: Arc::new(segment::open(&path)),
+            zeros: ZeroFill::new(&file, self.disk.preallocate_bytes),
+            file: Arc::new(file),
             path,
             offset: u64::from(cut_point.offset),
             allocated: self.disk.preallocate_bytes,

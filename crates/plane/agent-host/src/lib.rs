@@ -6,6 +6,7 @@
 mod activity;
 mod calls;
 mod cancel;
+mod check_speed;
 mod command;
 mod frozen;
 mod host;

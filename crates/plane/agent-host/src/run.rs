@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::activity::RunActivity;
+use crate::check_speed::CheckSpeed;
 use crate::limits::RunLimits;
 use crate::mask::SecretMask;
 use crate::stream::StreamFiles;
@@ -57,8 +58,7 @@ pub(crate) struct HostedRun {
     /// Locked from a capture until its commit, so that versions commit in order.
     pub directory: Arc<Mutex<AgentDirectory>>,
     pub directory_options: DirectoryOptions,
-    /// Whether the last check for changes was quick enough for an async thread.
-    pub checks_quickly: AtomicBool,
+    pub check_speed: CheckSpeed,
     /// Cleared once the directory is known to have no deferred changes.
     pub may_have_deferred: AtomicBool,
     pub command_dir: PathBuf,
@@ -100,7 +100,7 @@ impl HostedRun {
             writer: Arc::new(Semaphore::new(1)),
             directory: Arc::new(Mutex::new(AgentDirectory::adopt(directory_options.clone()))),
             directory_options,
-            checks_quickly: AtomicBool::new(false),
+            check_speed: CheckSpeed::unknown(),
             may_have_deferred: AtomicBool::new(true),
             command_dir,
             streams: Arc::new(Mutex::new(streams)),

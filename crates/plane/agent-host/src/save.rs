@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use prism_api::agent::{AgentCall, CompleteBody, StepState, StepView};
 use prism_checkpoint::{AgentDirectory, Capture, CheckpointError};
@@ -12,9 +12,6 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::leader::{Resends, is_transient, program_call};
 use crate::run::{HostedRun, blocking};
-
-/// A quicker check for changes costs less than moving it to a blocking thread.
-const QUICK_CHECK: Duration = Duration::from_micros(200);
 
 /// Tries for an interrupted freeze, and for an upload that a new leader does not have.
 const TRIES: u32 = 3;
@@ -189,7 +186,7 @@ impl HostedRun {
                 Ok(reply) => {
                     directory.committed(capture);
                     // The first check after a save reads the changed files again.
-                    self.checks_quickly.store(false, Ordering::Relaxed);
+                    self.check_speed.forget();
                     return Ok(reply);
                 }
             }
@@ -204,12 +201,13 @@ impl HostedRun {
         let check = move || {
             let started = Instant::now();
             let changed = directory.has_changed();
-            // After a change, the next check may have many more files to visit.
-            let quick = !changed && started.elapsed() < QUICK_CHECK;
-            run.checks_quickly.store(quick, Ordering::Relaxed);
+            match changed {
+                true => run.check_speed.forget(),
+                false => run.check_speed.record(started.elapsed()),
+            }
             (directory, changed)
         };
-        match self.checks_quickly.load(Ordering::Relaxed) {
+        match self.check_speed.is_quick() {
             true => check(),
             false => blocking(check).await,
         }

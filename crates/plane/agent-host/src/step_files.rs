@@ -6,7 +6,6 @@
 //! it, the step saves anyway, and the leader no longer retries the writer without a decision.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prism_agents::Digest;
@@ -139,7 +138,7 @@ impl HostedRun {
             directory.enter_step();
             directory
         };
-        match self.checks_quickly.load(Ordering::Relaxed) {
+        match self.check_speed.is_quick() {
             true => enter(),
             false => blocking(enter).await,
         }

@@ -147,11 +147,16 @@ pub(super) fn is_whiteout(stamp: &FileStamp) -> bool {
 
 /// Whether a directory hides the lower layers, because it was deleted and created again.
 pub(super) fn is_opaque(tree: &DirectoryTree, path: &[u8]) -> Result<bool> {
-    let directory = tree.open_at(path, OFlags::DIRECTORY)?;
+    // Every step checks the root twice, and the root is already open.
+    let nested = match path {
+        [] => None,
+        _ => Some(tree.open_at(path, OFlags::DIRECTORY)?),
+    };
+    let directory = nested.as_ref().unwrap_or(&tree.0);
     Ok(["trusted.overlay.opaque", "user.overlay.opaque"]
         .into_iter()
         .any(|name| {
             let mut value = [0_u8];
-            rustix::fs::fgetxattr(&directory, name, &mut value[..]).is_ok() && value == *b"y"
+            rustix::fs::fgetxattr(directory, name, &mut value[..]).is_ok() && value == *b"y"
         }))
 }

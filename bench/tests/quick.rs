@@ -72,6 +72,9 @@ fn agent_step() {
         many["restate"]["steps"] == 100 || metrics["skipped"]["restate"].is_string(),
         "{metrics}"
     );
+    for (case, steps) in [("large_result", 20), ("sqlite_row", 10)] {
+        assert_eq!(metrics[case]["prism"]["steps"], steps, "{metrics}");
+    }
     assert!(metrics["wake"]["delivered_p50_ms"].is_number(), "{metrics}");
     let warm = &metrics["warm_wake"];
     assert!(

@@ -1,4 +1,4 @@
-//! `agent-step`: latency and throughput of empty durable steps, compared with Restate. Also the time to wake an agent, and the
+//! `agent-step`: latency and throughput of durable steps, compared with Restate. Also the time to wake an agent, and the
 //! memory of sleeping agents.
 //!
 //! Both sides use the system's Python, their own SDK, the same disk and their default durability. They take turns after one
@@ -45,10 +45,23 @@ pub fn run(scale: Scale) -> Result<Value> {
         if let Some(restate) = &restate {
             metrics["restate"] = restate.deploy().await?;
         }
-        let sizes = scale.pick([(1, 1_000), (64, 100)], [(1, 50), (4, 25)]);
-        for (key, (agents, steps)) in ["one_agent", "many_agents"].into_iter().zip(sizes) {
-            eprintln!("steps, {agents} at a time");
-            metrics[key] = compare(&node, restate.as_ref(), agents, steps, scale).await?;
+        // Restate's journals are told apart by their length, so the step counts must differ.
+        let cases = [
+            ("one_agent", "empty", 1, scale.pick(1_000, 50)),
+            (
+                "many_agents",
+                "empty",
+                scale.pick(64, 4),
+                scale.pick(100, 25),
+            ),
+            ("large_result", "large_result", 1, scale.pick(500, 20)),
+            ("sqlite_row", "sqlite_row", 1, scale.pick(200, 10)),
+        ];
+        for (key, kind, agents, steps) in cases {
+            eprintln!("{kind} steps, {agents} at a time");
+            // Restate does not save a handler's files.
+            let peer = restate.as_ref().filter(|_| kind != "sqlite_row");
+            metrics[key] = compare(&node, peer, kind, agents, steps, scale).await?;
         }
         drop(shell);
         metrics["wake"] = wake::measure(&node, scale.pick(30, 2)).await?;
@@ -67,24 +80,28 @@ pub fn run_warm_wake(scale: Scale) -> Result<Value> {
 async fn compare(
     node: &AgentNode,
     restate: Option<&RestatePeer>,
+    kind: &str,
     agents: usize,
     steps: u64,
     scale: Scale,
 ) -> Result<Value> {
     let turns: u64 = scale.pick(5, 1);
-    let names: Vec<String> = (0..agents).map(|n| format!("steps-{agents}-{n}")).collect();
+    let names: Vec<String> = (0..agents).map(|n| format!("steps-{steps}-{n}")).collect();
+    let request = json!({"kind": kind, "steps": steps});
     for name in &names {
         node.start_python(name, "never").await?;
     }
     let [mut prism_stats, mut restate_stats] = <[StepSamples; 2]>::default();
     for turn in 0..=turns {
-        let calls = names.iter().map(|name| node.run_steps(name, steps));
+        let calls = names
+            .iter()
+            .map(|name| node.run_steps(name, request.clone()));
         prism_stats
             .measure(&node.processes(), calls)
             .await
             .context("cannot measure Prism")?;
         if let Some(restate) = restate {
-            let calls = (0..agents).map(|agent| restate.run_steps(agent, steps));
+            let calls = (0..agents).map(|agent| restate.run_steps(agent, request.clone()));
             restate_stats
                 .measure(&restate.processes(), calls)
                 .await

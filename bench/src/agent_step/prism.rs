@@ -81,8 +81,8 @@ impl AgentNode {
         Ok(call["result"].take())
     }
 
-    pub async fn run_steps(&self, name: &str, steps: u64) -> Result<Vec<u64>> {
-        let times = self.call(name, "run_steps", json!(steps)).await?;
+    pub async fn run_steps(&self, name: &str, request: Value) -> Result<Vec<u64>> {
+        let times = self.call(name, "run_steps", request).await?;
         Ok(serde_json::from_value(times)?)
     }
 

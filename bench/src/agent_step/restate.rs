@@ -94,10 +94,10 @@ impl RestatePeer {
         vec![("server", vec![self.server]), ("programs", workers)]
     }
 
-    pub async fn run_steps(&self, agent: usize, steps: u64) -> Result<Vec<u64>> {
+    pub async fn run_steps(&self, agent: usize, request: Value) -> Result<Vec<u64>> {
         let url = format!("{INGRESS}/steps{}/run_steps", agent % self.workers.len());
         Ok(serde_json::from_value(
-            self.request(&url, Some(json!(steps))).await?,
+            self.request(&url, Some(request)).await?,
         )?)
     }
 

@@ -235,7 +235,12 @@ fn open(proxy: &Arc<ProxyState>, key: ListenerKey) -> io::Result<OpenListener> {
                 published(service, port),
             ))
         }
-        _ => tokio::spawn(accept(proxy.clone(), sockets::register(socket)?, key)),
+        _ => {
+            let runtime = proxy.threads.acceptor();
+            let _registers_there = runtime.enter();
+            let listener = sockets::register(socket)?;
+            runtime.spawn(accept(proxy.clone(), listener, key, bound))
+        }
     };
     Ok(OpenListener { bound, task })
 }
@@ -248,7 +253,12 @@ fn published(service: WorkloadId, port: u16) -> ServiceTarget {
     }
 }
 
-async fn accept(proxy: Arc<ProxyState>, listener: AsyncFd<OwnedFd>, key: ListenerKey) {
+async fn accept(
+    proxy: Arc<ProxyState>,
+    listener: AsyncFd<OwnedFd>,
+    key: ListenerKey,
+    bound: SocketAddr,
+) {
     // One for each thread, so that pooled connections stay on the thread that uses them.
     let ingresses: Arc<[OnceLock<HttpIngress>; MAX_THREADS]> = Arc::default();
     loop {
@@ -262,10 +272,12 @@ async fn accept(proxy: Arc<ProxyState>, listener: AsyncFd<OwnedFd>, key: Listene
             let (_permit, socket) = (permit, TcpStream::from_std(socket)?);
             match key.role {
                 ListenerRole::Published { service, port } => {
-                    let addresses = ClientAddresses {
-                        peer,
-                        local: socket.local_addr()?,
+                    let local = if bound.ip().to_canonical().is_unspecified() {
+                        socket.local_addr()?
+                    } else {
+                        bound
                     };
+                    let addresses = ClientAddresses { peer, local };
                     tcp::serve(
                         &shared.upstreams,
                         socket,

@@ -6,6 +6,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use prism_types::PortProtocol;
+use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -30,9 +31,41 @@ pub(crate) fn create(ipv6: bool, tcp: bool) -> io::Result<OwnedFd> {
 /// Disables Nagle's algorithm and detects dead peers. Accepted sockets inherit a listener's options.
 pub(crate) fn tune(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_tcp_nodelay(&socket, true)?;
+    enable_keepalive(socket)
+}
+
+/// Makes the kernel probe a silent peer.
+pub(crate) fn enable_keepalive(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_tcp_keepidle(&socket, Duration::from_secs(60))?;
     sockopt::set_tcp_keepintvl(&socket, Duration::from_secs(10))?;
     Ok(sockopt::set_socket_keepalive(&socket, true)?)
+}
+
+/// Connects a non-blocking socket, without Nagle's algorithm.
+pub(crate) async fn connect(
+    socket: OwnedFd,
+    address: SocketAddr,
+) -> io::Result<tokio::net::TcpStream> {
+    sockopt::set_tcp_nodelay(&socket, true)?;
+    // With a peer on this kernel, the handshake usually completes during the first call. The second
+    // call reports the result, which saves a wait for writability and the caller's timer.
+    let result = match net::connect(&socket, &address) {
+        Err(Errno::INPROGRESS) => net::connect(&socket, &address),
+        result => result,
+    };
+    let is_pending = match result {
+        Ok(()) => false,
+        Err(Errno::ALREADY) => true,
+        Err(error) => return Err(error.into()),
+    };
+    let stream = tokio::net::TcpStream::from_std(socket.into())?;
+    if is_pending {
+        stream.writable().await?;
+        if let Some(error) = stream.take_error()? {
+            return Err(error);
+        }
+    }
+    Ok(stream)
 }
 
 /// Makes closing the socket send a reset.

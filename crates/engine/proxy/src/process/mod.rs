@@ -1,5 +1,6 @@
 //! The service network proxy that runs on a node as a separate process. Its main thread handles
-//! control connections, listeners, DNS, UDP and tunnels; TCP connections run on [`DataThreads`].
+//! control connections, DNS, UDP and tunnels; the host's TCP listeners and all TCP connections run
+//! on [`DataThreads`].
 
 pub(crate) mod control;
 mod launcher;

@@ -19,6 +19,8 @@ use copy::{CopyDirection, CopyEnd};
 
 /// The longest silence of a client when no instance remains that could time it out.
 const DETACHED_IDLE: Duration = Duration::from_secs(120);
+/// Most connections end sooner, and so save the system calls that enable keepalive.
+const KEEPALIVE_DELAY: Duration = Duration::from_secs(5);
 
 /// Serves a connection at the node where it entered.
 pub(crate) async fn serve(
@@ -116,7 +118,16 @@ impl<'a> TcpRelay<'a> {
             )
         })
         .await;
-        match poll_fn(|cx| self.poll(cx, movable.is_some_and(EndpointHandle::is_draining))).await {
+        let is_draining = || movable.is_some_and(EndpointHandle::is_draining);
+        let early = timeout(KEEPALIVE_DELAY, poll_fn(|cx| self.poll(cx, is_draining()))).await;
+        let end = match early {
+            Ok(end) => end,
+            Err(_) => {
+                self.upstream.transport.enable_keepalive();
+                poll_fn(|cx| self.poll(cx, is_draining())).await
+            }
+        };
+        match end {
             RelayEnd::Finished => {}
             RelayEnd::HalfClosed => self.finish_requests().await,
             RelayEnd::Detached => {
@@ -137,6 +148,7 @@ impl<'a> TcpRelay<'a> {
 
     fn poll(&mut self, cx: &mut Context<'_>, is_draining: bool) -> Poll<RelayEnd> {
         if !(is_draining && self.can_detach()) {
+            self.responses.is_last = self.requests.end == Some(CopyEnd::Closed);
             self.responses
                 .advance(cx, &mut self.upstream.transport, self.client, |bytes| {
                     self.tracker.server_bytes(bytes)
@@ -145,6 +157,7 @@ impl<'a> TcpRelay<'a> {
         if is_draining && self.can_detach() {
             return Poll::Ready(RelayEnd::Detached);
         }
+        self.requests.is_last = self.responses.end == Some(CopyEnd::Closed);
         self.requests
             .advance(cx, self.client, &mut self.upstream.transport, |bytes| {
                 let skipped = self.prefix.min(bytes.len());

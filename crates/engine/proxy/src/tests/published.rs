@@ -115,6 +115,39 @@ async fn either_side_receives_everything_after_its_half_close() {
 }
 
 #[tokio::test]
+async fn the_last_bytes_arrive_with_the_close_in_either_order() {
+    let upstreams = upstreams([web(|_| ()), ready(42)]);
+    for swap in [false, true] {
+        let (client, server) = connect(&upstreams, &backend(42, 0).await.0).await;
+        let (mut first, mut second) = if swap {
+            (server, client)
+        } else {
+            (client, server)
+        };
+        for bytes in [REQUEST, RESPONSE] {
+            first.write_all(bytes).await.unwrap();
+            first.shutdown().await.unwrap();
+            expect(&mut second, bytes).await;
+            assert_eq!(second.read(&mut [0]).await.unwrap(), 0);
+            std::mem::swap(&mut first, &mut second);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_bytes_before_a_reset_are_delivered() {
+    let upstreams = upstreams([web(|_| ()), ready(43)]);
+    let (mut client, mut server) = connect(&upstreams, &backend(43, 0).await.0).await;
+    // A reset before the relay runs would count as a failed connection attempt.
+    pass(&mut client, &mut server, b"HELO\r\n").await;
+    server.write_all(b"421 bye\r\n").await.unwrap();
+    sockets::reset(&server);
+    drop(server);
+    expect(&mut client, b"421 bye\r\n").await;
+    assert!(client.read(&mut [0]).await.is_err());
+}
+
+#[tokio::test]
 async fn a_refused_connection_goes_to_another_instance() {
     let upstreams = upstreams([web(|_| ()), ready(7), ready(8)]);
     let (listener, port) = backend(8, 0).await;

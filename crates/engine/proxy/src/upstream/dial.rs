@@ -11,7 +11,7 @@ use prism_services::EndpointState;
 use prism_tunnel::{TunnelError, TunnelStream};
 use prism_types::{PortProtocol, named};
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::endpoint::StreamGuard;
@@ -75,10 +75,11 @@ impl Upstreams {
     async fn dial_local(&self, address: Ipv4Addr, target: ServiceTarget) -> io::Result<TcpStream> {
         let connect = |loopback| async move {
             let (socket, host) = self.member_socket(address, TransportProtocol::Tcp, loopback)?;
-            sockets::tune(&socket)?;
-            TcpSocket::from_std_stream(socket.into())
-                .connect(SocketAddr::from((host, target.port)))
-                .await
+            // Routes pool their connections. `TcpRelay` enables keepalive on the others if they last.
+            if target.origin == TrafficOrigin::Route {
+                sockets::enable_keepalive(&socket)?;
+            }
+            sockets::connect(socket, SocketAddr::from((host, target.port))).await
         };
         match connect(false).await {
             Err(error)

@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use prism_tunnel::TunnelStream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use rustix::net::SendFlags;
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::endpoint::{StreamGuard, StreamUse};
@@ -27,6 +28,34 @@ impl StreamTransport {
             Self::Local(stream) => sockets::reset(stream),
             Self::Tunnel(stream) => stream.reset(),
         }
+    }
+
+    /// Detects a dead peer. A tunnel has its own keepalive.
+    pub(crate) fn enable_keepalive(&self) {
+        if let Self::Local(stream) = self
+            && let Err(error) = sockets::enable_keepalive(stream)
+        {
+            tracing::warn!("cannot enable TCP keepalive: {error}");
+        }
+    }
+
+    /// Writes the last bytes so that they share a segment with the FIN. The caller must write any
+    /// remainder, and then shut down or drop the stream at once.
+    pub(crate) fn poll_write_last(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if let Self::Local(stream) = &*self {
+            let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+            let sent = stream.try_io(Interest::WRITABLE, || {
+                rustix::net::send(stream, bytes, flags).map_err(io::Error::from)
+            });
+            if !matches!(&sent, Err(error) if error.kind() == io::ErrorKind::WouldBlock) {
+                return Poll::Ready(sent);
+            }
+        }
+        self.io().poll_write(cx, bytes)
     }
 
     fn io(&mut self) -> Pin<&mut dyn ByteStream> {

@@ -30,6 +30,8 @@ pub struct Group {
     files: Vec<OwnedFd>,
     /// Open files for joining the optional controllers that `applied` requires.
     join_files: Vec<OwnedFd>,
+    /// With v1, the open CPU time counter. It is read before and after every run.
+    cpu_usage: Option<OwnedFd>,
     /// The limits currently written to the cgroup.
     applied: Option<AppliedLimits>,
     /// Bytes still charged to the cgroup from earlier runs when this run started.
@@ -71,6 +73,7 @@ impl Group {
     pub fn close(&mut self) {
         self.files = Vec::new();
         self.join_files = Vec::new();
+        self.cpu_usage = None;
     }
 }
 
@@ -154,11 +157,14 @@ pub trait Driver {
     /// The kernel's count of the cgroup's CPU time, in microseconds.
     fn cpu_counter(&self, name: &str) -> Option<u64>;
 
+    /// Like [`Driver::cpu_counter`], but uses the group's open files to avoid the path lookup.
+    fn group_cpu_counter(&self, group: &Group) -> Option<u64>;
+
     /// CPU time since the run started. Unlike the counters of processes, it includes children that
     /// nobody waited for.
     fn run_cpu_us(&self, group: &Group) -> Option<u64> {
         let before = group.cpu_us_before?;
-        self.cpu_counter(&group.name)?.checked_sub(before)
+        self.group_cpu_counter(group)?.checked_sub(before)
     }
 
     /// Total CPU time used by the cgroup. Without kernel CPU accounting, some exited processes are
@@ -385,6 +391,13 @@ fn quota(milli: u64) -> (u64, u64) {
 
 fn read(path: &Path) -> Option<String> {
     fs::read_to_string(path).ok()
+}
+
+/// Reads the first 512 bytes of an open control file with one system call.
+fn read_at_start(file: BorrowedFd<'_>) -> Option<String> {
+    let mut buffer = [0u8; 512];
+    let n = rustix::io::pread(file, &mut buffer, 0).ok()?;
+    String::from_utf8(buffer[..n].to_vec()).ok()
 }
 
 fn read_number(path: &Path) -> Option<u64> {

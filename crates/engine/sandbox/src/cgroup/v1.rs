@@ -10,7 +10,9 @@ use prism_runtime::{Capability, Limits, Usage};
 
 use super::claim::{self, CgroupLock};
 use super::v2::{ensure_dir, write};
-use super::{AppliedLimits, CgroupOutcome, Driver, Freezer, Group, to_applied_limits};
+use super::{
+    AppliedLimits, CgroupOutcome, Driver, Freezer, Group, read_at_start, to_applied_limits,
+};
 
 /// Indexes into `Group::files`.
 const MEMORY_JOIN: usize = 0;
@@ -130,6 +132,11 @@ impl V1 {
         dirs.into_iter()
     }
 
+    fn cpu_usage_path(&self, name: &str) -> Option<PathBuf> {
+        let tree = self.cpuacct.as_ref().or(self.cpu.as_ref())?;
+        Some(tree.join(name).join("cpuacct.usage"))
+    }
+
     /// The cgroup's processes that are not yet in its cpuset.
     fn unpinned_pids(&self, name: &str, set: &Path) -> Vec<i32> {
         let pinned: HashSet<i32> = super::read_processes(&set.join("cgroup.procs"))
@@ -235,12 +242,6 @@ fn init_cpuset(dir: &Path) -> bool {
     })
 }
 
-fn read_at_start(file: BorrowedFd<'_>) -> Option<String> {
-    let mut buffer = [0u8; 512];
-    let n = rustix::io::pread(file, &mut buffer, 0).ok()?;
-    String::from_utf8(buffer[..n].to_vec()).ok()
-}
-
 fn open(path: &Path, write: bool) -> io::Result<OwnedFd> {
     fs::OpenOptions::new()
         .read(true)
@@ -269,6 +270,7 @@ impl Driver for V1 {
             name: name.to_owned(),
             files,
             join_files: Vec::new(),
+            cpu_usage: None,
             applied: None,
             inherited_bytes: 0,
             oom_kills_before: 0,
@@ -296,7 +298,12 @@ impl Driver for V1 {
                 .unwrap_or(0);
         }
         group.oom_kills_before = self.oom_kills(group);
-        group.cpu_us_before = self.cpu_counter(&group.name);
+        if group.is_open() && group.cpu_usage.is_none() {
+            // If `cpuacct` is mounted with `cpu`, the file exists only once a CPU limit was set.
+            let path = self.cpu_usage_path(&group.name);
+            group.cpu_usage = path.and_then(|path| open(&path, false).ok());
+        }
+        group.cpu_us_before = self.group_cpu_counter(group);
         group.pids_rejected_before = self.pids_rejected(group);
         Ok(())
     }
@@ -376,8 +383,15 @@ impl Driver for V1 {
     }
 
     fn cpu_counter(&self, name: &str) -> Option<u64> {
-        let dir = self.cpuacct.as_ref().or(self.cpu.as_ref())?.join(name);
-        super::read_number(&dir.join("cpuacct.usage")).map(|ns| ns / 1_000)
+        super::read_number(&self.cpu_usage_path(name)?).map(|ns| ns / 1_000)
+    }
+
+    fn group_cpu_counter(&self, group: &Group) -> Option<u64> {
+        let Some(file) = &group.cpu_usage else {
+            return self.cpu_counter(&group.name);
+        };
+        let ns: u64 = read_at_start(file.as_fd())?.trim().parse().ok()?;
+        Some(ns / 1_000)
     }
 
     fn pin(&self, name: &str, cpus: &[usize]) -> io::Result<()> {

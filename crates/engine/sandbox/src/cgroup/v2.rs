@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use prism_runtime::{Capability, Limits, Usage};
 
 use prism_sys::process;
+use rustix::fs::{Mode, OFlags};
 
 use super::claim::{self, CgroupLock};
 use super::{CgroupOutcome, Driver, Freezer, Group, base, to_applied_limits};
@@ -73,9 +74,22 @@ impl V2 {
         self.controllers.iter().any(|c| c == controller)
     }
 
+    /// Reads the start of a counter file. Opening it relative to the group's directory avoids a
+    /// path lookup for every run, and needs no further descriptors.
+    fn read_counters(&self, group: &Group, file: &str) -> Option<String> {
+        let Some(dir) = group.files.get(DIRECTORY) else {
+            return super::read(&self.parent.join(&group.name).join(file));
+        };
+        let flags = OFlags::RDONLY | OFlags::CLOEXEC;
+        let opened = rustix::fs::openat(dir, file, flags, Mode::empty()).ok()?;
+        super::read_at_start(opened.as_fd())
+    }
+
     /// Returns the cgroup's number of OOM kills and of OOM events caused by its own limit.
-    fn kills_and_ooms(&self, name: &str) -> [u64; 2] {
-        let events = super::read(&self.parent.join(name).join("memory.events")).unwrap_or_default();
+    fn kills_and_ooms(&self, group: &Group) -> [u64; 2] {
+        let events = self
+            .read_counters(group, "memory.events")
+            .unwrap_or_default();
         ["oom_kill", "oom"].map(|count| super::field(&events, count).unwrap_or(0))
     }
 }
@@ -132,6 +146,7 @@ impl Driver for V2 {
             name: name.to_owned(),
             files,
             join_files: Vec::new(),
+            cpu_usage: None,
             applied: None,
             inherited_bytes: 0,
             oom_kills_before: 0,
@@ -171,10 +186,12 @@ impl Driver for V2 {
             }
             group.applied = Some(new);
         }
-        let current = self.parent.join(&group.name).join("memory.current");
-        group.inherited_bytes = super::read_number(&current).unwrap_or(0);
-        [group.oom_kills_before, group.ooms_before] = self.kills_and_ooms(&group.name);
-        group.cpu_us_before = self.cpu_counter(&group.name);
+        let current = self.read_counters(group, "memory.current");
+        group.inherited_bytes = current
+            .and_then(|text| text.trim().parse().ok())
+            .unwrap_or(0);
+        [group.oom_kills_before, group.ooms_before] = self.kills_and_ooms(group);
+        group.cpu_us_before = self.group_cpu_counter(group);
         group.pids_rejected_before = self.pids_rejected(group);
         Ok(())
     }
@@ -196,21 +213,20 @@ impl Driver for V2 {
     }
 
     fn oom_kills(&self, group: &Group) -> u64 {
-        self.kills_and_ooms(&group.name)[0]
+        self.kills_and_ooms(group)[0]
     }
 
     fn pids_rejected(&self, group: &Group) -> u64 {
-        let events = self.parent.join(&group.name).join("pids.events");
-        let text = super::read(&events).unwrap_or_default();
+        let text = self.read_counters(group, "pids.events").unwrap_or_default();
         super::field(&text, "max").unwrap_or(0)
     }
 
     fn oom_events(&self, group: &Group) -> Option<u64> {
-        Some(self.kills_and_ooms(&group.name)[1])
+        Some(self.kills_and_ooms(group)[1])
     }
 
     fn outcome(&self, group: &Group) -> CgroupOutcome {
-        let [kills, ooms] = self.kills_and_ooms(&group.name);
+        let [kills, ooms] = self.kills_and_ooms(group);
         CgroupOutcome {
             // `memory.peak` covers the cgroup's whole lifetime, and a pooled cgroup serves many
             // runs. The caller uses its own per-run measurement instead.
@@ -245,6 +261,10 @@ impl Driver for V2 {
     fn cpu_counter(&self, name: &str) -> Option<u64> {
         let stat = super::read(&self.parent.join(name).join("cpu.stat"))?;
         super::field(&stat, "usage_usec")
+    }
+
+    fn group_cpu_counter(&self, group: &Group) -> Option<u64> {
+        super::field(&self.read_counters(group, "cpu.stat")?, "usage_usec")
     }
 
     fn pin(&self, name: &str, cpus: &[usize]) -> io::Result<()> {

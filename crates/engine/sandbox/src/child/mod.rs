@@ -453,8 +453,12 @@ fn wait_for_program(
             break exit.status;
         }
     };
-    while reap(false)?.is_some() {}
-    let has_orphans = process::has_children();
+    // Most programs leave no process behind, which one system call confirms.
+    let is_alone = has_no_children();
+    if !is_alone {
+        while reap(false)?.is_some() {}
+    }
+    let has_orphans = !is_alone && process::has_children();
     if has_orphans {
         let (cpu_us, peak) = usage.get();
         ctx.entry.set_exited_with_orphans(status, cpu_us, peak);
@@ -462,7 +466,7 @@ fn wait_for_program(
         while reap(true)?.is_some() {}
     }
     ctx.entry.set_fs_stats(root::scratch_stats(launch));
-    let reusable = status == 0 && !has_orphans && has_no_children() && can_reuse();
+    let reusable = status == 0 && !has_orphans && (is_alone || has_no_children()) && can_reuse();
     if reusable {
         ctx.entry.mark_reusable();
     }

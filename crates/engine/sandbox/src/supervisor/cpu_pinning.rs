@@ -15,6 +15,7 @@ use prism_sys::table::Entry;
 use prism_types::{Backoff, MilliCpu};
 
 use super::cpu_reservations::CpuReservations;
+use super::reuse::ReusableSandbox;
 use super::run::{Run, RunKind};
 use super::state::Supervisor;
 use crate::cgroup::Driver;
@@ -75,6 +76,23 @@ impl CpuPinning {
             reservations: CpuReservations::shared(processors::current_affinity()),
             ..Self::default()
         }
+    }
+
+    /// Moves a reusable sandbox's init to the CPUs reserved for its next task. Call it before waking
+    /// init. Otherwise init often wakes on a CPU where another task runs, and the program has to
+    /// migrate from there while its own CPU is idle.
+    pub fn move_init(&self, sandbox: Option<&mut ReusableSandbox>, task: &CpuContention) {
+        let Some(sandbox) = sandbox else {
+            return;
+        };
+        let was_pinned = std::mem::replace(&mut sandbox.is_pinned, task.reserved.is_some());
+        let cpus = match &task.reserved {
+            Some(reserved) => self.reservations.cpus(reserved),
+            None if was_pinned => self.reservations.all.clone(),
+            None => return,
+        };
+        // A failure only costs time, because the program sets its own affinity.
+        let _ = processors::set_affinity(sandbox.pid, &cpus);
     }
 
     /// When the next sample is due.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use prism_runtime::{RunEvent, RunObservation};
+use prism_types::RunId;
 
 use super::run::Run;
 use super::state::Supervisor;
@@ -21,13 +22,22 @@ const JOURNAL_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of batched events.
 const BATCH_EVENTS_MAX: usize = 256;
 
+/// A task's ID without its index and attempt. Cheaper than parsing the job's ID.
+fn job_prefix(id: &RunId) -> &str {
+    id.as_str().rsplitn(3, '.').last().unwrap_or_default()
+}
+
 impl Supervisor {
     /// Whether the pending events can be delayed, because enough tasks are queued to continue without the daemon.
     fn can_defer_events(&mut self) -> bool {
+        // This runs over the whole batch after every task, so look up each job's backlog only once.
+        let mut checked_job = None;
         let more_queued = self.events.len() < BATCH_EVENTS_MAX
             && self.events.iter().all(|event| match event {
                 RunEvent::Started { id, .. } | RunEvent::Exited { id, .. } => {
-                    self.events.len() < EVENTS_PER_QUEUED_TASK * self.queue.backlog_len(id)
+                    let job = job_prefix(id);
+                    checked_job.replace(job) == Some(job)
+                        || self.events.len() < EVENTS_PER_QUEUED_TASK * self.queue.backlog_len(id)
                 }
                 RunEvent::Restarted | RunEvent::Returned { .. } => false,
             });
@@ -107,5 +117,27 @@ impl Supervisor {
         } else if self.idle_since.is_none() {
             self.idle_since = Some(Instant::now());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_types::{JobId, TaskRef};
+
+    use super::*;
+
+    #[test]
+    fn only_tasks_of_one_job_share_a_prefix() {
+        let task = |job, index, attempt| {
+            RunId::task(TaskRef {
+                job,
+                index,
+                attempt,
+            })
+        };
+        let (job, other) = (JobId::new(1, 1), JobId::new(1, 2));
+        let first = task(job, 0, 1);
+        assert_eq!(job_prefix(&first), job_prefix(&task(job, 117, 2)));
+        assert_ne!(job_prefix(&first), job_prefix(&task(other, 0, 1)));
     }
 }

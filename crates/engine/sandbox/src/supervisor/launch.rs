@@ -150,10 +150,12 @@ impl Supervisor {
             }
             self.unpin(index);
             let pinning = self.reserve_cpus(index, cpu);
-            self.status_table[index].release();
-            if let Some(run) = self.run(index) {
+            if let Some(run) = self.runs[index].as_mut() {
+                self.pinning
+                    .move_init(run.reusable.as_deref_mut(), &pinning);
                 run.pinning = pinning;
             }
+            self.status_table[index].release();
             self.schedule_cpu_sample(index);
         }
     }
@@ -178,6 +180,8 @@ impl Supervisor {
             true => CpuContention::default(),
             false => self.reserve_cpus(index, launch.limits.cpu),
         };
+        let starts_now = reusable.as_deref_mut().filter(|_| !held);
+        self.pinning.move_init(starts_now, &pinning);
         let StartingRun {
             ends,
             stdio,

@@ -29,7 +29,7 @@ const INIT_OPEN_FILES: u32 = 64;
 /// A sandbox that runs several tasks in sequence.
 #[derive(Debug)]
 pub struct ReusableSandbox {
-    pid: u32,
+    pub(super) pid: u32,
     socket: OwnedFd,
     /// The sandbox's UTS namespace, set from its second task on.
     uts_namespace: Option<OwnedFd>,
@@ -39,6 +39,8 @@ pub struct ReusableSandbox {
     built: Instant,
     /// Whether a command or file transfer may have joined it. Init cannot see those processes.
     pub(super) was_entered: bool,
+    /// Whether init is pinned to the reserved CPUs of its latest task.
+    pub(super) is_pinned: bool,
     /// Total CPU time and peak process size of earlier tasks. The kernel includes them in the usage
     /// reported when init exits.
     earlier_usage: (u64, u64),
@@ -166,6 +168,7 @@ impl Supervisor {
             template: self.template.number,
             built: Instant::now(),
             was_entered: false,
+            is_pinned: false,
             earlier_usage: (0, 0),
         });
         sandbox.send_task(index, launch, stdio)?;

@@ -5,7 +5,7 @@ use std::fs;
 
 use prism_runtime::Isolation::Sandboxed;
 use prism_runtime::{InlineFile, Launch, Runtime, Volume};
-use prism_types::{ExitStatus, Millis, StopCause};
+use prism_types::{ExitStatus, MilliCpu, Millis, StopCause};
 
 use super::runs::{serial_task, wait_relaunching};
 use super::support::{Case, Node};
@@ -18,6 +18,10 @@ pub const CASES: &[Case] = &[
     (
         "each_task_has_its_own_pid_hostname_and_files",
         each_task_has_its_own_pid_hostname_and_files,
+    ),
+    (
+        "a_reused_init_follows_its_task_to_a_dedicated_cpu",
+        a_reused_init_follows_its_task_to_a_dedicated_cpu,
     ),
     (
         "no_state_leaks_to_the_next_task",
@@ -91,6 +95,26 @@ fn each_task_has_its_own_pid_hostname_and_files() {
     let limit = run(&node, (3, 1), "cat /proc/sys/kernel/pid_max", |_, _| {});
     if limit[0].1 == "4194304\n" {
         assert!(one.len() + other.len() < 80, "none was used again");
+    }
+}
+
+fn a_reused_init_follows_its_task_to_a_dedicated_cpu() {
+    let node = Node::new();
+    let script = "taskset -cp $$; taskset -cp 1";
+    let results = run(&node, (1, 12), script, |_, launch| {
+        launch.limits.cpu = MilliCpu(1_000)
+    });
+    let mut seen = BTreeSet::new();
+    for (init_pid, stdout) in &results {
+        let last_words = stdout.lines().filter_map(|line| line.rsplit(' ').next());
+        let cpus: Vec<&str> = last_words.collect();
+        assert_eq!(cpus.len(), 2, "{stdout}");
+        // A task gets no CPU of its own if other supervisors on this host have claimed them all.
+        let is_dedicated = cpus[0].parse::<usize>().is_ok();
+        let is_reused = !seen.insert(init_pid);
+        if is_dedicated && is_reused {
+            assert_eq!(cpus[0], cpus[1], "{results:?}");
+        }
     }
 }
 

@@ -40,6 +40,8 @@ def restore(hint: Any, value: Any) -> Any:
 
 def restore_recorded(hint: Any, value: Any) -> Any:
     """Like `restore`, for a value that an earlier program may have stored with more fields."""
+    if hint is Any or hint is type(value):
+        return value
     with suppress(TypeError, ValueError):
         return restore(hint, value)
     from ._removed_fields import prune
@@ -50,8 +52,10 @@ def restore_recorded(hint: Any, value: Any) -> Any:
 def store(hint: Any, value: Any, *, shared: bool = False) -> Any:
     """Return the JSON value from which `restore` rebuilds `value`, or raise `TypeError` with the cause."""
     if hint is Any or (hint is type(value) and hint in (type(None), bool, int, float, str, list, dict)):
+        if value is None or type(value) in (str, bool):
+            return value
         with suppress(TypeError, ValueError):
-            return value if type(value) is str else json.loads(dumps(value))
+            return json.loads(dumps(value).decode())
     from ._encode import encode
 
     return encode(hint, value, shared=shared)

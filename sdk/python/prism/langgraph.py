@@ -27,7 +27,7 @@ from .agents.attempt import run_step
 from .agents.pins import BOOKKEEPING
 from .agents.scope import Scope, current
 from .agents.session import Json, result_of
-from .agents.waits import Call, perform, waiting
+from .agents.waits import Call, Waiting, perform
 from .errors import PermanentError, StepCancelled, StepFailed, UsageError, describe
 
 __all__ = ["PrismSaver", "invoke"]
@@ -158,7 +158,7 @@ class _Invocation:
         try:
             with run.awake():
                 started = await in_thread(self._begin)
-                with waiting(run.session, Call("wait", (), _nothing)), streaming(run, force=self.stream):
+                with Waiting(run.session, Call("wait", (), _nothing)), streaming(run, force=self.stream):
                     output = await call_user(lambda: method(None if started else self.input, **self.options))
                 await in_thread(lambda: self.saver._finish(name, output))
         finally:

@@ -72,12 +72,15 @@ class Attempt:
 def _recordable(value: object, encode: Encoder = None) -> Any:
     """Return a value as a replay would see it."""
     try:
-        text = dumps(encode(value) if encode else value)
+        encoded = encode(value) if encode else value
+        if encoded is None or type(encoded) is bool:
+            return encoded
+        text = dumps(encoded)
     except (TypeError, ValueError) as error:
         raise PermanentError(f"cannot record the value: {error}") from error
     if len(text) > VALUE_BYTES_MAX:
         raise PermanentError(f"the value has {len(text)} bytes; keep data above 16 MiB in a file")
-    return json.loads(text.decode())
+    return encoded if type(encoded) is str else json.loads(text.decode())
 
 
 async def run_step(

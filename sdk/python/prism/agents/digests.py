@@ -23,6 +23,8 @@ class RecordedDigests:
 
     def select(self, label: str, hashed: str, inputs: object, name_of: Callable[[str], str]) -> str:
         """Return `hashed`, unless the journal has the call only under an earlier digest."""
+        if not self._unmatched:
+            return hashed
         name = name_of(hashed)
         unmatched = self._unmatched.get(name.rpartition(":")[0])
         if name in self._matched or not unmatched:

@@ -35,12 +35,15 @@ class Mutations:
         """Return the value to record, which is usually the result itself."""
         self._executed = True
         edits = self._edits()
+        # A result with the reserved key is wrapped too, so that outside data never counts as changes.
+        is_reserved = isinstance(result, dict) and _CHANGES in result
+        if not edits and not is_reserved:
+            return result
         whole = {"result": result, _CHANGES: {"step": digest(self._step), self._FIELD: edits}}
         if edits and len(dumps(whole)) > VALUE_BYTES_MAX:
             self._warn(", ".join(self._arguments), "it exceeds 16 MiB")
             edits.clear()
-        # A result with the reserved key is wrapped too, so that outside data never counts as changes.
-        return whole if edits or (isinstance(result, dict) and _CHANGES in result) else result
+        return whole if edits or is_reserved else result
 
     def _edits(self) -> list[Any]:
         changes = list(self._snapshot.changes()) if self._snapshot else []

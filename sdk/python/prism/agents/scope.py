@@ -11,6 +11,7 @@ import sys
 import threading
 from collections.abc import Callable
 from contextvars import ContextVar, Token
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from .._dual import block
@@ -145,6 +146,7 @@ class Scope:
             raise UsageError(f"{operation} cannot save the directory inside step {self.writer}; move it out")
 
 
+@lru_cache(maxsize=256)
 def segment(label: str) -> str:
     """Escape and shorten a label for use in a name."""
     name = label.translate(_ESCAPES)

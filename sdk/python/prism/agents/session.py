@@ -140,7 +140,7 @@ class Session:
             await self.cancellations.flush()
         try:
             blocks = name == "step" and BLOCKING.get() and body["name"] not in self.history
-            if blocks or name in ("stash", "complete"):
+            if self.history.queued and (blocks or name in ("stash", "complete")):
                 await self._report_queued_steps()
             return await self.send(name, body)
         except (Cancelled, Stopped) as error:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Literal
 
 from .._dual import BLOCKING, Async
@@ -42,25 +41,28 @@ class Call:
         self.passive = False
 
 
-@contextmanager
-def waiting(session: Session, call: Call) -> Iterator[None]:
-    """Mark the time during which the program waits for a call. Read-only methods can run meanwhile."""
-    session.waiting[call] = threading.get_ident() if BLOCKING.get() else None
-    try:
-        if session.queries:
-            session.queries.note_wait()
-        yield
-    finally:
-        if session.queries:
-            session.queries.end_wait(call)
+class Waiting:
+    """Marks the time during which the program waits for a call. Read-only methods can run meanwhile."""
+
+    def __init__(self, session: Session, call: Call) -> None:
+        self._session, self._call = session, call
+
+    def __enter__(self) -> None:
+        self._session.waiting[self._call] = threading.get_ident() if BLOCKING.get() else None
+        if self._session.queries:
+            self._session.queries.note_wait()
+
+    def __exit__(self, *_: object) -> None:
+        if self._session.queries:
+            self._session.queries.end_wait(self._call)
         else:
-            del session.waiting[call]
+            del self._session.waiting[self._call]
 
 
 async def perform(scope: Scope, call: Call) -> Json:
     """Return the call's reply at the same point of the program in every run."""
     session, call.cleanup = scope.session, scope.cleanup
-    with waiting(session, call):
+    with Waiting(session, call):
         if scope.is_ordered():
             if not BLOCKING.get():
                 from .dispatcher import dispatcher_of

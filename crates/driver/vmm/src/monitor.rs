@@ -37,6 +37,9 @@ impl MonitorConfig {
             // Timer calibration and checks fail when the emulator is descheduled.
             words.extend(["tsc=reliable".into(), "no_timer_check".into()]);
             words.extend(tsc_khz.map(|khz| format!("tsc_early_khz={khz}")));
+            // With one CPU, the kernel patches out thousands of lock prefixes at boot. Each patch
+            // flushes the emulator's TLB, and a prefix costs little on a single emulated CPU.
+            words.push("noreplace-smp".into());
         }
         if let Boot::Kernel { parameters, .. } = &self.machine.boot {
             words.extend_from_slice(parameters);
@@ -98,5 +101,40 @@ pub trait Monitor: Debug + Send + Sync {
     /// After the process has exited, returns the cause that it announced.
     fn shutdown_cause(&self) -> Option<ShutdownCause> {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn command_line(accelerator: Accelerator) -> String {
+        let config = MonitorConfig {
+            program: "qemu".into(),
+            machine: Machine {
+                accelerator,
+                cpus: 1,
+                nested_virtualization: false,
+                memory_mib: 128,
+                boot: Boot::Kernel {
+                    kernel: "/kernel".into(),
+                    initramfs: "/initramfs".into(),
+                    parameters: Vec::new(),
+                },
+                disks: Vec::new(),
+                interfaces: Vec::new(),
+                shares: Vec::new(),
+            },
+            sockets: "/s".into(),
+            restore: None,
+        };
+        config.kernel_command_line(&[])
+    }
+
+    #[test]
+    fn only_an_emulated_guest_keeps_its_lock_prefixes() {
+        let emulated = Accelerator::Emulated { tsc_khz: None };
+        assert!(command_line(emulated).contains("noreplace-smp"));
+        assert!(!command_line(Accelerator::Kvm).contains("noreplace-smp"));
     }
 }

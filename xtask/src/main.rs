@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bench;
 mod fuzz;
 mod package;
 mod plots;
@@ -41,6 +42,10 @@ usage: cargo xtask COMMAND
   fix                               format everything
   bench NAME [--json]               run one bench; it prints one JSON object
   bench --list                      name the benches
+  bench --all                       run the benches for hours, and write the figures of performance.md and the README
+        --resume                    reuse complete saved results from the same source tree
+        --kept                      run nothing, and use the saved results
+        --check                     use quick runs, and only print the tables
   torture [--minutes N] [--seed S]  load, kills and faults at random, checked against what was acknowledged
   chaos [--minutes N] [--seed S] [--store raft|etcd]
                                     three servers and five workers in network namespaces: kills, pauses, partitions, NAT,
@@ -74,30 +79,7 @@ fn run() -> Result<ExitCode> {
         Some("docs") => reference::write(&repo),
         Some("fuzz") => fuzz::main(&repo, &args[1..]),
         Some("fix") => run_foreground(repo.cargo().args(["fmt", "--all"])),
-        Some("bench") => {
-            // Some benchmarks run the real server, which they find next to the bench binary.
-            // Building them together shares the compiled libraries.
-            let bench = std::env::current_exe()?.with_file_name("../release/prism-bench");
-            let built = repo
-                .cargo()
-                .args(["build", "--release", "--quiet", "--workspace"])
-                .args([
-                    "--bin",
-                    "prismd",
-                    "--bin",
-                    "prismctl",
-                    "--bin",
-                    "prism-vm",
-                    "--bin",
-                    "prism-bench",
-                ])
-                .status();
-            if !built.context("cargo could not be started")?.success() {
-                bail!("it does not build; nothing was measured");
-            }
-            let mut bench = std::process::Command::new(bench);
-            run_foreground(bench.current_dir(&repo.root).args(&args[1..]))
-        }
+        Some("bench") => bench::main(&repo, &args[1..]),
         Some("torture") => torture::main(&repo, &args[1..]),
         Some("chaos") => torture::chaos(&repo, &args[1..]),
         Some("package") => package::main(&repo, &args[1..]),
@@ -117,7 +99,8 @@ fn run() -> Result<ExitCode> {
 
 /// Runs a command with inherited stdio and returns its exit code.
 fn run_foreground(command: &mut Command) -> Result<ExitCode> {
-    let status = command.status().context("cargo could not be started")?;
+    let status = command.status();
+    let status = status.with_context(|| format!("starting {:?}", command.get_program()))?;
     let code = status.code().and_then(|c| u8::try_from(c).ok());
     Ok(ExitCode::from(code.unwrap_or(1)))
 }

@@ -8,11 +8,10 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::bench;
+use crate::bench::saved::{DIR, ResultStore};
 use crate::repo::Repo;
 use chart::{Chart, Series};
-
-/// Directory for results and plots.
-const DIR: &str = "docs/reference/performance";
 
 /// Extracts a value from a point of a curve, if present.
 type ValueFn = fn(&Value) -> Option<f64>;
@@ -116,47 +115,29 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
         [flag] if flag == "--kept" => true,
         _ => bail!("usage: cargo xtask plots [--kept]"),
     };
-    let dir = repo.root.join(DIR);
-    std::fs::create_dir_all(&dir)?;
-    let mut measured = Vec::new();
-    for plot in PLOTS {
-        let path = dir.join(format!("{}.json", plot.bench));
-        if !use_saved && !measured.contains(&plot.bench) {
-            std::fs::write(&path, run(repo, plot.bench)?)?;
-            measured.push(plot.bench);
-        }
-        let text = std::fs::read_to_string(&path)
-            .with_context(|| format!("{} is not there: run `cargo xtask plots`", path.display()))?;
-        let result: Value = serde_json::from_str(&text)?;
-        let svg = draw(plot, &result)?;
-        let file = format!("{}.svg", plot.file);
-        std::fs::write(dir.join(&file), svg)?;
-        println!("{DIR}/{file}");
+    let store = ResultStore::open(repo, false)?;
+    if !use_saved {
+        bench::measure(repo, &store, &benches())?;
     }
+    bench::write_files(repo, draw_all(&store)?)?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs a benchmark and returns its result as pretty-printed JSON.
-fn run(repo: &Repo, bench: &str) -> Result<String> {
-    let out = repo
-        .cargo()
-        .args([
-            "run",
-            "--release",
-            "--quiet",
-            "-p",
-            "prism-bench",
-            "--",
-            bench,
-        ])
-        .stderr(std::process::Stdio::inherit())
-        .output()
-        .context("cargo could not be started")?;
-    if !out.status.success() {
-        bail!("{bench} did not finish; nothing was drawn of it");
+/// The benchmarks that have a plot.
+pub fn benches() -> Vec<&'static str> {
+    let mut names: Vec<&str> = PLOTS.iter().map(|plot| plot.bench).collect();
+    names.dedup();
+    names
+}
+
+/// Returns each plot's path from the repository root and its SVG.
+pub fn draw_all(store: &ResultStore) -> Result<Vec<(String, String)>> {
+    let mut files = Vec::new();
+    for plot in PLOTS {
+        let svg = draw(plot, &store.load(plot.bench)?)?;
+        files.push((format!("{DIR}/{}.svg", plot.file), svg));
     }
-    let result: Value = serde_json::from_slice(&out.stdout)?;
-    Ok(serde_json::to_string_pretty(&result)? + "\n")
+    Ok(files)
 }
 
 fn draw(plot: &Plot, result: &Value) -> Result<String> {

@@ -15,7 +15,7 @@ mod metrics;
 mod openapi;
 mod permissions;
 mod spec;
-mod template;
+pub mod template;
 
 use std::path::Path;
 

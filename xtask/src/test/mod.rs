@@ -10,7 +10,7 @@ mod kvm;
 pub mod machines;
 mod options;
 mod readme;
-mod released;
+pub mod released;
 mod remote_only;
 mod report;
 mod runner;

@@ -1,17 +1,21 @@
-//! Provides the released binaries that the upgrade tests start from.
+//! Provides the released binaries that the upgrade tests start from and that benchmarks compare with.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use super::session::{BUILD_TIMEOUT, Session};
+use crate::process;
+use crate::repo::Repo;
 
 /// An earlier release that tests upgrade from.
 pub struct Release {
     /// Names a directory with the release's `prismd` and `prismctl`.
     pub variable: &'static str,
+    /// The benchmark that compares the checkout with this release.
+    pub bench: &'static str,
     commit: &'static str,
     /// The group of each such test, and the start of its label.
     tests: &'static [(&'static str, &'static str)],
@@ -21,11 +25,13 @@ pub struct Release {
 pub const RELEASES: [Release; 2] = [
     Release {
         variable: "PRISM_RELEASED_BIN_DIR",
+        bench: "sandbox-start",
         commit: "2cf3f6e3e0d0991aa9bfdbf69a891bae064962eb",
         tests: &[("cluster", "prism-e2e upgrade::three_servers_")],
     },
     Release {
         variable: "PRISM_AGENTS_RELEASED_BIN_DIR",
+        bench: "python-upload",
         commit: "97f93f767db78b53eef9bc0031677425ddef0cb9",
         tests: &[
             ("agents", "prism-e2e agents::replay::released_"),
@@ -48,16 +54,17 @@ impl Release {
 }
 
 /// The directory in the release's variable, or else a cached build of its commit.
-pub fn binaries(session: &Session<'_>, release: &Release) -> Result<PathBuf> {
+pub fn binaries(repo: &Repo, release: &Release) -> Result<PathBuf> {
     let (variable, commit) = (release.variable, release.commit);
     if let Some(directory) = std::env::var_os(variable).filter(|value| !value.is_empty()) {
         return fs::canonicalize(&directory).with_context(|| format!("{variable}={directory:?}"));
     }
-    let cache = session.repo.root.join("target/released").join(commit);
+    let cache = repo.root.join("target/released").join(commit);
     if cache.is_dir() {
         return Ok(cache);
     }
-    let built = build(session, commit).with_context(|| {
+    let scratch = tempfile::tempdir()?;
+    let built = build(repo, commit, scratch.path()).with_context(|| {
         format!("building commit {commit}; set {variable} to use existing binaries")
     })?;
     let partial = cache.with_extension("partial");
@@ -70,21 +77,22 @@ pub fn binaries(session: &Session<'_>, release: &Release) -> Result<PathBuf> {
 }
 
 /// Builds outside the checkout, whose cargo configuration would otherwise apply.
-fn build(session: &Session<'_>, commit: &str) -> Result<PathBuf> {
+fn build(repo: &Repo, commit: &str, scratch: &Path) -> Result<PathBuf> {
     let run = |command: &mut Command| -> Result<()> {
-        let ended = session.run_within(command, BUILD_TIMEOUT)?;
+        let ended = process::run(command, scratch, BUILD_TIMEOUT)?;
         ensure!(ended.ok, "{:?}: {}", command.get_program(), ended.output);
         Ok(())
     };
-    let source = session.directory()?;
+    let source = scratch.join("source");
+    fs::create_dir(&source)?;
     run(Command::new("git")
-        .current_dir(&session.repo.root)
+        .current_dir(&repo.root)
         .args(["archive", commit, "--output"])
         .arg(source.join("source.tar")))?;
     run(Command::new("tar")
         .current_dir(&source)
         .args(["-xf", "source.tar"]))?;
-    let mut cargo = session.repo.cargo();
+    let mut cargo = repo.cargo();
     cargo
         .current_dir(&source)
         .env_remove("RUSTC_WORKSPACE_WRAPPER");

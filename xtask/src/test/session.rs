@@ -105,7 +105,7 @@ impl<'a> Session<'a> {
         }
         for release in &super::released::RELEASES {
             if release.is_needed(self) {
-                let directory = super::released::binaries(self, release)?;
+                let directory = super::released::binaries(self.repo, release)?;
                 self.released.push((release.variable, directory));
             }
         }

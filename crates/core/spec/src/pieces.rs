@@ -35,7 +35,7 @@ impl ContentRange {
         }
     }
 
-    /// Groups ranges into batches, splitting those that do not fit.
+    /// Groups ranges into batches, splitting only those that are larger than a batch.
     pub fn batches(ranges: impl IntoIterator<Item = Self>) -> impl Iterator<Item = Vec<Self>> {
         let (mut ranges, mut remainder) = (ranges.into_iter(), None::<Self>);
         std::iter::from_fn(move || {
@@ -44,6 +44,11 @@ impl ContentRange {
                 && batch.len() < BATCH_PIECES
                 && let Some(mut piece) = remainder.take().or_else(|| ranges.next())
             {
+                // A whole file is cheaper to store than its chunks.
+                if piece.length > bytes_left && piece.length <= BATCH_BYTES {
+                    remainder = Some(piece);
+                    break;
+                }
                 if piece.length > bytes_left {
                     remainder = Some(Self {
                         offset: piece.offset + bytes_left,

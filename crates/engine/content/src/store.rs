@@ -1,9 +1,9 @@
-//! The node's object store. Objects stay in `SCOPE/partial/SHA256` until complete and verified,
-//! then move to `SCOPE/objects/SHA256`.
+//! The node's object store. Verified objects are in `SCOPE/objects/SHA256`. Those that arrive in
+//! chunks stay in `SCOPE/partial/SHA256` until they are complete.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -125,13 +125,38 @@ impl Scope {
             ));
         }
         private_dir(&self.0.join("objects"))?;
-        let _lock = FileLock::directory(&self.0.join("partial"))?;
-        let mut completed = BTreeMap::new();
+        let (objects, mut staged, mut chunks) = (self.objects(), BTreeMap::new(), Vec::new());
+        // Whole files are verified, written and synced without the lock, so that batches overlap.
         for piece in batch {
-            let (sha256, bytes) = (
-                &piece.sha256,
-                data.split_off(..piece.length as usize).unwrap_or_default(),
-            );
+            let sha256 = piece.sha256.as_str();
+            let bytes = data.split_off(..piece.length as usize).unwrap_or_default();
+            if piece.length < piece.size {
+                chunks.push((piece, bytes));
+            } else if objects.touch(sha256).is_err() {
+                prism_objects::verify_bytes(bytes, sha256)?;
+                let (temporary, mut file) = objects.stage()?;
+                file.write_all(bytes)?;
+                staged.insert(sha256, temporary);
+            }
+        }
+        prism_fs::sync_batch(&Vec::from_iter(staged.values().map(|path| &path.0)))?;
+        let _lock = FileLock::directory(&self.0.join("partial"))?;
+        for (sha256, mut temporary) in staged {
+            // Replacing an object that a concurrent upload stored would detach it from its pins.
+            let object = objects.path(sha256);
+            if !object.exists() {
+                fs::rename(&temporary.0, object)?;
+                temporary.0.clear();
+            }
+        }
+        self.write_chunks(&chunks)
+    }
+
+    /// Adds chunks to partial objects, and publishes the completed ones. The caller holds the lock.
+    fn write_chunks(&self, chunks: &[(&ContentRange, &[u8])]) -> io::Result<()> {
+        let mut completed = BTreeMap::new();
+        for &(piece, bytes) in chunks {
+            let sha256 = &piece.sha256;
             let Some(received) = self
                 .missing_from(sha256)?
                 .filter(|_| !completed.contains_key(sha256))
@@ -252,5 +277,35 @@ mod tests {
             assert_eq!(scope.missing_from(&sha).unwrap(), resume_at);
         }
         assert_eq!(scope.read(&rest).unwrap(), b"cdef");
+    }
+
+    #[test]
+    fn whole_files_are_verified_and_leave_no_temporary_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let scope = Store(dir.path().into()).scope("a").unwrap();
+        let batch = ["ab", "cd", "ab", ""].map(|text| {
+            let (sha, size) = prism_objects::sha256_of(text.as_bytes()).unwrap();
+            ContentRange::rest(&sha, size, 0)
+        });
+        let stored = || entries(&dir.path().join("a/objects")).count();
+        let error = scope.write(&batch, b"abcXab").unwrap_err();
+        assert!(prism_objects::DigestMismatch::is_cause_of(&error));
+        assert_eq!(stored(), 0);
+        scope.write(&batch, b"abcdab").unwrap();
+        assert_eq!(stored(), 3);
+        assert_eq!(scope.read(&batch).unwrap(), b"abcdab");
+    }
+
+    #[test]
+    fn batches_split_only_files_that_are_larger_than_a_batch() {
+        let sizes = [BATCH_BYTES - 1, 2, BATCH_BYTES + 1];
+        let lengths: Vec<Vec<u64>> =
+            ContentRange::batches(sizes.map(|size| ContentRange::rest("", size, 0)))
+                .map(|batch| batch.iter().map(|range| range.length).collect())
+                .collect();
+        assert_eq!(
+            lengths,
+            [vec![BATCH_BYTES - 1], vec![2, BATCH_BYTES - 2], vec![3]]
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
 
-use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256, digest};
 
 /// Received content does not match the digest under which it was sent.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +45,20 @@ pub fn verify(path: &Path, sha256: &str) -> io::Result<()> {
         return Ok(());
     }
     fs::remove_file(path)?;
-    let mismatch = DigestMismatch(sha256.to_owned());
-    Err(io::Error::new(io::ErrorKind::InvalidData, mismatch))
+    Err(mismatch(sha256))
+}
+
+/// Checks received bytes. If their digest differs, reports a [`DigestMismatch`].
+pub fn verify_bytes(bytes: &[u8], sha256: &str) -> io::Result<()> {
+    match hex::encode(digest(&SHA256, bytes)) == sha256 {
+        true => Ok(()),
+        false => Err(mismatch(sha256)),
+    }
+}
+
+fn mismatch(sha256: &str) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        DigestMismatch(sha256.to_owned()),
+    )
 }

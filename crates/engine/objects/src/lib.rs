@@ -12,7 +12,7 @@ mod tests;
 use std::path::PathBuf;
 
 pub use collect::{UseTime, pin};
-pub use digest::{DigestMismatch, sha256_of, verify};
+pub use digest::{DigestMismatch, sha256_of, verify, verify_bytes};
 
 /// The mode of received and adopted objects.
 pub const INITIAL_MODE: u32 = 0o600;

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 import sys
 import threading
 import time
@@ -17,6 +18,7 @@ from .uploads import file_entry, upload_manifest
 
 _SYSTEM = ("/usr", "/bin", "/etc")  # Tasks get these from their node.
 _CONDA_STORES = ("envs", "pkgs")
+_STANDARD_TESTS = re.compile(r"lib/python[^/]*/test(/|$)")
 _REUSE_SECONDS = 3600  # The server keeps unused content for a day.
 
 
@@ -58,6 +60,17 @@ def _cached_entry(name: str, path: str, modified_ns: int, changed_ns: int) -> di
     return {**file_entry(name, Path(path)), "modified": max(0, modified_ns // 1_000_000)}
 
 
+def _is_unneeded_cache(name: str, path: str) -> bool:
+    """Return whether a file is optimised or test bytecode, which Python can compile again if needed."""
+    package, separator, cache = name.rpartition("/__pycache__/")
+    if not separator or not cache.endswith(".pyc"):
+        return False
+    is_test = "tests" in package.split("/") or _STANDARD_TESTS.match(package) is not None
+    if not is_test and (sys.flags.optimize or ".opt-" not in cache):
+        return False
+    return (Path(path).parent.parent / (cache.partition(".")[0] + ".py")).is_file()
+
+
 def _entries(directory: str, prefix: str, mounted: list[str]) -> Iterator[dict[str, Any]]:
     children = {child.name: child for child in os.scandir(directory)}
     for child in children.values():
@@ -72,7 +85,7 @@ def _entries(directory: str, prefix: str, mounted: list[str]) -> Iterator[dict[s
             yield {"path": name, "link": os.readlink(child)}
         elif child.is_dir():
             yield from _entries(child.path, name + "/", mounted)
-        elif child.is_file():
+        elif child.is_file() and not _is_unneeded_cache(name, child.path):
             yield _cached_entry(name, child.path, child.stat().st_mtime_ns, child.stat().st_ctime_ns)
 
 

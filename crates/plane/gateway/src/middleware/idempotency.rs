@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Response, header::ETAG, request::Parts};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use prism_api::{KEY_MAX, Payload, Replay, Route};
+use prism_api::{KEY_MAX, Op, Payload, Replay, Route};
 use prism_control::Control;
 use prism_state::{IdempotencyKey, Reply};
 use prism_types::{Name, Noun, Outcome, Reason, TokenId};
@@ -58,6 +58,11 @@ pub(crate) async fn key_of(
         // These keys never outlive their leader, so no legacy digest is needed.
         let hasher = match route.policy.direct_body {
             true => canonical.chain_update(upload::digest(&parts.headers, body)),
+            // The first line lists the digests that the rest is checked against.
+            false if route.op == Op::ContentWrite => {
+                let mut lines = body.split(|byte| *byte == b'\n');
+                canonical.chain_update(lines.next().unwrap_or_default())
+            }
             false => canonical.chain_update(body),
         };
         let digest = hasher.finalize().into();

@@ -1,7 +1,9 @@
 //! Collects a project's directory and environment for upload to a server.
 
 mod activation;
+mod bytecode;
 pub mod environment;
+mod hashing;
 mod job_words;
 mod outputs;
 mod packages;

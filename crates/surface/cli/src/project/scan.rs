@@ -1,7 +1,7 @@
 //! Builds the manifest of a directory. Digests in large directories are cached by inode and ctime.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use prism_objects::sha256_of;
 use prism_spec::{Manifest, ManifestEntry, limits};
 use prism_types::TimeMs;
 
-use super::{Progress, note};
+use super::{bytecode, hashing, note};
 
 /// Tool metadata that is excluded from a project.
 const EXCLUDED_NAMES: &[&str] = &[
@@ -27,7 +27,7 @@ const CACHE_THRESHOLD_BYTES: u64 = 32 << 20;
 
 type ScannedFiles = BTreeMap<String, Metadata>;
 
-fn path_error(path: &Path) -> impl Fn(io::Error) -> io::Error {
+pub(super) fn path_error(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |e| io::Error::other(format!("{}: {e}", path.display()))
 }
 
@@ -66,8 +66,18 @@ fn walk_reporting(
     Ok(found)
 }
 
+/// The key of a file in the digest cache.
+fn cache_key(path: &str, meta: &Metadata) -> String {
+    let (inode, size) = (meta.ino(), meta.len());
+    format!(
+        "{inode} {size} {}.{} {path}",
+        meta.ctime(),
+        meta.ctime_nsec()
+    )
+}
+
 pub(crate) fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
-    let (mut done, total) = (0, found.values().map(Metadata::len).sum());
+    let total: u64 = found.values().map(Metadata::len).sum();
     let name = sha256_of(root.canonicalize()?.as_os_str().as_encoded_bytes())?.0;
     let cache_file = prism_local::cache::cache_dir()
         .filter(|_| total >= CACHE_THRESHOLD_BYTES)
@@ -76,12 +86,15 @@ pub(crate) fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest>
         .as_ref()
         .and_then(|file| serde_json::from_slice(&fs::read(file).ok()?).ok())
         .unwrap_or_default();
-    let (mut digests, mut manifest, mut progress, started) = (
-        BTreeMap::new(),
-        Manifest::default(),
-        Progress::new(),
-        crate::server::now().0,
-    );
+    let started = crate::server::now().0;
+    let mut uncached = Vec::new();
+    for (path, meta) in &found {
+        if meta.is_file() && !cached.contains_key(&cache_key(path, meta)) {
+            uncached.push((path.as_str(), meta.len()));
+        }
+    }
+    let mut hashed = hashing::hash_files(root, &uncached)?;
+    let (mut digests, mut manifest) = (BTreeMap::new(), Manifest::default());
     for (path, meta) in found {
         let (absolute, mut entry) = (
             root.join(&path),
@@ -93,24 +106,13 @@ pub(crate) fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest>
         if meta.is_symlink() {
             entry.link = Some(fs::read_link(&absolute)?.display().to_string());
         } else if meta.is_file() {
-            let stamp = format!(
-                "{} {} {}.{} {}",
-                meta.ino(),
-                meta.len(),
-                meta.ctime(),
-                meta.ctime_nsec(),
-                entry.path
-            );
-            let (sha256, size) = cached
-                .get(&stamp)
-                .map_or_else(
-                    || File::open(&absolute).and_then(sha256_of),
-                    |sha256| Ok((sha256.clone(), meta.len())),
-                )
-                .map_err(path_error(&absolute))?;
+            let key = cache_key(&entry.path, &meta);
+            let (sha256, size) = hashed
+                .remove(&entry.path)
+                .unwrap_or_else(|| (cached[&key].clone(), meta.len()));
             // Do not cache recently changed files. Another change in the same clock tick would go unnoticed.
             if meta.ctime().unsigned_abs() + 2 < started / 1_000 {
-                digests.insert(stamp, sha256.clone());
+                digests.insert(key, sha256.clone());
             }
             (entry.sha256, entry.size, entry.executable) =
                 (Some(sha256), size, meta.mode() & 0o100 != 0);
@@ -118,8 +120,6 @@ pub(crate) fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest>
                 u64::try_from(meta.mtime() * 1_000 + meta.mtime_nsec() / 1_000_000).unwrap_or(0),
             );
         }
-        done += meta.len();
-        progress.report(&format!("reading {}", root.display()), done, total);
         manifest.entries.push(entry);
     }
     if let Some(file) = cache_file.filter(|_| digests != cached) {
@@ -164,8 +164,9 @@ pub(crate) fn bind_source(
     Ok(manifest)
 }
 
-/// Builds the manifest of an environment, without `.git` or conda's package cache and nested environments.
-pub(super) fn environment(root: &Path) -> io::Result<Manifest> {
+/// Builds the manifest of an environment, without `.git`, unneeded bytecode caches, or conda's
+/// package cache and nested environments. `is_optimised` says whether the job uses `python -O`.
+pub(super) fn environment(root: &Path, is_optimised: bool) -> io::Result<Manifest> {
     let is_conda = root.join("conda-meta").is_dir();
     let is_included = move |entry: &ignore::DirEntry| {
         entry.depth() > 1
@@ -175,15 +176,21 @@ pub(super) fn environment(root: &Path) -> io::Result<Manifest> {
                         .iter()
                         .any(|name| entry.file_name() == *name))
     };
-    manifest(
+    let mut found = walk(
         root,
-        walk(
-            root,
-            WalkBuilder::new(root)
-                .standard_filters(false)
-                .filter_entry(is_included),
-        )?,
-    )
+        WalkBuilder::new(root)
+            .standard_filters(false)
+            .filter_entry(is_included),
+    )?;
+    let is_unneeded = |path: &&String| {
+        bytecode::source_of_unneeded(path, is_optimised)
+            .is_some_and(|source| found.contains_key(&source))
+    };
+    let unneeded: Vec<String> = found.keys().filter(is_unneeded).cloned().collect();
+    for path in &unneeded {
+        found.remove(path);
+    }
+    manifest(root, found)
 }
 
 /// Builds the manifest of the packages in a source directory: files that are not ignored, plus

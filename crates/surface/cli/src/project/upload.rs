@@ -7,18 +7,22 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::try_join_all;
+use parking_lot::Mutex;
 use prism_api::{ContentsOffer, MissingContent, routes};
-use prism_spec::{ContentRange, Manifest, Submission, VolumeSpec};
+use prism_spec::{BATCH_BYTES, ContentRange, Manifest, ManifestEntry, Submission, VolumeSpec};
 use prism_types::{FailureCause, Right};
 use serde_json::Value;
 
-use super::{Progress, add_tree, note, scan};
+use super::{Progress, add_tree, bytecode, note, scan};
 use crate::exit::Failure;
 use crate::output::human;
 use crate::server::Server;
 
 /// Maximum number of digests in one request.
 const DIGESTS_PER_REQUEST: usize = 8_000;
+/// Maximum number of concurrent uploads. The server hashes some batches while it syncs others.
+const STREAMS_MAX: u64 = 4;
 /// How long a server may take to check a large file.
 pub const VERIFY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
 
@@ -78,6 +82,7 @@ pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), 
         || !submission.local.environments.is_empty()
             && !crate::offload_args::may_leave(&submission.spec)
             && can_mount_local_dirs(server).await == Some(true);
+    let is_optimised = bytecode::is_optimised(&submission.spec);
     for dir in std::mem::take(&mut submission.local.environments) {
         if can_mount {
             submission.spec.volumes.push(VolumeSpec {
@@ -86,7 +91,7 @@ pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), 
                 read_only: true,
             });
         } else {
-            let manifest = scan::environment(Path::new(&dir))
+            let manifest = scan::environment(Path::new(&dir), is_optimised)
                 .map_err(|e| Failure::file(format!("cannot read the environment {dir}: {e}")))?;
             add_tree(submission, Path::new(&dir), manifest, &dir);
         }
@@ -132,7 +137,8 @@ pub async fn send(
     manifest: &Manifest,
     blobs: &BTreeMap<String, Arc<[u8]>>,
 ) -> Result<(), Failure> {
-    let (listing, manifest_digest) = (manifest.to_bytes(), manifest.tree_at("").sha256);
+    let listing = manifest.to_bytes();
+    let manifest_digest = prism_types::Digest::of(&listing).to_string();
     let files: BTreeMap<_, _> = manifest.files().collect();
     let all = Vec::from_iter(
         files
@@ -151,44 +157,96 @@ pub async fn send(
             .iter()
             .map(|it| ContentRange::rest(&it.sha256, size(&it.sha256), it.offset)),
     );
-    let (mut done, total, mut progress) = (
-        0,
-        missing.iter().map(|range| range.length).sum(),
-        Progress::new(),
-    );
-    for batch in ContentRange::batches(missing) {
-        let mut body = format!("{}\n", serde_json::json!(batch)).into_bytes();
-        for range in &batch {
-            let (offset, length) = (range.offset, range.length);
-            let start = body.len();
-            body.resize(start + length as usize, 0);
-            let blob = blobs.get(range.sha256.as_str());
-            match files.get(range.sha256.as_str()).filter(|_| blob.is_none()) {
-                Some(file) => File::open(Path::new(root).join(&file.path))
-                    .and_then(|handle| handle.read_exact_at(&mut body[start..], offset))
-                    .map_err(|e| Failure::file(format!("cannot upload {}: {e}", file.path)))?,
-                None => {
-                    let bytes = blob.map_or(&listing[..], |blob| &blob[..]);
-                    body[start..].copy_from_slice(&bytes[offset as usize..][..length as usize]);
-                }
-            }
-            done += length;
-        }
-        let sent = server
-            .request(
-                routes::ContentWrite
-                    .maybe("namespace", crate::spec_file::namespace_param(namespace))
-                    .bytes(body)
-                    .extra_timeout(VERIFY_TIMEOUT),
-            )
-            .await;
-        sent.map_err(|e| upload_failure(e, root, manifest, &batch))?;
-        progress.report(&format!("uploading {root}"), done, total);
+    let total: u64 = missing.iter().map(|range| range.length).sum();
+    let upload = TreeUpload {
+        server,
+        namespace,
+        root,
+        manifest,
+        listing: &listing,
+        files: &files,
+        blobs,
+        total,
+        progress: Mutex::new((0, Progress::new())),
+    };
+    // Each file belongs to one stream, because its chunks must arrive in order.
+    let stream_count = (total / BATCH_BYTES).clamp(1, STREAMS_MAX) as usize;
+    let mut streams = Vec::new();
+    for ranges in missing.chunks(missing.len().div_ceil(stream_count).max(1)) {
+        streams.push(upload.send_ranges(ranges.to_vec()));
     }
+    try_join_all(streams).await?;
     if total >= 1 << 20 && !server.is_embedded {
         note(&format!("uploaded {} from {root}", human::size(total)));
     }
     Ok(())
+}
+
+/// The state that the concurrent streams of one tree share.
+struct TreeUpload<'a> {
+    server: &'a Server,
+    namespace: &'a str,
+    root: &'a str,
+    manifest: &'a Manifest,
+    /// The serialised manifest.
+    listing: &'a [u8],
+    /// The manifest's files, by digest.
+    files: &'a BTreeMap<&'a str, &'a ManifestEntry>,
+    blobs: &'a BTreeMap<String, Arc<[u8]>>,
+    total: u64,
+    /// The number of bytes sent, and their reporter.
+    progress: Mutex<(u64, Progress)>,
+}
+
+impl TreeUpload<'_> {
+    async fn send_ranges(&self, ranges: Vec<ContentRange>) -> Result<(), Failure> {
+        for batch in ContentRange::batches(ranges) {
+            let body = self.request_body(&batch)?;
+            let request = routes::ContentWrite
+                .maybe(
+                    "namespace",
+                    crate::spec_file::namespace_param(self.namespace),
+                )
+                .bytes(body)
+                .extra_timeout(VERIFY_TIMEOUT);
+            let sent = self.server.request(request).await;
+            sent.map_err(|e| upload_failure(e, self.root, self.manifest, &batch))?;
+            self.report(&batch);
+        }
+        Ok(())
+    }
+
+    fn request_body(&self, batch: &[ContentRange]) -> Result<Vec<u8>, Failure> {
+        let mut body = format!("{}\n", serde_json::json!(batch)).into_bytes();
+        body.reserve_exact(batch.iter().map(|range| range.length as usize).sum());
+        for range in batch {
+            let (offset, length) = (range.offset, range.length as usize);
+            let start = body.len();
+            body.resize(start + length, 0);
+            let blob = self.blobs.get(range.sha256.as_str());
+            match self
+                .files
+                .get(range.sha256.as_str())
+                .filter(|_| blob.is_none())
+            {
+                Some(file) => File::open(Path::new(self.root).join(&file.path))
+                    .and_then(|handle| handle.read_exact_at(&mut body[start..], offset))
+                    .map_err(|e| Failure::file(format!("cannot upload {}: {e}", file.path)))?,
+                None => {
+                    let bytes = blob.map_or(self.listing, |blob| &blob[..]);
+                    body[start..].copy_from_slice(&bytes[offset as usize..][..length]);
+                }
+            }
+        }
+        Ok(body)
+    }
+
+    fn report(&self, sent: &[ContentRange]) {
+        let mut guard = self.progress.lock();
+        let (done, progress) = &mut *guard;
+        *done += sent.iter().map(|range| range.length).sum::<u64>();
+        progress.report(&format!("uploading {}", self.root), *done, self.total);
+    }
 }
 
 /// Names the file that caused a digest mismatch in `batch`, or says how to resume the upload.

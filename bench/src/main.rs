@@ -27,6 +27,7 @@ mod pools;
 mod procs;
 mod profile;
 mod proxy;
+mod python_upload;
 mod sandbox_start;
 mod searches;
 mod servers;
@@ -156,6 +157,11 @@ const BENCHES: &[Bench] = &[
         name: "proxy",
         about: "published ports and routes compared with HAProxy; traffic between services compared with Docker's bridge",
         run: proxy::run,
+    },
+    Bench {
+        name: "python-upload",
+        about: "first and second run of a one-line script under pyenv on `prismd dev`, compared with the last release",
+        run: python_upload::run,
     },
     Bench {
         name: "sandbox-start",

@@ -332,6 +332,15 @@ fn idle_footprint() {
 }
 
 #[test]
+fn python_uploads_are_timed_or_report_why_not() {
+    let metrics = &check("python-upload", &[], &[])["metrics"];
+    let is_skipped = metrics["skipped"].is_string();
+    for name in ["first_s", "second_s", "uploaded_mib"] {
+        assert_ne!(metrics[name].is_number(), is_skipped, "{metrics}");
+    }
+}
+
+#[test]
 fn list_prints_the_benchmarks() {
     let out = bench(&["--list"]);
     let text = String::from_utf8_lossy(&out.stdout);

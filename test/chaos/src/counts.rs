@@ -50,6 +50,7 @@ pub struct Counts {
     write_gap: Duration,
     recorded: JobTotals,
     data: Value,
+    soak: Value,
     violation: Option<String>,
 }
 
@@ -100,6 +101,11 @@ impl Counts {
     /// Sets the report on the database and the sandboxes.
     pub fn set_data(&mut self, report: Value) {
         self.data = report;
+    }
+
+    /// Sets the report on agents, backups and resource use.
+    pub fn set_soak(&mut self, report: Value) {
+        self.soak = report;
     }
 
     /// Records the run's duration.
@@ -187,7 +193,7 @@ impl Counts {
             "longest_without_a_write_ms": u64::try_from(self.write_gap.as_millis()).unwrap_or(u64::MAX),
             "jobs": self.recorded.jobs, "tasks_recorded_once": self.recorded.tasks,
             "submissions_repeated": self.recorded.repeated, "attempts_beyond_the_first": self.recorded.attempts,
-            "data": self.data, "errors": self.errors, "complaint": self.failure_reason(),
+            "data": self.data, "soak": self.soak, "errors": self.errors, "complaint": self.failure_reason(),
         })
     }
 }

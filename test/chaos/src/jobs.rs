@@ -20,6 +20,8 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE_MAX_MS: u64 = 3_000;
 /// Maximum number of jobs per run.
 const JOBS_MAX: usize = 2_000;
+/// The number of finished jobs that retention keeps in runs longer than a minute.
+pub const JOBS_KEPT: usize = 200;
 /// Timeout for all jobs to finish once the faults have stopped.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -32,6 +34,8 @@ pub struct Job {
     id: Option<String>,
     /// Number of attempts with an unknown outcome.
     unanswered: u64,
+    /// The number of extra task attempts, once the results have been checked.
+    checked: Option<u64>,
 }
 
 impl Job {
@@ -87,7 +91,7 @@ pub struct JobTotals {
 /// Submits jobs until `stop` is set, and returns them.
 ///
 /// # Errors
-/// Fails if one idempotency key produces two jobs.
+/// Fails if one idempotency key produces two jobs, or a job has wrong results.
 pub fn client(
     access: &ClusterAccess,
     counts: &Mutex<Counts>,
@@ -103,6 +107,7 @@ pub fn client(
                 tasks: 5 + random.below(20),
                 id: None,
                 unanswered: 0,
+                checked: None,
             });
         }
         let server = random.below(api.servers() as u64) as usize;
@@ -114,9 +119,28 @@ pub fn client(
                 job.submit(&api, other, counts)?;
             }
         }
+        check_older(&api, server, &mut jobs)?;
         std::thread::sleep(random.duration_below(PAUSE_MAX_MS));
     }
     Ok(jobs)
+}
+
+/// Checks older jobs that have completed, before retention deletes them. A failed request is repeated by a later call.
+fn check_older(api: &ClusterClient, server: usize, jobs: &mut [Job]) -> Result<()> {
+    let older = jobs.len().saturating_sub(JOBS_KEPT / 2);
+    for job in jobs[..older].iter_mut().filter(|job| job.checked.is_none()) {
+        let Ok(view) = api.request(server, routes::JobGet.at(id(job))) else {
+            break;
+        };
+        if view["status"] != "COMPLETED" {
+            continue;
+        }
+        let Ok(lines) = api.results(server, id(job)) else {
+            break;
+        };
+        job.checked = Some(check_results(&lines, job)?);
+    }
+    Ok(())
 }
 
 /// Resubmits unacknowledged jobs, waits for all jobs to finish and checks their results.
@@ -139,22 +163,11 @@ pub fn check(
     }
     let started = Instant::now();
     for (at, job) in jobs.iter().enumerate() {
-        let server = at % api.servers();
-        let view = loop {
-            let view = api.request(server, routes::JobGet.at(id(job)))?;
-            if !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING")) {
-                break view;
-            }
-            ensure!(
-                started.elapsed() < FINISH_TIMEOUT,
-                "job {} is not over after {} s: {view}",
-                job.name,
-                FINISH_TIMEOUT.as_secs()
-            );
-            std::thread::sleep(Duration::from_millis(100));
+        // If retention has deleted nothing, every job is checked again for results that were lost since.
+        totals.attempts += match job.checked {
+            Some(attempts) if jobs.len() > JOBS_KEPT => attempts,
+            _ => wait_and_check(&api, at % api.servers(), job, started)?,
         };
-        ensure!(view["status"] == "COMPLETED", "job {}: {view}", job.name);
-        totals.attempts += check_results(&api, server, job)?;
         totals.jobs += 1;
         totals.tasks += job.tasks;
     }
@@ -162,16 +175,34 @@ pub fn check(
     Ok(totals)
 }
 
+/// Waits for a job to complete and checks its results. Returns the number of extra attempts.
+fn wait_and_check(api: &ClusterClient, server: usize, job: &Job, started: Instant) -> Result<u64> {
+    let view = loop {
+        let view = api.request(server, routes::JobGet.at(id(job)))?;
+        if !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING")) {
+            break view;
+        }
+        ensure!(
+            started.elapsed() < FINISH_TIMEOUT,
+            "job {} is not over after {} s: {view}",
+            job.name,
+            FINISH_TIMEOUT.as_secs()
+        );
+        std::thread::sleep(Duration::from_millis(100));
+    };
+    ensure!(view["status"] == "COMPLETED", "job {}: {view}", job.name);
+    check_results(&api.results(server, id(job))?, job)
+}
+
 fn id(job: &Job) -> &str {
     job.id.as_deref().unwrap_or_default()
 }
 
 /// Checks that each task has exactly one result, its own. Returns the number of extra attempts.
-fn check_results(api: &ClusterClient, server: usize, job: &Job) -> Result<u64> {
-    let lines = api.results(server, id(job))?;
+fn check_results(lines: &[Value], job: &Job) -> Result<u64> {
     let mut indices = Vec::new();
     let mut attempts = 0;
-    for task in &lines {
+    for task in lines {
         ensure!(task["status"] == "COMPLETED", "job {}: {task}", job.name);
         let is_own = task["result"]["index"] == task["index"] && task["result"]["job"] == *job.name;
         ensure!(is_own, "job {}: the result of another: {task}", job.name);
@@ -188,7 +219,7 @@ fn check_results(api: &ClusterClient, server: usize, job: &Job) -> Result<u64> {
     Ok(attempts)
 }
 
-/// Checks that each job exists exactly once, and that there are no others.
+/// Checks that each job exists exactly once unless retention deleted it, and that there are no others.
 fn check_unique(api: &ClusterClient, jobs: &[Job]) -> Result<()> {
     let mut names: BTreeMap<String, u32> = BTreeMap::new();
     let mut cursor: Option<String> = None;
@@ -206,13 +237,16 @@ fn check_unique(api: &ClusterClient, jobs: &[Job]) -> Result<()> {
             None => break,
         }
     }
+    let is_at_limit = names.len() >= JOBS_KEPT;
     for job in jobs {
-        let times = names.get(&job.name).copied().unwrap_or(0);
-        ensure!(times == 1, "job {} is there {times} times", job.name);
+        let times = names.remove(&job.name).unwrap_or(0);
+        let is_expired = times == 0 && is_at_limit && job.checked.is_some();
+        ensure!(
+            times == 1 || is_expired,
+            "job {} is there {times} times",
+            job.name
+        );
     }
-    ensure!(
-        names.len() == jobs.len(),
-        "there are jobs that nobody asked for"
-    );
+    ensure!(names.is_empty(), "there are jobs that nobody asked for");
     Ok(())
 }

@@ -5,6 +5,8 @@
 
 #![forbid(unsafe_code)]
 
+pub mod agents;
+mod backups;
 mod cluster_client;
 mod counts;
 pub mod database;
@@ -23,7 +25,10 @@ pub mod register;
 mod run;
 mod sandbox;
 mod site;
+mod soak;
 mod stateful;
+pub mod trend;
+mod usage;
 
 pub use run::run;
 pub use site::StoreBackend;

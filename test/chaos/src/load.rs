@@ -26,7 +26,7 @@ const UNKNOWN_CALLS_MAX: usize = 6;
 const REGISTERS_MAX: usize = 900;
 /// Timeout for a call, including its retries.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum pause between two calls of a client, in milliseconds.
+/// Maximum pause between two calls of a client, in milliseconds, in a run of up to ten minutes.
 const PAUSE_MAX_MS: u64 = 60;
 
 /// The call history of one register.
@@ -232,14 +232,17 @@ pub fn client(
     histories: &Histories,
     counts: &Mutex<Counts>,
     mut random: Random,
+    minutes: u64,
     stop: &AtomicBool,
 ) -> Result<()> {
     let api = ClusterClient::with_timeout(access, CALL_TIMEOUT)?;
+    // Longer runs spread the same number of calls, or they would use up the registers.
+    let pause_max_ms = PAUSE_MAX_MS * minutes.max(10) / 10;
     while !stop.load(Ordering::Relaxed) {
         let (index, name, op) = histories.next_operation(&mut random);
         let server = random.below(api.servers() as u64) as usize;
         histories.call(&api, server, (index, &name, op), counts);
-        std::thread::sleep(random.duration_below(PAUSE_MAX_MS));
+        std::thread::sleep(random.duration_below(pause_max_ms));
     }
     Ok(())
 }

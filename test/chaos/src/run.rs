@@ -16,6 +16,7 @@ use crate::linear::{Span, Verdict, check};
 use crate::load::{self, Histories, Register};
 use crate::register::{Answer, Call, Operation};
 use crate::site::{StoreBackend, TestCluster};
+use crate::soak::SoakLoad;
 use crate::stateful::{self, StatefulLoad};
 
 /// Number of concurrent register clients.
@@ -87,22 +88,31 @@ fn run_scenario(
     counts: &Mutex<Counts>,
 ) -> Result<()> {
     let data = StatefulLoad::deploy(site)?;
+    let minutes = options.minutes;
+    let soak = SoakLoad::deploy(site, minutes)?;
+    let soak = soak.as_ref();
     let histories = Histories::new(random.seed());
     let stop = AtomicBool::new(false);
     let access = site.access.clone();
     let (fault_result, mut jobs) = std::thread::scope(|scope| {
         scope.spawn(|| data.rows.write_until(&stop));
         scope.spawn(|| data.write_files_until(&stop));
+        if let Some(soak) = soak {
+            let (rows, stop) = (&data.rows.ledger, &stop);
+            scope.spawn(move || soak.run_until(rows, stop));
+        }
         let mut clients = Vec::new();
         for _ in 0..CLIENTS {
             let rng = Random::with_seed("client", random.next_u64());
             let (access, histories, stop) = (&access, &histories, &stop);
-            clients.push(scope.spawn(move || load::client(access, histories, counts, rng, stop)));
+            clients.push(
+                scope.spawn(move || load::client(access, histories, counts, rng, minutes, stop)),
+            );
         }
         let rng = Random::with_seed("jobs", random.next_u64());
         let submits = scope.spawn(|| jobs::client(&access, counts, rng, &stop));
         let fault_result = catch_unwind(AssertUnwindSafe(|| {
-            inject_faults(options, site, &data, random, counts)
+            inject_faults(options, site, &data, soak, random, counts)
         }));
         stop.store(true, Ordering::Relaxed);
         let fault_result = fault_result.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
@@ -119,9 +129,16 @@ fn run_scenario(
         (fault_result.and(client_result), jobs)
     });
     // Check the histories even after another failure, because they may reveal its cause.
-    let recovery = fault_result.and_then(|()| heal_and_verify(site, counts, &histories, &mut jobs));
-    let recovery = recovery.and_then(|()| data.finish());
+    let recovery = fault_result.and_then(|()| {
+        soak.map_or(Ok(()), |soak| soak.backups.unschedule())?;
+        heal_and_verify(site, counts, &histories, &mut jobs)?;
+        data.finish()?;
+        soak.map_or(Ok(()), SoakLoad::finish)
+    });
     counts.lock().set_data(data.report());
+    counts
+        .lock()
+        .set_soak(soak.map(SoakLoad::report).unwrap_or_default());
     let linear = check_histories(histories, counts);
     recovery.and(linear)
 }
@@ -131,6 +148,7 @@ fn inject_faults(
     options: &SoakOptions,
     site: &mut TestCluster,
     data: &StatefulLoad,
+    soak: Option<&SoakLoad>,
     random: &mut Random,
     counts: &Mutex<Counts>,
 ) -> Result<()> {
@@ -144,6 +162,9 @@ fn inject_faults(
         };
         let baseline = data.before_fault(fault.database())?;
         std::thread::sleep(Duration::from_millis(500) + random.duration_below(2_500));
+        if let Some(soak) = soak {
+            soak.usage.lock().sample(&site.members);
+        }
         let injected_at = Instant::now();
         let target = fault
             .inject(site, data, random)

@@ -197,6 +197,8 @@ pub fn diagnostics(site: &TestCluster) -> Vec<(String, String)> {
             "workload",
             &["workload", "get", service::NAME, "-o", "json"],
         ),
+        log("agents", &["agent", "ls", "-o", "json"]),
+        log("backups", &["volume", "operations", "-o", "json"]),
         log("sandboxes", &["sandbox", "ls", "-a", "-o", "json"]),
     ]
 }

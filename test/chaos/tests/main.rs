@@ -1,5 +1,7 @@
 //! Integration tests of `prism-chaos`, linked into one program.
 
+mod agents;
 mod checker;
 mod data;
+mod trend;
 mod volume;

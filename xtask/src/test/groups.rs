@@ -140,7 +140,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "chaos",
-        about: "jobs, a database and sandboxes under faults: a sample, 10 minutes with --long, or PRISM_CHAOS_MINUTES",
+        about: "jobs, a database and sandboxes under faults: a sample; with --long, also agents and backups for 10 minutes, or PRISM_CHAOS_MINUTES",
         phase: GroupPhase::Serial,
         long_only: false,
         skip_reason: |session| {

@@ -37,6 +37,7 @@ pub(crate) fn workload(revision: u64, phase: RolloutPhase) -> WorkloadView {
     WorkloadView {
         name: "web".to_owned(),
         status: WorkloadState::Running,
+        unknown_since: None,
         stopped: false,
         per_node: false,
         revision,

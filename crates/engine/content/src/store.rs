@@ -143,9 +143,8 @@ impl Scope {
         let _lock = FileLock::directory(&self.0.join("partial"))?;
         for (sha256, mut temporary) in staged {
             // Replacing an object that a concurrent upload stored would detach it from its pins.
-            let object = objects.path(sha256);
-            if !object.exists() {
-                fs::rename(&temporary.0, object)?;
+            if !objects.path(sha256).exists() {
+                objects.publish_synced(sha256, &temporary.0)?;
                 temporary.0.clear();
             }
         }

@@ -20,10 +20,15 @@ impl ObjectDir {
     /// Syncs verified files and gives them their names, which [`Self::sync`] makes durable.
     pub fn publish(&self, files: &[(&str, &Path)]) -> io::Result<()> {
         prism_fs::sync_batch(&Vec::from_iter(files.iter().map(|(_, path)| path)))?;
-        files.iter().try_for_each(|(name, path)| {
-            let _lock = self.lock_stamps()?;
-            fs::rename(path, self.path(name))
-        })
+        files
+            .iter()
+            .try_for_each(|(name, path)| self.publish_synced(name, path))
+    }
+
+    /// Like [`Self::publish`], for one file that the caller has already synced.
+    pub fn publish_synced(&self, name: &str, path: &Path) -> io::Result<()> {
+        let _lock = self.lock_stamps()?;
+        fs::rename(path, self.path(name))
     }
 
     /// Makes the names of all published objects durable.

@@ -6,6 +6,7 @@ pub use crate::disk::space::DiskSpace;
 pub use crate::disk::sync_file;
 pub use crate::log::frame::{FRAME_HEADER, Frame, decode, encode, entry, find_later_write};
 pub use crate::log::storage::Log;
+pub use crate::log::zero_fill::ZeroFill;
 pub use crate::machine::StateMachine;
 pub use crate::raft::{Entry, LeaderId, LogId, Payload, Reply, Types, Vote};
 pub use crate::snapshot::{Builder, SnapshotFile};

@@ -10,7 +10,7 @@ mod recover;
 mod segment;
 pub(crate) mod storage;
 mod writer;
-mod zero_fill;
+pub(crate) mod zero_fill;
 
 pub(crate) use recover::recover;
 pub(crate) use segment::create_first_segment;

@@ -15,7 +15,7 @@ const IN_PLACE_FILE_SYSTEMS: [u32; 2] = [0xef53, 0x5846_5342];
 
 /// The zeros in one segment.
 #[derive(Debug)]
-pub(super) struct ZeroFill {
+pub struct ZeroFill {
     /// The end of the blocks that have been written.
     filled: u64,
     /// The end of the space that may be filled.
@@ -27,42 +27,20 @@ impl ZeroFill {
     pub(super) fn new(file: &File, allocated: u64) -> Self {
         let overwrites_in_place = rustix::fs::fstatfs(file)
             .is_ok_and(|found| IN_PLACE_FILE_SYSTEMS.contains(&(found.f_type as u32)));
-        Self {
-            filled: 0,
-            limit: if overwrites_in_place { allocated } else { 0 },
-        }
+        Self::up_to(if overwrites_in_place { allocated } else { 0 })
+    }
+
+    /// Fills no further than the offset `limit`.
+    pub fn up_to(limit: u64) -> Self {
+        Self { filled: 0, limit }
     }
 
     /// Returns the offset to which a write of `start..end` should be padded with zeros.
-    pub(super) fn padded_end(&mut self, start: u64, end: u64) -> u64 {
+    pub fn padded_end(&mut self, start: u64, end: u64) -> u64 {
         if end <= self.filled || end - start > SMALL_WRITE_BYTES {
             return end;
         }
         self.filled = (end + AHEAD_BYTES).min(self.limit).max(end);
         self.filled
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn fill(limit: u64) -> ZeroFill {
-        ZeroFill { filled: 0, limit }
-    }
-
-    #[test]
-    fn only_a_small_write_past_the_zeros_is_padded() {
-        let mut zeros = fill(u64::MAX);
-        assert_eq!(zeros.padded_end(0, 100), 100 + AHEAD_BYTES);
-        assert_eq!(zeros.padded_end(100, 200), 200);
-        assert_eq!(zeros.padded_end(200, 1 << 20), 1 << 20);
-    }
-
-    #[test]
-    fn zeros_stay_inside_the_preallocated_space() {
-        let mut zeros = fill(1_000);
-        assert_eq!(zeros.padded_end(0, 100), 1_000);
-        assert_eq!(zeros.padded_end(900, 1_100), 1_100);
     }
 }

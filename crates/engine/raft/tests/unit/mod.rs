@@ -4,3 +4,4 @@ mod disk_room;
 mod failing_disk;
 mod log_frame;
 mod storage;
+mod zero_fill;

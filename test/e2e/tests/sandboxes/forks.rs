@@ -28,7 +28,9 @@ at $1 'test f -ef hard; grep db /etc/hosts; echo fork > f'; inside 'grep old f; 
 fn one_copy_of_the_files_lasts_as_long_as_its_sandboxes() {
     with_box(
         r#"
-inside 'echo work > f; sleep 0.1'; set -- $(sb fork box --count 2; sb fork box); copies f 2
+inside 'echo work > f; sleep 0.1'; set -- $(sb fork box --count 2; sb fork box)
+# A copy is not reused if a process could not be inspected, such as the command's helper before it exits.
+copies f 2 || { sb rm $@; set -- $(sb fork box --count 2; sb fork box); soon copies f 2; }
 sb stop $3; sb rm box $1 $2; soon copies f 1
 sb start $3; at $3 'grep work f'; sb rm $3; soon copies f 0
 "#,

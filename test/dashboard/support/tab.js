@@ -9,6 +9,11 @@ export const DESKTOP = { width: 1360, height: 900 };
 const PHONE = { width: 390, height: 800 };
 const AXE = await fs.readFile(requireTool.resolve("axe-core/axe.min.js"), "utf8");
 
+/** The server aborts a session's change feed at logout, at a new login and on revocation, which can be before the page unloads. */
+function isAbortedFeed(message) {
+  return /\/ui\/live(\?|$)/.test(message.location().url) && message.text().includes("ERR_INCOMPLETE_CHUNKED_ENCODING");
+}
+
 export class Tab {
   problems = [];
   /** The redirect of a login made outside the page. The first `open` follows it. */
@@ -25,6 +30,7 @@ export class Tab {
     page.on("pageerror", (error) => this.problems.push(`${page.url()}: ${error.stack}`));
     page.on("console", (message) => {
       if (message.location().url.replace(/\/ui\/s\/\w+/, "") === this.#deletedPage && /status of 404/.test(message.text())) return;
+      if (isAbortedFeed(message)) return;
       if (message.type() === "error" && !this.#expectedErrors.some((pattern) => pattern.test(message.text()))) {
         this.problems.push(`${message.location().url}: ${message.text()}`);
       }

@@ -135,6 +135,8 @@ fn xargs(workload: &Workload, dir: &Path) -> Result<Duration> {
         .env("OMP_NUM_THREADS", "1")
         // Resolve programs as a Prism task does.
         .env("PATH", TASK_PATH)
+        // `cargo xtask` sets this, and the extra library lookups would slow only this side.
+        .env_remove("LD_LIBRARY_PATH")
         .current_dir(dir)
         .stdin(numbers)
         .stdout(Stdio::null())

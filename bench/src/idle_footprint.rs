@@ -87,18 +87,17 @@ fn measure(server: u32, data: &Path, time: Duration) -> Value {
         ticks(&pids).saturating_sub(before) as f64 / rustix::param::clock_ticks_per_second() as f64;
     let elapsed = begin.elapsed().as_secs_f64();
     let pids = all_pids();
-    let rss: u64 = pids.iter().map(|pid| procs::rss_kib(*pid)).sum();
-    let rollup_mib = |field: &str| {
-        let kib: u64 = pids.iter().map(|pid| procs::rollup_kib(*pid, field)).sum();
+    let total_mib = |kib_of: fn(u32) -> u64| {
+        let kib: u64 = pids.iter().copied().map(kib_of).sum();
         round(kib as f64 / 1024.0)
     };
     json!({
         // Summed over processes, so shared pages are counted more than once.
-        "rss_mib": round(rss as f64 / 1024.0),
+        "rss_mib": total_mib(procs::rss_kib),
         // Each shared page is divided among all processes that map it, including other servers.
-        "pss_mib": rollup_mib("Pss:"),
+        "pss_mib": total_mib(|pid| procs::rollup_kib(pid, "Pss:")),
         // Heap, stacks and relocated data, which the kernel cannot reclaim without swap.
-        "anonymous_mib": rollup_mib("Anonymous:"),
+        "anonymous_mib": total_mib(procs::anonymous_kib),
         "cpu_percent": round(100.0 * used / elapsed),
         "processes": pids.len(),
         "seconds": round(elapsed),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
@@ -123,7 +123,21 @@ impl CpuMeter {
     }
 }
 
-/// Resident memory in KiB.
+/// `prismd` trims its heap one second after it starts. A baseline for memory growth must wait this long.
+pub const STARTUP_TRIM_WAIT: Duration = Duration::from_secs(2);
+
+/// Resident anonymous and shared memory in KiB, or 0 if the process has exited. Use this to measure growth:
+/// RSS also counts file pages, which come and go regardless of the work that is measured.
+pub fn anonymous_kib(pid: u32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    parse_anonymous_kib(&status)
+}
+
+fn parse_anonymous_kib(status: &str) -> u64 {
+    field_kib(status, "RssAnon:").unwrap_or(0) + field_kib(status, "RssShmem:").unwrap_or(0)
+}
+
+/// Resident memory in KiB, for absolute footprints.
 pub fn rss_kib(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     field_kib(&status, "VmRSS:").unwrap_or(0)
@@ -182,4 +196,15 @@ pub fn node_cgroups() -> BTreeSet<PathBuf> {
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn anonymous_memory_excludes_file_pages() {
+        let status = "VmRSS:\t 932 kB\nRssAnon:\t 30 kB\nRssFile:\t 900 kB\nRssShmem:\t 2 kB\n";
+        assert_eq!(parse_anonymous_kib(status), 32);
+    }
 }

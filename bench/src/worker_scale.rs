@@ -60,7 +60,8 @@ async fn measure_sessions(
     raise_open_file_limit()?;
     let dir = tempfile::tempdir()?;
     let mut server = Server::bootstrap(&dir.path().join("server")).await?;
-    let rss = procs::rss_kib(server.pid);
+    tokio::time::sleep(procs::STARTUP_TRIM_WAIT).await;
+    let empty_kib = procs::anonymous_kib(server.pid);
     let mut workers = SimulatedWorkers::new(&server).await?;
     let mut curve = Vec::new();
     let idle_time = scale.pick(Duration::from_secs(20), Duration::from_secs(2));
@@ -77,7 +78,7 @@ async fn measure_sessions(
         }
         workers.grow(size, JOIN_CONCURRENCY).await?;
         wait_for_workers(&server, size).await?;
-        let point = measure_idle_cost(&server, size, rss, idle_time).await?;
+        let point = measure_idle_cost(&server, size, empty_kib, idle_time).await?;
         eprintln!("{point}");
         curve.push(point);
     }
@@ -100,7 +101,7 @@ async fn measure_sessions(
 async fn measure_idle_cost(
     server: &Server,
     size: usize,
-    rss: u64,
+    empty_kib: u64,
     idle_time: Duration,
 ) -> Result<Value> {
     // Let the work caused by the joins finish first.
@@ -108,7 +109,7 @@ async fn measure_idle_cost(
     let meters = [server.pid, std::process::id()].map(CpuMeter::start);
     tokio::time::sleep(idle_time).await;
     let [cpu, own_cpu] = meters.map(|meter| meter.percent());
-    let rss_growth = procs::rss_kib(server.pid).saturating_sub(rss);
+    let growth_kib = procs::anonymous_kib(server.pid).saturating_sub(empty_kib);
     let (mut first, mut all) = (Vec::new(), Vec::new());
     for _ in 0..LIST_SAMPLES {
         let start = Instant::now();
@@ -132,6 +133,6 @@ async fn measure_idle_cost(
         "played_cpu_percent": own_cpu,
         "node_ls_ms": ms(first),
         "node_ls_all_ms": ms(all),
-        "kib_per_worker": round(rss_growth as f64 / size as f64),
+        "kib_per_worker": round(growth_kib as f64 / size as f64),
     }))
 }

@@ -1,4 +1,4 @@
-//! Measures how much `prismd`'s resident memory grows for each agent in a 30-day sleep.
+//! Measures how much `prismd`'s anonymous memory grows for each agent in a 30-day sleep.
 //!
 //! Starting 100,000 processes is slow, so that count uses external agents. A smaller count of sandboxed agents shows what a run
 //! leaves behind. `PRISM_BENCH_SLEEPERS` overrides both counts.
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::prism::AgentNode;
 use crate::Scale;
-use crate::procs::rss_kib;
+use crate::procs::{STARTUP_TRIM_WAIT, anonymous_kib};
 use crate::stats::{per_s, ratio, round};
 
 const CONCURRENCY: usize = 32;
@@ -50,17 +50,18 @@ async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
     eprintln!("{agents} {method}");
     let node = AgentNode::start()?;
     let settle_time = Duration::from_secs(scale.pick(5, 0));
-    let rss_empty = rss_kib(node.pid) as f64;
+    tokio::time::sleep(STARTUP_TRIM_WAIT).await;
+    let empty = anonymous_kib(node.pid) as f64;
     // The first agents also fill buffers of a fixed size: two rings of 10,000 events, and the store's history.
     let (fillers, warm_up) = scale.pick((11_000, 12_000), (5, 10));
     add_sleepers(&node, SleeperKind::External, 0..fillers).await?;
     add_sleepers(&node, kind, fillers..warm_up).await?;
     tokio::time::sleep(settle_time).await;
-    let (before, started) = (rss_kib(node.pid) as f64, Instant::now());
+    let (before, started) = (anonymous_kib(node.pid) as f64, Instant::now());
     add_sleepers(&node, kind, warm_up..warm_up + agents).await?;
     let rate = per_s(agents, started.elapsed());
     tokio::time::sleep(settle_time).await;
-    let after = rss_kib(node.pid) as f64;
+    let after = anonymous_kib(node.pid) as f64;
     ensure!(after > 0.0, "prismd has exited");
     Ok(json!({
         "method": method,
@@ -68,11 +69,11 @@ async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
         "warm_up_agents": warm_up,
         "agents_per_s": rate,
         "idempotency_keys": false,
-        "rss_empty_mib": round(rss_empty / 1024.0),
-        "rss_before_mib": round(before / 1024.0),
-        "rss_after_mib": round(after / 1024.0),
+        "anonymous_empty_mib": round(empty / 1024.0),
+        "anonymous_before_mib": round(before / 1024.0),
+        "anonymous_after_mib": round(after / 1024.0),
         "kib_per_agent": ratio(after - before, agents as f64),
-        "kib_per_agent_with_warm_up": ratio(after - rss_empty, (warm_up + agents) as f64),
+        "kib_per_agent_with_warm_up": ratio(after - empty, (warm_up + agents) as f64),
     }))
 }
 

@@ -59,6 +59,8 @@ def main() -> None:
         f"FROM host AS first\nCOPY uploaded /\nRUN head -c {mib}M /dev/urandom > /written\n"
         "FROM first\nCOPY --from=first /written /copied\n"
     )
+    # The server releases its startup memory after one second, and that must not count as the peak.
+    time.sleep(2)
     build = peak_kib("prismctl", "build", "large", "-t", "large")
     export = peak_kib("prismctl", "image", "export", "large", "large.tar")
     if Path("large.tar").stat().st_size < 3 * mib << 20:

@@ -128,10 +128,11 @@ def main() -> None:
             results = {app: compare(tools, app, int(cold_rounds), int(edits)) for app in APPS}
         finally:
             index.terminate()
-    docker = shell("docker info --format '{{.ServerVersion}} {{.Driver}}'")
+    docker, driver = shell("docker info --format '{{.ServerVersion}} {{.Driver}}'").split()
     # This build of Compose reports its version as "dev".
-    packages = [path.stem for path in TOOLS.glob("builders/conda-meta/docker-compose-*")]
-    print(json.dumps({**results, "docker_version": docker, "compose_version": " ".join(packages)}))
+    versions = [path.stem.split("-")[2] for path in TOOLS.glob("builders/conda-meta/docker-compose-*")]
+    peers = {"docker_version": docker, "docker_driver": driver, "compose_version": " ".join(versions)}
+    print(json.dumps({**results, **peers}))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,5 @@
-//! Measures the memory that idle guests add. Host figures are proportional set sizes, so shared pages count once.
+//! Measures the memory that idle guests add. The daemon and the helpers count with their growth in anonymous memory.
+//! Monitors count with their proportional set size, and each guest's init with its RSS.
 
 use std::fs;
 use std::time::Duration;
@@ -29,8 +30,8 @@ impl HostMemory {
         let pids = procs::of_node(&node.data_dir).into_iter();
         let (monitors, helpers): (Vec<_>, _) = pids.partition(|pid| is_monitor(*pid));
         Ok(Self {
-            daemon_mib: pss_mib(&[node.pid])?,
-            helpers_mib: pss_mib(&helpers)?,
+            daemon_mib: anonymous_mib(&[node.pid]),
+            helpers_mib: anonymous_mib(&helpers),
             monitors_mib: pss_mib(&monitors)?,
         })
     }
@@ -69,6 +70,10 @@ pub fn is_monitor(pid: u32) -> bool {
             .into_iter()
             .any(|kind| program_name(kind).starts_with(name.trim_end()))
     })
+}
+
+fn anonymous_mib(pids: &[u32]) -> f64 {
+    pids.iter().copied().map(procs::anonymous_kib).sum::<u64>() as f64 / 1024.0
 }
 
 fn pss_mib(pids: &[u32]) -> Result<f64> {

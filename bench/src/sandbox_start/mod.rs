@@ -11,7 +11,7 @@ use futures::stream::{StreamExt, iter};
 use prism_api::routes;
 use prism_client::Client;
 use prism_types::InstanceState;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::Scale;
 use crate::fleet;
@@ -28,21 +28,21 @@ const CONCURRENCY_LEVELS: [usize; 3] = [1, 10, 50];
 
 pub fn run(scale: Scale) -> Result<Value> {
     block_on(async {
-        let node = BenchNode::start(Some(ample_capacity())).await?;
-        let measured = measure(&node.client, scale).await;
-        node.stop().await;
-        let mut metrics = measured?;
+        let mut metrics = json!({"quick": scale.quick});
+        // First, because the kernel is busy for a long time after 10,000 sandboxes are removed.
         released::add_metrics(&mut metrics, scale).await?;
-        Ok(metrics)
+        let node = BenchNode::start(Some(ample_capacity())).await?;
+        let measured = measure(&node.client, scale, &mut metrics).await;
+        node.stop().await;
+        measured.map(|()| metrics)
     })
 }
 
-async fn measure(client: &Client, scale: Scale) -> Result<Value> {
+async fn measure(client: &Client, scale: Scale, metrics: &mut Value) -> Result<()> {
     // Warm up, to exclude the one-time costs of a node's first sandbox.
     for _ in 0..scale.pick(5, 1) {
         first_byte(client).await?;
     }
-    let mut metrics = Map::new();
     let mut curve = Vec::new();
     for concurrency in CONCURRENCY_LEVELS {
         let samples = scale.pick(100, 4).max(concurrency * scale.pick(6, 1));
@@ -53,8 +53,8 @@ async fn measure(client: &Client, scale: Scale) -> Result<Value> {
         );
         eprintln!("{concurrency} at once: p50 {p50} ms, p99 {p99} ms of {samples}");
         if concurrency != CONCURRENCY_LEVELS[1] {
-            metrics.insert(format!("p50_ms_{concurrency}"), json!(p50));
-            metrics.insert(format!("p99_ms_{concurrency}"), json!(p99));
+            metrics[format!("p50_ms_{concurrency}")] = json!(p50);
+            metrics[format!("p99_ms_{concurrency}")] = json!(p99);
         }
         curve.push(json!({"alive": 0, "at_once": concurrency, "samples": samples, "p50_ms": p50, "p99_ms": p99}));
     }
@@ -78,9 +78,8 @@ async fn measure(client: &Client, scale: Scale) -> Result<Value> {
         curve.push(json!({"alive": alive.len(), "at_once": 1, "samples": samples, "p50_ms": p50, "p99_ms": p99}));
     }
     fleet::delete_all(client, &alive).await?;
-    metrics.insert("curve".to_owned(), json!(curve));
-    metrics.insert("quick".to_owned(), json!(scale.quick));
-    Ok(Value::Object(metrics))
+    metrics["curve"] = json!(curve);
+    Ok(())
 }
 
 /// Samples start latency in consecutive batches of `concurrency` sandboxes.

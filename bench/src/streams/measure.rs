@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::setup::Tool;
-use crate::procs::rss_kib;
+use crate::procs::{STARTUP_TRIM_WAIT, anonymous_kib};
 use crate::shell::Shell;
 use crate::stats::{ratio, round};
 
@@ -90,16 +90,17 @@ pub fn start_downloads(tool: &Tool, count: usize) -> Result<Vec<TcpStream>> {
     Ok(streams)
 }
 
-/// Opens idle streams. Also returns the growth of resident memory per stream, in KiB by role.
+/// Opens idle streams. Also returns the growth of anonymous memory per stream, in KiB by role.
 pub fn open_idle(tool: &Tool, count: usize) -> Result<(Vec<TcpStream>, Value)> {
-    let resident = |pids: &[u32]| pids.iter().copied().map(rss_kib).sum::<u64>();
-    // The first stream of each process pages in code.
+    let anonymous = |pids: &[u32]| pids.iter().copied().map(anonymous_kib).sum::<u64>();
+    std::thread::sleep(STARTUP_TRIM_WAIT);
+    // The first stream of each process has one-time costs.
     drop(connect(tool, tool.ports.len())?);
-    let before = Vec::from_iter(tool.processes.iter().map(|(_, pids)| resident(pids)));
+    let before = Vec::from_iter(tool.processes.iter().map(|(_, pids)| anonymous(pids)));
     let streams = connect(tool, count)?;
     let (mut memory, mut total) = (json!({}), 0.0);
     for ((role, pids), before) in tool.processes.iter().zip(before) {
-        let growth = resident(pids).saturating_sub(before) as f64 / count as f64;
+        let growth = anonymous(pids).saturating_sub(before) as f64 / count as f64;
         memory[*role] = json!(round(growth));
         total += growth;
     }

@@ -15,7 +15,7 @@ use anyhow::{Result, ensure};
 
 use crate::plots;
 use crate::repo::Repo;
-use options::{AllOptions, Reuse};
+use options::{AllOptions, RunMode};
 use runner::BenchRunner;
 use saved::ResultStore;
 
@@ -34,10 +34,10 @@ fn run_all(repo: &Repo, options: AllOptions) -> Result<ExitCode> {
     let store = ResultStore::open(repo, options.check)?;
     // Misplaced markers should not surface only after hours.
     pages::check_markers(repo)?;
-    if options.reuse != Reuse::Everything {
+    if options.mode != RunMode::SavedOnly {
         let source = saved::source_id(repo)?;
         let mut pending = plan::BENCHES.to_vec();
-        if options.reuse == Reuse::SameSource {
+        if options.mode == RunMode::Resume {
             pending.retain(|name| !is_done(&store, name, &source));
             let reused = plan::BENCHES.len() - pending.len();
             eprintln!("reusing {reused} saved results");

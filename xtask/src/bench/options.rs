@@ -2,31 +2,34 @@
 
 use anyhow::{Result, bail};
 
-/// The saved results that replace a measurement.
+/// Selects the benchmarks that run. The others contribute their saved results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reuse {
-    Nothing,
-    SameSource,
-    Everything,
+pub enum RunMode {
+    /// Runs every benchmark.
+    Fresh,
+    /// `--resume`: runs those without a complete result from the same source tree.
+    Resume,
+    /// `--kept`: runs none.
+    SavedOnly,
 }
 
 /// The parsed flags.
 #[derive(Clone, Copy, Debug)]
 pub struct AllOptions {
-    pub reuse: Reuse,
+    pub mode: RunMode,
     /// Uses quick results, and prints the tables instead of writing them.
     pub check: bool,
 }
 
 impl AllOptions {
     pub fn parse(args: &[String]) -> Result<Self> {
-        let (mut reuse, mut check) = (Reuse::Nothing, false);
+        let (mut mode, mut check) = (RunMode::Fresh, false);
         for arg in args {
             match arg.as_str() {
                 "--all" => {}
                 "--check" => check = true,
-                "--resume" if reuse == Reuse::Nothing => reuse = Reuse::SameSource,
-                "--kept" if reuse == Reuse::Nothing => reuse = Reuse::Everything,
+                "--resume" if mode == RunMode::Fresh => mode = RunMode::Resume,
+                "--kept" if mode == RunMode::Fresh => mode = RunMode::SavedOnly,
                 "--quick" | "--allow-unoptimised" => bail!(
                     "--all publishes figures, so it refuses {arg}; for a short trial, use --all --check"
                 ),
@@ -35,7 +38,7 @@ impl AllOptions {
                 ),
             }
         }
-        Ok(Self { reuse, check })
+        Ok(Self { mode, check })
     }
 }
 
@@ -59,6 +62,6 @@ mod tests {
             assert!(parse(line).is_err(), "{line}");
         }
         let options = parse("--check --all --resume").unwrap();
-        assert!(options.check && options.reuse == Reuse::SameSource);
+        assert!(options.check && options.mode == RunMode::Resume);
     }
 }

@@ -93,9 +93,10 @@ pub fn source_id(repo: &Repo) -> Result<String> {
     Ok(format!("{:016x}", hasher.finish()))
 }
 
-/// This module only presents results, so a corrected table needs no new run.
+/// Excludes the files that only present results, so that a corrected table or plot needs no new run.
 fn is_source(path: &str) -> bool {
-    !(path.starts_with("docs/") || path.starts_with("xtask/src/bench/") || path.ends_with(".md"))
+    let presentation = ["docs/", "xtask/src/bench/", "xtask/src/plots/"];
+    !(path.ends_with(".md") || presentation.iter().any(|dir| path.starts_with(dir)))
 }
 
 #[cfg(test)]
@@ -124,6 +125,7 @@ mod tests {
     #[test]
     fn the_files_that_a_run_writes_are_not_source() {
         assert!(!is_source("README.md") && !is_source(&format!("{DIR}/burst.json")));
+        assert!(!is_source("xtask/src/plots/chart.rs"));
         assert!(is_source("Cargo.lock") && is_source("bench/src/burst.rs"));
     }
 }

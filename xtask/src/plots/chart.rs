@@ -103,7 +103,7 @@ impl Chart<'_> {
 
     fn write_labels(&self, out: &mut String) {
         text(out, (LEFT, 22.0), "start", 15, self.title);
-        text(out, (LEFT, 39.0), "start", 11, &self.note);
+        text(out, (WIDTH - RIGHT, TOP - 8.0), "end", 11, &self.note);
         let middle = (LEFT + WIDTH - RIGHT) / 2.0;
         text(out, (middle, HEIGHT - 14.0), "middle", 12, self.x_label);
         text(out, (8.0, TOP - 8.0), "start", 11, self.y_label);

@@ -37,7 +37,7 @@ const PLOTS: &[Plot] = &[
     Plot {
         bench: "task-overhead",
         file: "task-overhead",
-        title: "What Prism itself costs per task",
+        title: "Overhead per task",
         x_label: "tasks in the job",
         y_label: "microseconds per task",
         filter: |_| true,
@@ -47,21 +47,21 @@ const PLOTS: &[Plot] = &[
     Plot {
         bench: "burst",
         file: "burst",
-        title: "Many sandboxes at once: cost of each",
-        x_label: "sandboxes alive at once",
+        title: "Time to create and remove many sandboxes",
+        x_label: "sandboxes",
         y_label: "milliseconds per sandbox",
         filter: |_| true,
         x: |p| p["count"].as_f64(),
         series: &[
-            ("up", |p| per_sandbox(p, "up_s")),
-            ("down", |p| per_sandbox(p, "down_s")),
+            ("create", |p| per_sandbox(p, "up_s")),
+            ("remove", |p| per_sandbox(p, "down_s")),
         ],
     },
     Plot {
         bench: "sandbox-start",
         file: "sandbox-start-alive",
-        title: "Start of one sandbox beside others",
-        x_label: "sandboxes alive already",
+        title: "Sandbox start time by number running",
+        x_label: "running sandboxes",
         y_label: "milliseconds to the first byte",
         filter: |p| p["at_once"] == 1,
         x: |p| Some(p["alive"].as_f64()?.max(1.0)),
@@ -73,8 +73,8 @@ const PLOTS: &[Plot] = &[
     Plot {
         bench: "sandbox-start",
         file: "sandbox-start-at-once",
-        title: "Start of sandboxes asked for at once",
-        x_label: "asked for at once",
+        title: "Sandbox start time by concurrency",
+        x_label: "concurrent starts",
         y_label: "milliseconds to the first byte",
         filter: |p| p["alive"] == 0,
         x: |p| p["at_once"].as_f64(),
@@ -86,18 +86,18 @@ const PLOTS: &[Plot] = &[
     Plot {
         bench: "worker-scale",
         file: "worker-scale",
-        title: "What workers cost a server that only keeps them",
-        x_label: "workers with a session",
-        y_label: "percent of a processor",
+        title: "Server CPU use with idle workers",
+        x_label: "connected workers",
+        y_label: "percent of one CPU",
         filter: |_| true,
         x: |p| p["workers"].as_f64(),
-        series: &[("all", |p| p["heartbeat_cpu_percent"].as_f64())],
+        series: &[("server", |p| p["heartbeat_cpu_percent"].as_f64())],
     },
     Plot {
         bench: "worker-scale",
         file: "worker-scale-list",
-        title: "How long a list of nodes takes",
-        x_label: "workers with a session",
+        title: "Time to list nodes",
+        x_label: "connected workers",
         y_label: "milliseconds",
         filter: |_| true,
         x: |p| p["workers"].as_f64(),
@@ -145,25 +145,26 @@ fn draw(plot: &Plot, result: &Value) -> Result<String> {
         .as_array()
         .with_context(|| format!("{} has no curve", plot.bench))?;
     let points: Vec<&Value> = curve.iter().filter(|p| (plot.filter)(p)).collect();
-    let series = plot.series.iter().map(|(name, y)| Series {
-        name,
-        points: points
-            .iter()
-            .filter_map(|p| Some(((plot.x)(p)?, y(p)?)))
-            .collect(),
-    });
+    let mut series = Vec::new();
+    for &(name, y) in plot.series {
+        let line: Option<Vec<(f64, f64)>> = points.iter().map(|p| (plot.x)(p).zip(y(p))).collect();
+        let points = line
+            .filter(|line| !line.is_empty())
+            .with_context(|| format!("the curve of {} lacks values for {name:?}", plot.bench))?;
+        series.push(Series { name, points });
+    }
     let host = &result["host"];
     let cpus = host["cpus"].as_u64().unwrap_or_default();
     let kernel = host["kernel"].as_str().unwrap_or("?");
     Ok(Chart {
         title: plot.title,
         note: format!(
-            "{cpus} processors, Linux {}",
+            "{cpus} CPUs, Linux {}",
             kernel.split('-').next().unwrap_or(kernel)
         ),
         x_label: plot.x_label,
         y_label: plot.y_label,
-        series: series.collect(),
+        series,
     }
     .svg())
 }
@@ -192,5 +193,7 @@ mod tests {
             assert!(svg.contains(plot.title) && svg.contains("Linux 6.1.0"));
         }
         assert!(draw(&PLOTS[0], &json!({})).is_err(), "no curve, no plot");
+        let incomplete = json!({"metrics": {"curve": [{"tasks": 10}]}});
+        assert!(draw(&PLOTS[0], &incomplete).is_err());
     }
 }

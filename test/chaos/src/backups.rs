@@ -12,7 +12,7 @@ use crate::cluster_client::ClusterAccess;
 use crate::database::client::RowClient;
 use crate::database::service;
 use crate::ledger::{self, Ledger};
-use crate::operator::{Operator, eventually};
+use crate::operator::{Operator, eventually, successful_stdout};
 
 /// The pause between on-demand backups. Unlike scheduled ones, they have an acknowledgement.
 const BACKUP_PAUSE: Duration = Duration::from_secs(20);
@@ -86,6 +86,8 @@ impl BackupLoad {
                 history.rows = before;
             }
             Err(error) => {
+                // The surrounding lines show which fault was active.
+                println!("        backup failed: {error:#}");
                 history.failed += 1;
                 history.last_error = format!("{error:#}");
             }
@@ -110,15 +112,7 @@ impl BackupLoad {
         // The name satisfies the database's constraint.
         let mut server = Server::with_args(&["--bootstrap", "--name=w1"]);
         server.restart();
-        let run = |args: &[&str]| -> Result<()> {
-            let output = server.ctl(args);
-            ensure!(
-                output.code == Some(0),
-                "prismctl {args:?}: {}",
-                output.stderr
-            );
-            Ok(())
-        };
+        let run = |args: &[&str]| successful_stdout(args, server.ctl(args));
         run(&[
             "restore",
             "--drill",
@@ -138,6 +132,11 @@ impl BackupLoad {
         run(&["workload", "rm", service::NAME])?;
         server.stop().expect(0);
         Ok(())
+    }
+
+    /// Checks that the faults left nothing behind that blocks backups. Call this after [`Self::check_restore`].
+    pub fn check_recovered(&self) -> Result<()> {
+        self.operator.retry(&["backup", "--repository=main"])
     }
 
     pub fn report(&self) -> Value {

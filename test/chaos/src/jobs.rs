@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use prism_api::routes;
 use prism_e2e::chaos::Random;
@@ -22,6 +22,8 @@ const PAUSE_MAX_MS: u64 = 3_000;
 const JOBS_MAX: usize = 2_000;
 /// The number of finished jobs that retention keeps in runs longer than a minute.
 pub const JOBS_KEPT: usize = 200;
+/// How long retention keeps finished jobs and their events in those runs: a third of the shortest run with a verdict on growth.
+pub const RETENTION_AGE: Duration = Duration::from_secs(600);
 /// Timeout for all jobs to finish once the faults have stopped.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -30,6 +32,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(240);
 pub struct Job {
     /// The job's name, also used as its idempotency key.
     pub name: String,
+    created: Instant,
     tasks: u64,
     id: Option<String>,
     /// Number of attempts with an unknown outcome.
@@ -104,6 +107,7 @@ pub fn client(
         if jobs.last().is_none_or(|job| job.id.is_some()) && jobs.len() < JOBS_MAX {
             jobs.push(Job {
                 name: format!("j{}-{:x}", jobs.len(), random.seed() & 0xffff),
+                created: Instant::now(),
                 tasks: 5 + random.below(20),
                 id: None,
                 unanswered: 0,
@@ -128,13 +132,23 @@ pub fn client(
 /// Checks older jobs that have completed, before retention deletes them. A failed request is repeated by a later call.
 fn check_older(api: &ClusterClient, server: usize, jobs: &mut [Job]) -> Result<()> {
     let older = jobs.len().saturating_sub(JOBS_KEPT / 2);
-    for job in jobs[..older].iter_mut().filter(|job| job.checked.is_none()) {
-        let Ok(view) = api.request(server, routes::JobGet.at(id(job))) else {
-            break;
-        };
-        if view["status"] != "COMPLETED" {
+    for (at, job) in jobs.iter_mut().enumerate() {
+        let is_due = at < older || job.created.elapsed() > RETENTION_AGE / 2;
+        if !is_due || job.id.is_none() || job.checked.is_some() {
             continue;
         }
+        let view = match api.request(server, routes::JobGet.at(id(job))) {
+            Ok(view) => view,
+            Err(error) if error.reason() == Some(prism_types::Reason::NotFound) => {
+                bail!("the acknowledged job {} is missing: {error}", job.name)
+            }
+            Err(_) => break,
+        };
+        if matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING")) {
+            continue;
+        }
+        // By the end of the run, retention would have deleted the evidence.
+        ensure!(view["status"] == "COMPLETED", "job {}: {view}", job.name);
         let Ok(lines) = api.results(server, id(job)) else {
             break;
         };
@@ -163,10 +177,15 @@ pub fn check(
     }
     let started = Instant::now();
     for (at, job) in jobs.iter().enumerate() {
-        // If retention has deleted nothing, every job is checked again for results that were lost since.
+        // A job that retention cannot have deleted is checked again for results that were lost since.
         totals.attempts += match job.checked {
-            Some(attempts) if jobs.len() > JOBS_KEPT => attempts,
-            _ => wait_and_check(&api, at % api.servers(), job, started)?,
+            Some(attempts)
+                if jobs.len() > JOBS_KEPT || job.created.elapsed() > RETENTION_AGE / 2 =>
+            {
+                attempts
+            }
+            _ => wait_and_check(&api, at % api.servers(), job, started)
+                .with_context(|| format!("checking job {}", job.name))?,
         };
         totals.jobs += 1;
         totals.tasks += job.tasks;
@@ -240,7 +259,8 @@ fn check_unique(api: &ClusterClient, jobs: &[Job]) -> Result<()> {
     let is_at_limit = names.len() >= JOBS_KEPT;
     for job in jobs {
         let times = names.remove(&job.name).unwrap_or(0);
-        let is_expired = times == 0 && is_at_limit && job.checked.is_some();
+        let may_expire = is_at_limit || job.created.elapsed() > RETENTION_AGE;
+        let is_expired = times == 0 && may_expire && job.checked.is_some();
         ensure!(
             times == 1 || is_expired,
             "job {} is there {times} times",

@@ -29,6 +29,7 @@ mod soak;
 mod stateful;
 pub mod trend;
 mod usage;
+mod usage_tables;
 
 pub use run::run;
 pub use site::StoreBackend;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use prism_e2e::TestEnv;
+use prism_e2e::{Output, TestEnv};
 use serde_json::Value;
 
 use crate::cluster_client::ClusterAccess;
@@ -23,6 +23,18 @@ pub fn eventually<T>(goal: &str, mut attempt: impl FnMut() -> Result<T>) -> Resu
         }
         std::thread::sleep(Duration::from_millis(200));
     }
+}
+
+/// Returns a command's standard output, or an error with both streams: `backup` and `restore` list failed items on standard output.
+pub fn successful_stdout(args: &[&str], output: Output) -> Result<String> {
+    ensure!(
+        output.code == Some(0),
+        "prismctl {args:?} exited with {:?}: stderr {:?}, stdout {:?}",
+        output.code,
+        output.stderr.trim(),
+        output.stdout.trim()
+    );
+    Ok(output.stdout)
 }
 
 /// An administrator's command line, which uses the servers in turn.
@@ -61,14 +73,7 @@ impl Operator {
             );
             std::thread::sleep(Duration::from_millis(10));
         }
-        let output = running.wait(COMMAND_LIMIT);
-        ensure!(
-            output.code == Some(0),
-            "prismctl {args:?} exited with {:?}: {}",
-            output.code,
-            output.stderr
-        );
-        Ok(output.stdout)
+        successful_stdout(args, running.wait(COMMAND_LIMIT))
     }
 
     /// Repeats an idempotent command until it succeeds.

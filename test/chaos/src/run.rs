@@ -128,6 +128,9 @@ fn run_scenario(
             .unwrap_or_else(|_| Err(anyhow!("a client panicked")));
         (fault_result.and(client_result), jobs)
     });
+    if let Some(soak) = soak {
+        println!("{}", soak.usage.lock().tables());
+    }
     // Check the histories even after another failure, because they may reveal its cause.
     let recovery = fault_result.and_then(|()| {
         soak.map_or(Ok(()), |soak| soak.backups.unschedule())?;
@@ -163,7 +166,7 @@ fn inject_faults(
         let baseline = data.before_fault(fault.database())?;
         std::thread::sleep(Duration::from_millis(500) + random.duration_below(2_500));
         if let Some(soak) = soak {
-            soak.usage.lock().sample(&site.members);
+            soak.usage.lock().sample(&site.members, site.leader());
         }
         let injected_at = Instant::now();
         let target = fault

@@ -2,17 +2,17 @@
 
 use std::sync::atomic::AtomicBool;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::agents::AgentLoad;
 use crate::backups::BackupLoad;
-use crate::jobs::JOBS_KEPT;
+use crate::jobs::{JOBS_KEPT, RETENTION_AGE};
 use crate::ledger::Ledger;
 use crate::operator::Operator;
 use crate::site::TestCluster;
-use crate::usage::Usage;
+use crate::usage::ResourceHistory;
 
 /// In a shorter run, retention has not set in by the end of the first third.
 const VERDICT_MINUTES_MIN: u64 = 30;
@@ -21,7 +21,7 @@ const VERDICT_MINUTES_MIN: u64 = 30;
 pub struct SoakLoad {
     agents: AgentLoad,
     pub backups: BackupLoad,
-    pub usage: Mutex<Usage>,
+    pub usage: Mutex<ResourceHistory>,
     must_level_off: bool,
 }
 
@@ -32,11 +32,12 @@ impl SoakLoad {
             return Ok(None);
         }
         let keep = format!("--keep-jobs={JOBS_KEPT}");
-        Operator::new(&site.access).retry(&["namespace", "set", "default", &keep])?;
+        let age = format!("--keep={}m", RETENTION_AGE.as_secs() / 60);
+        Operator::new(&site.access).retry(&["namespace", "set", "default", &keep, &age])?;
         Ok(Some(Self {
             agents: AgentLoad::deploy(&site.access)?,
             backups: BackupLoad::deploy(&site.access)?,
-            usage: Mutex::default(),
+            usage: Mutex::new(ResourceHistory::start()),
             must_level_off: minutes >= VERDICT_MINUTES_MIN,
         }))
     }
@@ -49,16 +50,25 @@ impl SoakLoad {
         });
     }
 
-    /// Checks the agents, the backups and the resource use.
+    /// Checks the agents, the backups and the resource use. Reports every failure, because a run is slow to repeat.
     pub fn finish(&self) -> Result<()> {
-        self.agents.finish()?;
-        self.backups
-            .check_restore()
-            .context("restoring the backups")?;
-        match self.must_level_off {
-            true => self.usage.lock().check(),
-            false => Ok(()),
-        }
+        let mut failures = match self.must_level_off {
+            true => self.usage.lock().failures(),
+            false => Vec::new(),
+        };
+        let results = [
+            self.agents.finish(),
+            self.backups
+                .check_restore()
+                .context("restoring the backups"),
+            self.backups
+                .check_recovered()
+                .context("backing up after the faults"),
+        ];
+        let errors = results.into_iter().filter_map(Result::err);
+        failures.extend(errors.map(|error| format!("{error:#}")));
+        ensure!(failures.is_empty(), "{}", failures.join("\n"));
+        Ok(())
     }
 
     pub fn report(&self) -> Value {

@@ -5,14 +5,14 @@ const THIRD_MIN: usize = 10;
 
 /// Compares the last third of a series with the middle third. The first third is the warm-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trend {
+pub struct GrowthTrend {
     /// The 90th percentile of the middle third, which ignores the dips after restarts and cleanups.
     pub middle_high: u64,
     /// The median of the last third, which ignores bursts.
     pub last_median: u64,
 }
 
-impl Trend {
+impl GrowthTrend {
     /// Returns `None` if there are too few samples.
     pub fn of(samples: &[u64]) -> Option<Self> {
         let third = samples.len() / 3;

@@ -1,10 +1,10 @@
 //! Feeds the trend check with series that level off and series that leak.
 
-use prism_chaos::trend::Trend;
+use prism_chaos::trend::GrowthTrend;
 
 fn levels_off(noise: u64, value: impl Fn(u64) -> u64) -> Option<bool> {
     let samples: Vec<u64> = (0..120).map(value).collect();
-    Trend::of(&samples).map(|trend| trend.levels_off(noise))
+    GrowthTrend::of(&samples).map(|trend| trend.levels_off(noise))
 }
 
 #[test]
@@ -31,5 +31,5 @@ fn growth_within_the_noise_passes() {
 
 #[test]
 fn a_short_series_has_no_verdict() {
-    assert_eq!(Trend::of(&[1; 29]), None);
+    assert_eq!(GrowthTrend::of(&[1; 29]), None);
 }

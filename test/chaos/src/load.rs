@@ -15,6 +15,7 @@ use crate::cluster_client::{ClusterAccess, ClusterClient};
 use crate::counts::{CallOutcome, Counts};
 use crate::linear::Span;
 use crate::register::{Answer, Call, Operation};
+use crate::soak::VERDICT_MINUTES_MIN;
 
 /// Number of registers in use at a time.
 const ACTIVE_REGISTERS: usize = 3;
@@ -28,6 +29,9 @@ const REGISTERS_MAX: usize = 900;
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum pause between two calls of a client, in milliseconds, in a run of up to ten minutes.
 const PAUSE_MAX_MS: u64 = 60;
+/// How long the clients run when resource use must level off. Each of their writes leaves an audit
+/// record, which is kept for 400 days and would outweigh the rest of the state.
+const SOAK_ACTIVE_TIME: Duration = Duration::from_secs(8 * 60);
 
 /// The call history of one register.
 #[derive(Debug, Default)]
@@ -223,7 +227,7 @@ fn classify(op: Operation, response: &Result<Value, ClientError>) -> (Answer, Ca
     }
 }
 
-/// Runs random operations until `stop` is set.
+/// Runs random operations until `stop` is set, or for [`SOAK_ACTIVE_TIME`].
 ///
 /// # Errors
 /// Fails if the API client cannot be created.
@@ -238,7 +242,9 @@ pub fn client(
     let api = ClusterClient::with_timeout(access, CALL_TIMEOUT)?;
     // Longer runs spread the same number of calls, or they would use up the registers.
     let pause_max_ms = PAUSE_MAX_MS * minutes.max(10) / 10;
-    while !stop.load(Ordering::Relaxed) {
+    let is_over =
+        || minutes >= VERDICT_MINUTES_MIN && histories.started.elapsed() > SOAK_ACTIVE_TIME;
+    while !stop.load(Ordering::Relaxed) && !is_over() {
         let (index, name, op) = histories.next_operation(&mut random);
         let server = random.below(api.servers() as u64) as usize;
         histories.call(&api, server, (index, &name, op), counts);

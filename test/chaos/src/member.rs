@@ -11,8 +11,8 @@ use rustix::process::Signal;
 
 use crate::program::Program;
 
-/// Size of a disk, MiB.
-const DISK_MIB: u32 = 96;
+/// Size of a disk, MiB. A server needs room for its log and for the 64 MiB that a backup leaves free.
+const DISK_MIB: u32 = 160;
 /// Size of the disk of a worker that may hold the database, MiB.
 const DATABASE_DISK_MIB: u32 = 384;
 

@@ -15,7 +15,7 @@ use crate::site::TestCluster;
 use crate::usage::ResourceHistory;
 
 /// In a shorter run, retention has not set in by the end of the first third.
-const VERDICT_MINUTES_MIN: u64 = 30;
+pub const VERDICT_MINUTES_MIN: u64 = 30;
 
 #[derive(Debug)]
 pub struct SoakLoad {

@@ -12,8 +12,8 @@ use crate::member::Member;
 use crate::trend::GrowthTrend;
 use crate::usage_tables;
 
-/// The log is compacted at a quarter of a server's 96 MiB disk. This leaves room for spare segments and snapshots.
-const STORE_KIB_MAX: u64 = 64 * 1024;
+/// The log is compacted at a quarter of a server's 160 MiB disk. This leaves room for spare segments and snapshots.
+const STORE_KIB_MAX: u64 = 80 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {

@@ -15,6 +15,7 @@ says LOST volume get data
 
 add_other; prismctl namespace create team
 fails 'not restored: volume notes' restore
+fails 'items could not be restored' eval 'restore > /dev/null'
 cmp note "$(directory s1)/note"
 volume restore notes --namespace team; restore
 

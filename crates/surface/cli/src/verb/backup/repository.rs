@@ -104,10 +104,14 @@ fn print_report(report: &ClusterDataReport, verb: &str, out: &CliOutput) -> CliR
     } else {
         out.doc(&json!(report), Table::fields)?;
     }
-    Ok(match report.items.iter().any(|it| it.error.is_some()) {
-        true => Exit::Failure,
-        false => Exit::Ok,
-    })
+    let failed = report.items.iter().filter(|it| it.error.is_some()).count();
+    if failed == 0 {
+        return Ok(Exit::Ok);
+    }
+    // The report is on standard output, which a script or cron job may discard.
+    let total = report.items.len();
+    out.note(&format!("{failed} of {total} items could not be {verb}"));
+    Ok(Exit::Failure)
 }
 
 /// Shows a running operation until the future is dropped.

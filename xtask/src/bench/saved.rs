@@ -93,10 +93,13 @@ pub fn source_id(repo: &Repo) -> Result<String> {
     Ok(format!("{:016x}", hasher.finish()))
 }
 
-/// Excludes the files that only present results, so that a corrected table or plot needs no new run.
+/// Excludes tests and the files that only present results, so that correcting one needs no new run.
 fn is_source(path: &str) -> bool {
-    let presentation = ["docs/", "xtask/src/bench/", "xtask/src/plots/"];
-    !(path.ends_with(".md") || presentation.iter().any(|dir| path.starts_with(dir)))
+    let unmeasured = ["docs/", "test/", "xtask/"];
+    let is_excluded = path.ends_with(".md")
+        || path.contains("/tests/")
+        || unmeasured.iter().any(|dir| path.starts_with(dir));
+    !is_excluded
 }
 
 #[cfg(test)]
@@ -127,5 +130,11 @@ mod tests {
         assert!(!is_source("README.md") && !is_source(&format!("{DIR}/burst.json")));
         assert!(!is_source("xtask/src/plots/chart.rs"));
         assert!(is_source("Cargo.lock") && is_source("bench/src/burst.rs"));
+    }
+
+    #[test]
+    fn tests_are_not_source() {
+        assert!(!is_source("test/e2e/src/lib.rs"));
+        assert!(!is_source("crates/engine/raft/tests/unit/mod.rs"));
     }
 }

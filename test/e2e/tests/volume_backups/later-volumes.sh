@@ -11,12 +11,13 @@ serve s1 --bootstrap --name=new --serf="$(address)"; healthy s1 new
 restore() { prismctl restore --repository "$PWD/repository" --passphrase-file passphrase; }
 mv other unmounted; fails 'repository add other' restore; mv unmounted other
 fails 'namespace team is newer' restore
-says LOST volume get data
+# The other repository's node is gone, but its directory is at the same path on the new server.
+says AVAILABLE volume get data
+cmp note "$(directory s1)/note"
 
-add_other; prismctl namespace create team
+prismctl namespace create team
 fails 'not restored: volume notes' restore
 fails 'items could not be restored' eval 'restore > /dev/null'
-cmp note "$(directory s1)/note"
 volume restore notes --namespace team; restore
 
 # An empty directory replaces a repository that is gone.

@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::bootstrap::BootstrapStatus;
 use crate::cluster_listener::{ClusterListener, StreamHandler};
+use crate::connections::ConnectionKind;
 use crate::exchange::{self, EXCHANGE_TIMEOUT, JoinResponse, LeaderQuery, VaultJoinRequest};
 use crate::rotation::RootKeyRequest;
 use crate::tls::TlsPurpose;
@@ -406,9 +407,10 @@ async fn serve_peer(
     (handler, grace): (Option<StreamHandler>, Duration),
     stop: &CancellationToken,
 ) -> Result<(), ConnectionEnd> {
-    let connection = listener
-        .connections
-        .register(peer(&stream)?, &listener.trust);
+    let connection =
+        listener
+            .connections
+            .register(peer(&stream)?, ConnectionKind::Other, &listener.trust);
     let connection =
         connection.map_err(|why| ConnectionEnd::Rejected(why.kind(), io::Error::other(why)))?;
     let handler = handler
@@ -467,7 +469,9 @@ async fn handle_session(
     let peer = peer(&stream)?;
     record_peer_root(&stream, &peer, listener);
     let node_id = peer.subject.id;
-    let connection = listener.connections.register(peer, &listener.trust);
+    let connection = listener
+        .connections
+        .register(peer, ConnectionKind::Session, &listener.trust);
     let connection =
         connection.map_err(|why| ConnectionEnd::Rejected(why.kind(), io::Error::other(why)))?;
     let control = listener.deps.leader_watch.local();

@@ -18,9 +18,27 @@ pub struct Counts {
     pub rejected: BTreeMap<&'static str, u64>,
 }
 
+/// What a connection carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionKind {
+    /// A node's session with the leader.
+    Session,
+    /// Raft, forwarded requests, streams or gRPC.
+    Other,
+}
+
+/// An entry in the registry.
+#[derive(Debug)]
+pub(crate) struct OpenConnection {
+    pub(crate) peer: Peer,
+    pub(crate) kind: ConnectionKind,
+    pub(crate) connected_at: Instant,
+    cancel: CancellationToken,
+}
+
 #[derive(Debug, Default)]
 struct ConnectionTable {
-    connections: HashMap<u64, (Peer, CancellationToken, Instant)>,
+    connections: HashMap<u64, OpenConnection>,
     rejected: BTreeMap<&'static str, u64>,
 }
 
@@ -63,15 +81,20 @@ impl Connections {
     pub(crate) fn register(
         self: &Arc<Self>,
         peer: Peer,
+        kind: ConnectionKind,
         trust: &TrustStore,
     ) -> Result<Connection, NotTrusted> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let cancel = CancellationToken::new();
         let mut table = self.table();
         trust.check_not_denied(&peer)?;
-        table
-            .connections
-            .insert(number, (peer, cancel.clone(), Instant::now()));
+        let open = OpenConnection {
+            peer,
+            kind,
+            connected_at: Instant::now(),
+            cancel: cancel.clone(),
+        };
+        table.connections.insert(number, open);
         Ok(Connection {
             connections: Arc::clone(self),
             number,
@@ -79,26 +102,26 @@ impl Connections {
         })
     }
 
-    /// Closes the connections that `filter` selects by peer and connection time, including at most
-    /// `workers_max` workers. Returns the number closed.
+    /// Closes the connections that `filter` selects, including at most `workers_max` workers.
+    /// Returns the number closed.
     pub(crate) fn close_matching(
         &self,
         workers_max: usize,
-        filter: impl Fn(&Peer, Instant) -> bool,
+        filter: impl Fn(&OpenConnection) -> bool,
     ) -> usize {
         let table = self.table();
         let (mut workers, mut closed) = (0, 0);
-        for (peer, cancel, connected_at) in table.connections.values() {
-            if cancel.is_cancelled() || !filter(peer, *connected_at) {
+        for open in table.connections.values() {
+            if open.cancel.is_cancelled() || !filter(open) {
                 continue;
             }
-            let worker = peer.subject.role == Role::Worker;
+            let worker = open.peer.subject.role == Role::Worker;
             if worker && workers == workers_max {
                 continue;
             }
             workers += usize::from(worker);
             closed += 1;
-            cancel.cancel();
+            open.cancel.cancel();
         }
         closed
     }
@@ -110,7 +133,7 @@ impl Connections {
             connections,
             rejected,
         } = &mut *table;
-        for (peer, cancel, _) in connections.values() {
+        for OpenConnection { peer, cancel, .. } in connections.values() {
             if let Err(why) = trust.check_not_denied(peer)
                 && !cancel.is_cancelled()
             {

@@ -399,21 +399,19 @@ impl ClusterListener {
         let uses_vault = self.uses_vault();
         let Some(since) = since else { return };
         let finished = rotation.ended.is_some();
-        let recalled = self
-            .connections
-            .close_matching(RECONNECT_BATCH, |peer, connected_at| {
-                let id = peer.subject.id;
-                let worker = peer.subject.role == Role::Worker;
-                let moved = rotation.moved.contains(&id) || seen.contains(&id);
-                let before = connected_at < since;
-                match (finished, worker) {
-                    (true, _) => before,
-                    // Further reconnects are useless until Vault signs with the new root.
-                    (false, true) if uses_vault && !issued.contains(&id) => !moved && before,
-                    (false, true) => !moved && (before || connected_at.elapsed() > RECONNECT_AFTER),
-                    (false, false) => false,
-                }
-            });
+        let recalled = self.connections.close_matching(RECONNECT_BATCH, |open| {
+            let (id, connected_at) = (open.peer.subject.id, open.connected_at);
+            let worker = open.peer.subject.role == Role::Worker;
+            let moved = rotation.moved.contains(&id) || seen.contains(&id);
+            let before = connected_at < since;
+            match (finished, worker) {
+                (true, _) => before,
+                // Further reconnects are useless until Vault signs with the new root.
+                (false, true) if uses_vault && !issued.contains(&id) => !moved && before,
+                (false, true) => !moved && (before || connected_at.elapsed() > RECONNECT_AFTER),
+                (false, false) => false,
+            }
+        });
         if recalled > 0 {
             tracing::info!(
                 recalled,

@@ -12,6 +12,7 @@ use prism_store::BoxFuture;
 use prism_types::{NodeId, Outcome, Rejection};
 use tokio::task::JoinSet;
 
+use crate::connections::{ConnectionKind, OpenConnection};
 use crate::exchange::{LeaderHint, LeaderQuery, ServerDirectory, ServerToken};
 use crate::{ClusterListener, MemberError, alpn};
 
@@ -234,8 +235,11 @@ impl ClusterListener {
         let Some(last_added) = known.last_added else {
             return false;
         };
-        let is_behind = |peer: &Peer, connected_at| {
-            peer.subject.role == Role::Worker && connected_at < last_added
+        // Closing a worker's other connections would teach it nothing, and would break its transfers.
+        let is_behind = |open: &OpenConnection| {
+            open.kind == ConnectionKind::Session
+                && open.peer.subject.role == Role::Worker
+                && open.connected_at < last_added
         };
         let any = self
             .connections

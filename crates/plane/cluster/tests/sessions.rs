@@ -4,11 +4,13 @@ use crate::kit;
 
 use std::time::{Duration, Instant};
 
-use kit::{cluster, hello, node, until};
-use prism_cluster::{MemberError, renew};
+use kit::{SERVER, cluster, hello, node, until};
+use prism_cluster::{MemberError, dial_streams, renew};
 use prism_pki::Lifetime;
 use prism_state::{ClusterCommand, Command, DenyTarget};
+use prism_tunnel::BulkLink;
 use prism_types::{NodeState, Reason};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test]
 async fn a_joined_worker_registers_with_its_tokens_labels() {
@@ -102,6 +104,29 @@ async fn a_new_session_replaces_the_previous_one() {
     assert!(until(|| async { c.listener.counts().connected == 1 }).await);
     assert!(c.wait_connected(7).await && second.heartbeat().await);
     assert!(!second.transport.is_finished());
+}
+
+#[tokio::test]
+async fn a_new_server_address_closes_sessions_but_not_stream_links() {
+    let c = cluster().await;
+    let me = c.member(7).await;
+    let session = c.session(&me, hello(7)).await;
+    let socket = dial_streams(c.address.to_string(), &me, me.trust().unwrap());
+    let link = BulkLink::connect(socket.await.unwrap()).await.unwrap();
+    assert!(until(|| async { c.listener.counts().connected == 2 }).await);
+    c.propose(Command::Cluster(ClusterCommand::MoveServer {
+        id: node(SERVER),
+        address: "127.0.0.1:2".to_owned(),
+    }))
+    .await;
+    session.wait_closed().await;
+    let (target, _items) = c.listener.expect_stream().unwrap();
+    let mut stream = link.open().await.unwrap();
+    stream.write_all(&target.ticket.0).await.unwrap();
+    assert!(
+        stream.read_u8().await.is_ok(),
+        "the ticket was not accepted"
+    );
 }
 
 #[tokio::test]

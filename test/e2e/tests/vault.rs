@@ -176,10 +176,10 @@ fn a_cluster_survives_vault_outages_and_root_rotation() {
     assert_job_runs(&second);
     let mut other = Worker::joined(&first, "w2", &[IGNORE_PRESSURE]);
 
-    // With Vault, users authenticate with tokens instead of certificates.
+    // Client certificates need a Vault role that this test has not created.
     let request = ["ca", "issue", "ada", "--role", "viewer"];
     let refused = first.ctl(&request);
-    assert_contains!(refused.stderr, "use a token instead");
+    assert_contains!(refused.stderr, "prism-member-api");
     // A server must restart with the issuer that it was bootstrapped with.
     first.stop();
     let serf = [format!("--serf={address}")];

@@ -18,7 +18,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ("twice.yaml", "job: a\njob: b\n", "given twice"),
     ("noun.yaml", "jbo: a\ncommand: [x]\n", "job"),
     ("both.yaml", "job: a\nsweep: b\n", "only one"),
-    ("later.yaml", "agent: web\n", "not supported"),
+    ("agent.yaml", "agent: web\n", "prismctl agent run"),
     (
         "field.yaml",
         "job: a\ncommand: [x]\nretrys: 2\n",

@@ -34,11 +34,11 @@ pub fn run(scale: Scale) -> Result<Value> {
         let records = count
             .parse()
             .context("PRISM_BENCH_RECORDS must be a number")?;
-        return block_on(measure(scale.pick(10, 2), records, scale));
+        return block_on(measure(scale.pick(5, 2), records, scale));
     }
     let records = scale.pick(100_000, 200);
-    let mut metrics = block_on(measure(scale.pick(100, 2), 0, scale))?;
-    metrics["large_state"] = block_on(measure(scale.pick(10, 2), records, scale))?;
+    let mut metrics = block_on(measure(scale.pick(30, 2), 0, scale))?;
+    metrics["large_state"] = block_on(measure(scale.pick(5, 2), records, scale))?;
     Ok(metrics)
 }
 

@@ -21,7 +21,7 @@ pub async fn measure(node: &AgentNode, scale: Scale) -> Result<Value> {
             json!({"skipped": "openai is not installed; run `sudo scripts/setup-test-host`"}),
         );
     }
-    let (samples, pause) = scale.pick((5, 60), (2, 1));
+    let (samples, pause) = scale.pick((3, 60), (2, 1));
     let idle_after = scale.pick("5s", "200ms");
     for (name, keep_warm) in [("warm", "10m"), ("cold", "0s")] {
         let flags = format!(

@@ -4,6 +4,8 @@
 mod leader;
 mod problems;
 
+use std::thread;
+
 use anyhow::Result;
 use leader::Sweep;
 use problems::{Digits, FUNCTIONS, Problem};
@@ -35,7 +37,7 @@ pub fn run(scale: Scale) -> Result<Value> {
             trainings: 50,
             epochs: 27,
         };
-        metrics[name] = compare(&mut function.problem(), budget, scale.pick(50, 6))?;
+        metrics[name] = compare(|| Ok(function.problem()), budget, scale.pick(50, 6))?;
         eprintln!("{name}: {}", metrics[name]);
     }
     let budget = scale.pick(
@@ -48,23 +50,28 @@ pub fn run(scale: Scale) -> Result<Value> {
             epochs: 3,
         },
     );
-    metrics["digits"] = compare(&mut Digits::new()?, budget, scale.pick(6, 1))?;
+    metrics["digits"] = compare(Digits::new, budget, scale.pick(6, 1))?;
     Ok(metrics)
 }
 
 /// Returns each algorithm's mean best error, and the fraction of the budget it needed to match the
 /// final error of random search.
-fn compare(problem: &mut dyn Problem, budget: Budget, seeds: u32) -> Result<Value> {
+fn compare<P: Problem>(
+    new_problem: impl Fn() -> Result<P> + Sync,
+    budget: Budget,
+    seeds: u32,
+) -> Result<Value> {
+    // Nothing is timed, so the algorithms can share the CPUs.
+    let new_problem = &new_problem;
+    let means = thread::scope(|scope| {
+        let threads = SEARCHES.map(|search| {
+            scope.spawn(move || mean_errors(&mut new_problem()?, search, budget, seeds))
+        });
+        threads.map(|thread| thread.join().expect("a search panicked"))
+    });
     let (mut all, mut random_error) = (json!({}), None);
-    for search in SEARCHES {
-        let mut mean = vec![0.0; (budget.trainings * budget.epochs) as usize];
-        for seed in 0..seeds {
-            let sweep = Sweep::submit(&spec(problem, search, budget, seed))?;
-            let errors = errors(problem, sweep, mean.len())?;
-            mean.iter_mut()
-                .zip(errors)
-                .for_each(|(sum, error)| *sum += error / f64::from(seeds));
-        }
+    for (search, mean) in SEARCHES.into_iter().zip(means) {
+        let mean = mean?;
         let error = mean.last().copied().unwrap_or_default();
         let goal = *random_error.get_or_insert(error);
         let needed = mean.iter().position(|error| *error <= goal);
@@ -74,6 +81,24 @@ fn compare(problem: &mut dyn Problem, budget: Budget, seeds: u32) -> Result<Valu
             json!({"error": (error * 1e4).round() / 1e4, "budget_to_match_random": fraction});
     }
     Ok(all)
+}
+
+/// Returns one algorithm's best error after each epoch, averaged over the seeds.
+fn mean_errors(
+    problem: &mut dyn Problem,
+    search: &str,
+    budget: Budget,
+    seeds: u32,
+) -> Result<Vec<f64>> {
+    let mut mean = vec![0.0; (budget.trainings * budget.epochs) as usize];
+    for seed in 0..seeds {
+        let sweep = Sweep::submit(&spec(problem, search, budget, seed))?;
+        let errors = errors(problem, sweep, mean.len())?;
+        mean.iter_mut()
+            .zip(errors)
+            .for_each(|(sum, error)| *sum += error / f64::from(seeds));
+    }
+    Ok(mean)
 }
 
 /// Builds the sweep spec. All algorithms get the same maximum number of epochs per model.

@@ -15,6 +15,7 @@ use anyhow::{Result, ensure};
 
 use crate::plots;
 use crate::repo::Repo;
+use crate::test::released::{self, RELEASES};
 use options::{AllOptions, RunMode};
 use runner::BenchRunner;
 use saved::ResultStore;
@@ -24,9 +25,15 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     if args.iter().any(|arg| arg == "--all") {
         return run_all(repo, AllOptions::parse(args)?);
     }
-    let names: Vec<&str> = args.iter().map(String::as_str).collect();
-    let runner = BenchRunner::build(repo, &names)?;
-    crate::run_foreground(runner.command().args(args))
+    let mut command = BenchRunner::build(repo)?.command();
+    // Only here: the published tables do not compare releases, whose builds take an hour.
+    for release in &RELEASES {
+        if args.iter().any(|arg| arg == release.bench) {
+            eprintln!("preparing the earlier release for {}", release.bench);
+            command.env(release.variable, released::binaries(repo, release)?);
+        }
+    }
+    crate::run_foreground(command.args(args))
 }
 
 /// Writes either every page and plot or none, so that they never mix two runs.
@@ -73,7 +80,7 @@ pub fn measure(repo: &Repo, store: &ResultStore, names: &[&str]) -> Result<()> {
     }
     runner::refuse_overrides()?;
     let source = saved::source_id(repo)?;
-    let runner = BenchRunner::build(repo, names)?;
+    let runner = BenchRunner::build(repo)?;
     let mut failed = Vec::new();
     for (index, name) in names.iter().enumerate() {
         let progress = format!("[{}/{}] {name}", index + 1, names.len());

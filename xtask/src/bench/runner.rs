@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::repo::Repo;
-use crate::test::released::{self, RELEASES};
 
 /// Time limit of one benchmark whose result is saved, so that a stuck one does not block the rest.
 const TIME_LIMIT: &str = "2h";
@@ -25,13 +24,11 @@ const OVERRIDES: [&str; 3] = [
 pub struct BenchRunner {
     root: PathBuf,
     program: PathBuf,
-    /// The environment variable and binary directory of each earlier release that a benchmark needs.
-    released: Vec<(&'static str, PathBuf)>,
 }
 
 impl BenchRunner {
-    /// Builds the checkout, and the earlier releases that the named benchmarks compare it with.
-    pub fn build(repo: &Repo, names: &[&str]) -> Result<Self> {
+    /// Builds the checkout.
+    pub fn build(repo: &Repo) -> Result<Self> {
         // Located first, because the build may replace this executable.
         let program = std::env::current_exe()?.with_file_name("../release/prism-bench");
         // Benchmarks find the other programs next to their own. One build shares the libraries.
@@ -42,28 +39,16 @@ impl BenchRunner {
         }
         let built = cargo.status().context("cargo could not be started")?;
         ensure!(built.success(), "the build failed; nothing was measured");
-        let mut directories = Vec::new();
-        for release in &RELEASES {
-            if names.contains(&release.bench) {
-                eprintln!("preparing the earlier release for {}", release.bench);
-                directories.push((release.variable, released::binaries(repo, release)?));
-            }
-        }
         Ok(Self {
             root: repo.root.clone(),
             program,
-            released: directories,
         })
     }
 
     /// `prism-bench` without arguments.
     pub fn command(&self) -> Command {
-        self.configure(Command::new(&self.program))
-    }
-
-    fn configure(&self, mut command: Command) -> Command {
+        let mut command = Command::new(&self.program);
         command.current_dir(&self.root);
-        command.envs(self.released.iter().cloned());
         command
     }
 
@@ -71,8 +56,8 @@ impl BenchRunner {
     pub fn measure(&self, name: &str, quick: bool) -> Result<Value> {
         // A daemon that outlives a failed benchmark would keep a pipe open.
         let output = tempfile::NamedTempFile::new()?;
-        let status = self
-            .configure(Command::new("timeout"))
+        let status = Command::new("timeout")
+            .current_dir(&self.root)
             .args(["--foreground", TIME_LIMIT])
             .arg(&self.program)
             .arg(name)

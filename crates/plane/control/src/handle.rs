@@ -20,7 +20,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::Clock;
 use crate::committed::CommittedState;
-use crate::session::WorkerLink;
+use crate::session::{HandshakeTable, WorkerLink};
 use crate::steps::{SessionTable, TaskRecord};
 use crate::waits::{ChangeWaiter, WaitRegistry};
 
@@ -55,6 +55,7 @@ pub(crate) struct ControlShared {
     pub(crate) retention_holds: crate::retention::RetentionHolds,
     pub(crate) admission: watch::Sender<u64>,
     pub(crate) sessions: Mutex<SessionTable<WorkerLink>>,
+    pub(crate) handshakes: HandshakeTable,
     pub(crate) wake_leader: Notify,
     /// The images and trees of all retained revisions. `None` until they are first collected.
     pub(crate) retained: watch::Sender<Option<Arc<RetainedInputs>>>,

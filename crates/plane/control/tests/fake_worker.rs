@@ -57,6 +57,13 @@ pub struct FakeWorker {
 impl FakeWorker {
     /// Returns once the session is open.
     pub async fn connect(control: &Control, hello: Hello) -> Self {
+        let mut worker = Self::greet(control, ToControl::Hello(Box::new(hello))).await;
+        while !matches!(worker.receive().await, ToWorker::InstancesKept(_)) {}
+        worker
+    }
+
+    /// Begins a handshake.
+    pub async fn greet(control: &Control, greeting: ToControl) -> Self {
         let ((control_end, end), (sender, calls)) = (pair(), mpsc::channel(256));
         let service = Arc::new(BusyNode {
             calls: sender,
@@ -65,21 +72,24 @@ impl FakeWorker {
         });
         let control = control.clone();
         tokio::spawn(async move { control.serve_worker(control_end, service).await });
-        let mut worker = Self {
+        let worker = Self {
             table: ServiceTable::default(),
             end,
             calls,
         };
-        worker.send(ToControl::Hello(Box::new(hello))).await;
-        while !matches!(worker.receive().await, ToWorker::InstancesKept(_)) {}
+        worker.send(greeting).await;
         worker
+    }
+
+    pub fn is_disconnected(&self) -> bool {
+        self.end.to_control.is_closed()
     }
 
     pub async fn send(&self, message: ToControl) {
         self.end.to_control.send(message).await.unwrap();
     }
 
-    async fn receive(&mut self) -> ToWorker {
+    pub async fn receive(&mut self) -> ToWorker {
         let message = bounded(self.end.from_control.recv()).await.unwrap();
         match &message {
             ToWorker::Services(update) => self.table.apply(update.clone()),

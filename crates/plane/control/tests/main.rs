@@ -5,6 +5,7 @@
 mod borrowed;
 mod conditions;
 mod fake_worker;
+mod handshakes;
 mod instances;
 mod lead;
 mod object_sources;

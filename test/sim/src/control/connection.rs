@@ -54,6 +54,18 @@ impl Control {
             sim.close(link.conn, true);
         }
     }
+
+    /// Closes the node's connections that are still in their handshake.
+    fn supersede_handshakes(&mut self, sim: &mut Sim, node: NodeId) {
+        self.connections.retain(|conn, connection| {
+            let is_superseded = connection.node == node && connection.handshake.is_some();
+            if is_superseded {
+                sim.sometimes("two greetings of one node crossed");
+                sim.close(*conn, true);
+            }
+            !is_superseded
+        });
+    }
 }
 
 impl Server {
@@ -73,6 +85,7 @@ impl Server {
         };
         sim.note("session.greets", [u64::from(self.id), conn, 0]);
         let node = handshake.hello().node;
+        control.supersede_handshakes(sim, node);
         if let Some(link) = control.sessions.close(node) {
             control.close_replaced(sim, link);
         }

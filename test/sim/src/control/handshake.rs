@@ -68,7 +68,6 @@ impl Server {
         let opening = held.opening_message(&control.state, node);
         sim.send_frame(conn, false, Frame::Down(Box::new(opening)));
         if let Some(link) = control.sessions.open(node, session) {
-            sim.sometimes("two greetings of one node crossed");
             control.close_replaced(sim, link);
         }
         for step in held.catch_up(&control.state, node) {

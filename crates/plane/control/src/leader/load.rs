@@ -73,6 +73,7 @@ fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> ControlWith
         retention_holds: crate::retention::RetentionHolds::new(),
         admission: watch::channel(0).0,
         sessions: std::sync::Mutex::new(SessionTable::new(clock.steady())),
+        handshakes: Default::default(),
         wake_leader: Notify::new(),
         retained: watch::channel(None).0,
         blobs: Arc::default(),

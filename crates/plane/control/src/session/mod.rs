@@ -1,5 +1,6 @@
 //! Serves one worker's session, from the hello to the disconnect. The decisions are in [`crate::steps`].
 
+mod handshakes;
 mod link;
 mod reports;
 mod resume;
@@ -16,6 +17,7 @@ use crate::Control;
 use crate::services::SubscriptionGuard;
 use crate::steps::{Handshake, Session};
 
+pub(crate) use handshakes::HandshakeTable;
 pub(crate) use link::WorkerLink;
 
 /// How long a refused worker has to read the reason and disconnect.
@@ -91,17 +93,22 @@ impl Control {
             return Err(Rejection::new(Reason::Forbidden, why));
         }
         let node = handshake.hello().node;
-        // A node may reconnect before its broken connection is noticed here.
-        self.end_session(node);
-        self.run_handshake(&mut handshake, &mut end).await?;
         let outbox = end.to_worker.clone();
         let link = WorkerLink::new(outbox.clone(), service);
         let closed = link.over.clone();
-        let (session, held) = handshake.finish(link, member.is_some(), self.steady());
-        let opening = self.read(|s| held.opening_message(s, node)).await;
-        // If the worker is already gone, reading its reports ends the session.
-        let _ = outbox.send(opening).await;
-        let _subscription = self.read(|s| self.open_session(s, node, session)).await?;
+        let open = async {
+            // A node may reconnect before its broken connection is noticed here.
+            self.end_session(node);
+            self.run_handshake(&mut handshake, &mut end).await?;
+            let (session, held) = handshake.finish(link, member.is_some(), self.steady());
+            let opening = self.read(|s| held.opening_message(s, node)).await;
+            // If the worker is already gone, reading its reports ends the session.
+            let _ = outbox.send(opening).await;
+            let subscription = self.read(|s| self.open_session(s, node, session)).await?;
+            Ok((held, subscription))
+        };
+        // Boxed, so that a session does not keep the handshake's memory.
+        let (held, _subscription) = Box::pin(self.shared.handshakes.run_newest(node, open)).await?;
         // Catching up is as slow as the worker, so its reports are read meanwhile.
         let updates = async {
             self.catch_up(node, &held, &outbox).await;

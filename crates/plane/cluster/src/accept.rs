@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use prism_control::Control;
@@ -47,6 +47,7 @@ struct PendingHandshakes(Mutex<BTreeMap<u64, CancellationToken>>);
 struct HandshakeSlot {
     pending_handshakes: Arc<PendingHandshakes>,
     number: u64,
+    accepted: Instant,
     /// Cancelled when the connection is evicted.
     evicted: CancellationToken,
 }
@@ -68,6 +69,7 @@ impl PendingHandshakes {
         let slot = HandshakeSlot {
             pending_handshakes: Arc::clone(self),
             number,
+            accepted: Instant::now(),
             evicted,
         };
         (slot, full)
@@ -188,7 +190,7 @@ async fn handle_connection(
         }
         Err(_) => return listener.connections.count_rejection("silent"),
     };
-    let evicted = slot.evicted.clone();
+    let (evicted, accepted) = (slot.evicted.clone(), slot.accepted);
     let outcome = match purpose {
         TlsPurpose::Join | TlsPurpose::JoinEtcd | TlsPurpose::JoinVault => tokio::select! {
             outcome = Box::pin(handle_join(&mut stream, from.ip(), &listener, purpose, format)) => outcome,
@@ -212,7 +214,7 @@ async fn handle_connection(
         }
         TlsPurpose::Session => {
             drop(slot);
-            Box::pin(handle_session(stream, &listener, &stop)).await
+            Box::pin(handle_session(stream, accepted, &listener, &stop)).await
         }
     };
     match outcome {
@@ -463,6 +465,7 @@ pub(crate) fn peer(stream: &TlsStream<TcpStream>) -> io::Result<Peer> {
 
 async fn handle_session(
     stream: TlsStream<TcpStream>,
+    accepted: Instant,
     listener: &ClusterListener,
     stop: &CancellationToken,
 ) -> Result<(), ConnectionEnd> {
@@ -490,7 +493,7 @@ async fn handle_session(
         Some(name) => node.with_name(name.as_str()),
         None => node,
     });
-    let mut serving = std::pin::pin!(control.serve_member(node_id, session_end, node));
+    let mut serving = std::pin::pin!(control.serve_member(node_id, accepted, session_end, node));
     // Stop the transport first. The session then sees a disconnect and goes through its normal cleanup.
     let disconnected = async {
         tokio::select! {

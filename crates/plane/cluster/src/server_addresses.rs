@@ -235,7 +235,7 @@ impl ClusterListener {
         let Some(last_added) = known.last_added else {
             return false;
         };
-        // Closing a worker's other connections would teach it nothing, and would break its transfers.
+        // Only a session receives the server list. Closing other connections would break transfers.
         let is_behind = |open: &OpenConnection| {
             open.kind == ConnectionKind::Session
                 && open.peer.subject.role == Role::Worker

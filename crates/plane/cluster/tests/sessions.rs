@@ -107,6 +107,18 @@ async fn a_new_session_replaces_the_previous_one() {
 }
 
 #[tokio::test]
+async fn a_late_greeting_on_an_older_connection_is_refused() {
+    let c = cluster().await;
+    let me = c.member(7).await;
+    let older = c.silent_session(&me).await;
+    let newer = c.session(&me, hello(7)).await;
+    assert!(c.wait_connected(7).await);
+    older.greet(hello(7)).await;
+    older.wait_closed().await;
+    assert!(c.wait_connected(7).await && !newer.transport.is_finished());
+}
+
+#[tokio::test]
 async fn a_new_server_address_closes_sessions_but_not_stream_links() {
     let c = cluster().await;
     let me = c.member(7).await;

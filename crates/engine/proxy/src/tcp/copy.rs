@@ -1,4 +1,4 @@
-//! Copies one direction of a connection with one read and one write per chunk.
+//! Copies one direction of a connection, with one write per chunk.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

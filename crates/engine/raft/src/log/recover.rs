@@ -14,6 +14,7 @@ use super::reader::Reader;
 use super::segment::{self, Header, SEGMENT_HEADER};
 use super::storage::Log;
 use super::writer::ActiveSegment;
+use super::zero_fill::ZeroFill;
 use crate::disk::{Disk, Tail, TailFile, fatal, read_vote};
 use crate::raft::LogId;
 use crate::{Config, OpenError};
@@ -298,7 +299,7 @@ impl<'a> Scan<'a> {
             path,
             offset: self.end,
             allocated,
-            zeros: super::zero_fill::ZeroFill::new(&indexed.file, allocated),
+            zeros: ZeroFill::new(&indexed.file, allocated),
         })
     }
 }

@@ -213,13 +213,18 @@ impl Cluster {
 
     /// Opens a session as `me` and sends `hello`.
     pub async fn session(&self, me: &Membership, hello: Hello) -> Session {
+        let session = self.silent_session(me).await;
+        session.greet(hello).await;
+        session
+    }
+
+    /// Connects without sending a greeting.
+    pub async fn silent_session(&self, me: &Membership) -> Session {
         let dialled = self.dial(me).await.unwrap();
         assert_eq!(dialled.peer.subject.role, Role::Server);
         let (transport_end, worker) = pair();
         let service = disconnected_rpc().await;
         let transport = tokio::spawn(relay_worker(dialled.stream, transport_end, service));
-        let greeting = ToControl::Hello(Box::new(hello));
-        worker.to_control.send(greeting).await.unwrap();
         Session { worker, transport }
     }
 
@@ -245,6 +250,11 @@ pub struct Session {
 }
 
 impl Session {
+    pub async fn greet(&self, hello: Hello) {
+        let greeting = ToControl::Hello(Box::new(hello));
+        self.worker.to_control.send(greeting).await.unwrap();
+    }
+
     pub async fn heartbeat(&self) -> bool {
         let heartbeat = ToControl::Heartbeat {
             readings: Readings::default(),

@@ -1,32 +1,28 @@
-//! Lets only a node's newest handshake proceed.
+//! Lets only the handshake of a node's newest connection proceed.
 //!
-//! A handshake compares the cluster state with the worker's greeting. If an older one continued after
-//! a newer session had started work, it would report that work as lost, and a second copy would start.
+//! A handshake compares the cluster state with the worker's greeting. If an older one ran after a
+//! newer session had started work, it would report that work as lost, and a second copy would start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use prism_types::{NodeId, Reason, Rejection};
 use tokio_util::sync::CancellationToken;
 
-/// The nodes that have a handshake in progress.
+/// The newest handshake of each node that has greeted this leader.
 #[derive(Default)]
-pub(crate) struct HandshakeTable(Mutex<BTreeMap<NodeId, NodeHandshakes>>);
+pub(crate) struct HandshakeTable(Mutex<BTreeMap<NodeId, NewestHandshake>>);
 
-#[derive(Clone, Default)]
-struct NodeHandshakes {
-    /// Cancelled when the node greets again.
+#[derive(Clone)]
+struct NewestHandshake {
+    /// When its connection was accepted. Greetings can arrive in another order.
+    accepted: Instant,
+    /// Cancelled when a newer connection greets.
     superseded: CancellationToken,
-    /// Held by the running handshake, so that its proposals are queued before those of the next.
+    /// Held by the node's running handshake, so that its proposals are queued before those of the next.
     running: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// One handshake's share of its node's entry. The last share removes the entry.
-struct HandshakeGuard<'a> {
-    table: &'a HandshakeTable,
-    node: NodeId,
-    shared: NodeHandshakes,
 }
 
 impl HandshakeTable {
@@ -34,41 +30,35 @@ impl HandshakeTable {
     pub(super) async fn run_newest<T>(
         &self,
         node: NodeId,
+        accepted: Instant,
         handshake: impl Future<Output = Result<T, Rejection>>,
     ) -> Result<T, Rejection> {
-        let guard = self.supersede(node);
+        let outdated = || Rejection::retryable(Reason::Lost, "the worker has a newer connection");
+        let newest = self.supersede(node, accepted).ok_or_else(outdated)?;
         let run = async {
-            let _running = guard.shared.running.lock().await;
+            let _running = newest.running.lock().await;
             handshake.await
         };
         tokio::select! {
             biased;
-            () = guard.shared.superseded.cancelled() => Err(Rejection::retryable(
-                Reason::Lost,
-                "the worker connected again during the session handshake",
-            )),
+            () = newest.superseded.cancelled() => Err(outdated()),
             result = run => result,
         }
     }
 
-    fn supersede(&self, node: NodeId) -> HandshakeGuard<'_> {
+    /// Returns `None` if a newer connection has already greeted.
+    fn supersede(&self, node: NodeId, accepted: Instant) -> Option<NewestHandshake> {
         let mut nodes = self.0.lock();
-        let shared = nodes.entry(node).or_default();
-        std::mem::take(&mut shared.superseded).cancel();
-        HandshakeGuard {
-            table: self,
-            node,
-            shared: shared.clone(),
+        let newest = nodes.entry(node).or_insert_with(|| NewestHandshake {
+            accepted,
+            superseded: CancellationToken::new(),
+            running: Arc::default(),
+        });
+        if accepted < newest.accepted {
+            return None;
         }
-    }
-}
-
-impl Drop for HandshakeGuard<'_> {
-    fn drop(&mut self) {
-        let mut nodes = self.table.0.lock();
-        // The other reference is the table's.
-        if Arc::strong_count(&self.shared.running) == 2 {
-            nodes.remove(&self.node);
-        }
+        newest.accepted = accepted;
+        std::mem::take(&mut newest.superseded).cancel();
+        Some(newest.clone())
     }
 }

@@ -6,7 +6,7 @@ mod reports;
 mod resume;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prism_protocol::{ControlEnd, Hello, NodeRpc, ToWorker};
 use prism_state::State;
@@ -33,20 +33,21 @@ impl Control {
         end: ControlEnd,
         service: Arc<dyn NodeRpc>,
     ) -> BoxFuture<'_, Result<(), Rejection>> {
-        Box::pin(self.serve(None, end, service))
+        Box::pin(self.serve(None, Instant::now(), end, service))
     }
 
-    /// Serves a worker whose connection is authenticated as `member`.
+    /// Serves a worker whose connection was `accepted` at that time and is authenticated as `member`.
     ///
     /// # Errors
     /// As [`Control::serve_worker`], and `forbidden` if it claims another id or name.
     pub fn serve_member(
         &self,
         member: NodeId,
+        accepted: Instant,
         end: ControlEnd,
         service: Arc<dyn NodeRpc>,
     ) -> BoxFuture<'_, Result<(), Rejection>> {
-        Box::pin(self.serve(Some(member), end, service))
+        Box::pin(self.serve(Some(member), accepted, end, service))
     }
 
     /// Checks that a greeting has the id and name that the member joined with.
@@ -74,6 +75,7 @@ impl Control {
     async fn serve(
         &self,
         member: Option<NodeId>,
+        accepted: Instant,
         mut end: ControlEnd,
         service: Arc<dyn NodeRpc>,
     ) -> Result<(), Rejection> {
@@ -108,7 +110,8 @@ impl Control {
             Ok((held, subscription))
         };
         // Boxed, so that a session does not keep the handshake's memory.
-        let (held, _subscription) = Box::pin(self.shared.handshakes.run_newest(node, open)).await?;
+        let (held, _subscription) =
+            Box::pin(self.shared.handshakes.run_newest(node, accepted, open)).await?;
         // Catching up is as slow as the worker, so its reports are read meanwhile.
         let updates = async {
             self.catch_up(node, &held, &outbox).await;

@@ -138,6 +138,7 @@ pub async fn send(
     blobs: &BTreeMap<String, Arc<[u8]>>,
 ) -> Result<(), Failure> {
     let listing = manifest.to_bytes();
+    // Must match the digest in `Manifest::tree_at`.
     let manifest_digest = prism_types::Digest::of(&listing).to_string();
     let files: BTreeMap<_, _> = manifest.files().collect();
     let all = Vec::from_iter(

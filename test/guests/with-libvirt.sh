@@ -27,6 +27,16 @@ mount -t sysfs sysfs /sys
 for dir in /run /etc/libvirt /var/{lib,log,cache}/libvirt; do
     mount -t tmpfs -o mode=755 tmpfs "$dir"
 done
+# libvirt probes KVM with root's rights, so it would choose a /dev/kvm that QEMU's account cannot open.
+if [ -c /dev/kvm ] && ! setpriv --reuid libvirt-qemu --regid libvirt-qemu --init-groups test -w /dev/kvm; then
+    mkdir /run/dev
+    mount -t tmpfs -o mode=755 tmpfs /run/dev
+    cp -a --one-file-system /dev/. /run/dev
+    rm /run/dev/kvm
+    mount --bind /dev/pts /run/dev/pts
+    umount --recursive --lazy /dev
+    mount --move /run/dev /dev
+fi
 mount -t tmpfs tmpfs /dev/shm
 ip link set lo up
 

@@ -26,7 +26,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
         return run_all(repo, AllOptions::parse(args)?);
     }
     let mut command = BenchRunner::build(repo)?.command();
-    // Only here: the published tables do not compare releases, whose builds take an hour.
+    // `--all` skips these slow builds, because the published tables do not compare releases.
     for release in &RELEASES {
         if args.iter().any(|arg| arg == release.bench) {
             eprintln!("preparing the earlier release for {}", release.bench);

@@ -18,7 +18,7 @@ pub struct Counts {
     pub rejected: BTreeMap<&'static str, u64>,
 }
 
-/// What a connection carries.
+/// The type of traffic on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionKind {
     /// A node's session with the leader.

@@ -47,7 +47,7 @@ struct PendingHandshakes(Mutex<BTreeMap<u64, CancellationToken>>);
 struct HandshakeSlot {
     pending_handshakes: Arc<PendingHandshakes>,
     number: u64,
-    accepted: Instant,
+    accepted_at: Instant,
     /// Cancelled when the connection is evicted.
     evicted: CancellationToken,
 }
@@ -69,7 +69,7 @@ impl PendingHandshakes {
         let slot = HandshakeSlot {
             pending_handshakes: Arc::clone(self),
             number,
-            accepted: Instant::now(),
+            accepted_at: Instant::now(),
             evicted,
         };
         (slot, full)
@@ -190,7 +190,7 @@ async fn handle_connection(
         }
         Err(_) => return listener.connections.count_rejection("silent"),
     };
-    let (evicted, accepted) = (slot.evicted.clone(), slot.accepted);
+    let (evicted, accepted_at) = (slot.evicted.clone(), slot.accepted_at);
     let outcome = match purpose {
         TlsPurpose::Join | TlsPurpose::JoinEtcd | TlsPurpose::JoinVault => tokio::select! {
             outcome = Box::pin(handle_join(&mut stream, from.ip(), &listener, purpose, format)) => outcome,
@@ -214,7 +214,7 @@ async fn handle_connection(
         }
         TlsPurpose::Session => {
             drop(slot);
-            Box::pin(handle_session(stream, accepted, &listener, &stop)).await
+            Box::pin(handle_session(stream, accepted_at, &listener, &stop)).await
         }
     };
     match outcome {
@@ -465,7 +465,7 @@ pub(crate) fn peer(stream: &TlsStream<TcpStream>) -> io::Result<Peer> {
 
 async fn handle_session(
     stream: TlsStream<TcpStream>,
-    accepted: Instant,
+    accepted_at: Instant,
     listener: &ClusterListener,
     stop: &CancellationToken,
 ) -> Result<(), ConnectionEnd> {
@@ -493,7 +493,7 @@ async fn handle_session(
         Some(name) => node.with_name(name.as_str()),
         None => node,
     });
-    let mut serving = std::pin::pin!(control.serve_member(node_id, accepted, session_end, node));
+    let mut serving = std::pin::pin!(control.serve_member(node_id, accepted_at, session_end, node));
     // Stop the transport first. The session then sees a disconnect and goes through its normal cleanup.
     let disconnected = async {
         tokio::select! {

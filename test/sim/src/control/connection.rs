@@ -85,6 +85,12 @@ impl Server {
         };
         sim.note("session.greets", [u64::from(self.id), conn, 0]);
         let node = handshake.hello().node;
+        let newest = control.newest_connections.entry(node).or_insert(conn);
+        if conn < *newest {
+            sim.sometimes("a greeting arrived on a node's older connection");
+            return sim.close(conn, true);
+        }
+        *newest = conn;
         control.supersede_handshakes(sim, node);
         if let Some(link) = control.sessions.close(node) {
             control.close_replaced(sim, link);

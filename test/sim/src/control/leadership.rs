@@ -56,6 +56,7 @@ impl Server {
             state,
             sessions: SessionTable::new(now),
             connections: BTreeMap::new(),
+            newest_connections: BTreeMap::new(),
             queue: Vec::new(),
             committing: None,
             ticket: 0,

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use prism_agents::Caller;
 use prism_control::steps::{RoundRunner, SessionTable};
 use prism_state::{Proposal, State};
-use prism_types::{Fence, TimeMs};
+use prism_types::{Fence, NodeId, TimeMs};
 
 use confirmation::Unconfirmed;
 use connection::Connection;
@@ -61,6 +61,8 @@ pub struct Control {
     pub sessions: SessionTable<SimLink>,
     /// All workers' connections, including those in a handshake.
     connections: BTreeMap<u64, Connection>,
+    /// The newest connection on which each node has greeted this leader.
+    newest_connections: BTreeMap<NodeId, u64>,
     runner: RoundRunner,
     queue: Vec<Request>,
     committing: Option<PendingRound>,

@@ -1,7 +1,7 @@
 //! Lets only the handshake of a node's newest connection proceed.
 //!
-//! A handshake compares the cluster state with the worker's greeting. If an older one ran after a
-//! newer session had started work, it would report that work as lost, and a second copy would start.
+//! A handshake compares the cluster state with the worker's greeting. A stale greeting omits work
+//! that a newer session started, so the leader would report that work as lost and start it again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,14 +11,15 @@ use parking_lot::Mutex;
 use prism_types::{NodeId, Reason, Rejection};
 use tokio_util::sync::CancellationToken;
 
-/// The newest handshake of each node that has greeted this leader.
+/// The newest handshake of each node that has greeted this leader. Entries outlive their
+/// connections, because a stale greeting can arrive after a disconnect.
 #[derive(Default)]
 pub(crate) struct HandshakeTable(Mutex<BTreeMap<NodeId, NewestHandshake>>);
 
 #[derive(Clone)]
 struct NewestHandshake {
-    /// When its connection was accepted. Greetings can arrive in another order.
-    accepted: Instant,
+    /// When the server accepted the connection. Greetings can arrive out of order.
+    accepted_at: Instant,
     /// Cancelled when a newer connection greets.
     superseded: CancellationToken,
     /// Held by the node's running handshake, so that its proposals are queued before those of the next.
@@ -26,15 +27,15 @@ struct NewestHandshake {
 }
 
 impl HandshakeTable {
-    /// Ends the node's earlier handshake, and then runs this one until it finishes or is superseded.
+    /// Cancels the node's earlier handshake and runs `handshake`. Fails if a newer connection greets first.
     pub(super) async fn run_newest<T>(
         &self,
         node: NodeId,
-        accepted: Instant,
+        accepted_at: Instant,
         handshake: impl Future<Output = Result<T, Rejection>>,
     ) -> Result<T, Rejection> {
         let outdated = || Rejection::retryable(Reason::Lost, "the worker has a newer connection");
-        let newest = self.supersede(node, accepted).ok_or_else(outdated)?;
+        let newest = self.supersede(node, accepted_at).ok_or_else(outdated)?;
         let run = async {
             let _running = newest.running.lock().await;
             handshake.await
@@ -47,17 +48,17 @@ impl HandshakeTable {
     }
 
     /// Returns `None` if a newer connection has already greeted.
-    fn supersede(&self, node: NodeId, accepted: Instant) -> Option<NewestHandshake> {
+    fn supersede(&self, node: NodeId, accepted_at: Instant) -> Option<NewestHandshake> {
         let mut nodes = self.0.lock();
         let newest = nodes.entry(node).or_insert_with(|| NewestHandshake {
-            accepted,
+            accepted_at,
             superseded: CancellationToken::new(),
             running: Arc::default(),
         });
-        if accepted < newest.accepted {
+        if accepted_at < newest.accepted_at {
             return None;
         }
-        newest.accepted = accepted;
+        newest.accepted_at = accepted_at;
         std::mem::take(&mut newest.superseded).cancel();
         Some(newest.clone())
     }

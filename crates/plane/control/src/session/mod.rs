@@ -27,7 +27,7 @@ impl Control {
     /// Serves a worker of this process until it disconnects.
     ///
     /// # Errors
-    /// If its greeting is refused, for example because its name is taken.
+    /// If its greeting is refused, for example because its name is taken or it has a newer connection.
     pub fn serve_worker(
         &self,
         end: ControlEnd,
@@ -36,18 +36,18 @@ impl Control {
         Box::pin(self.serve(None, Instant::now(), end, service))
     }
 
-    /// Serves a worker whose connection was `accepted` at that time and is authenticated as `member`.
+    /// Serves a worker authenticated as `member`. `accepted_at` orders the node's connections.
     ///
     /// # Errors
     /// As [`Control::serve_worker`], and `forbidden` if it claims another id or name.
     pub fn serve_member(
         &self,
         member: NodeId,
-        accepted: Instant,
+        accepted_at: Instant,
         end: ControlEnd,
         service: Arc<dyn NodeRpc>,
     ) -> BoxFuture<'_, Result<(), Rejection>> {
-        Box::pin(self.serve(Some(member), accepted, end, service))
+        Box::pin(self.serve(Some(member), accepted_at, end, service))
     }
 
     /// Checks that a greeting has the id and name that the member joined with.
@@ -75,7 +75,7 @@ impl Control {
     async fn serve(
         &self,
         member: Option<NodeId>,
-        accepted: Instant,
+        accepted_at: Instant,
         mut end: ControlEnd,
         service: Arc<dyn NodeRpc>,
     ) -> Result<(), Rejection> {
@@ -111,7 +111,7 @@ impl Control {
         };
         // Boxed, so that a session does not keep the handshake's memory.
         let (held, _subscription) =
-            Box::pin(self.shared.handshakes.run_newest(node, accepted, open)).await?;
+            Box::pin(self.shared.handshakes.run_newest(node, accepted_at, open)).await?;
         // Catching up is as slow as the worker, so its reports are read meanwhile.
         let updates = async {
             self.catch_up(node, &held, &outbox).await;

@@ -24,7 +24,7 @@ pub enum VolumeCommand {
         /// The moves, each with a new ID.
         moves: Vec<(Id, crate::OperationRequest)>,
     },
-    /// Sets [`VolumeRecord::removing`] before a node is asked to delete its copy.
+    /// Sets [`crate::VolumeRecord::removing`] before a node is asked to delete its copy.
     SetRemoving {
         /// The key and node of each copy.
         copies: Vec<(String, NodeId)>,

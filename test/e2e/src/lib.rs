@@ -17,6 +17,7 @@ mod program;
 mod server;
 mod shell;
 mod test_env;
+mod tools;
 mod wait;
 
 pub use hostile::{RejectionChecker, check_rejection};

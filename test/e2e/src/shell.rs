@@ -37,6 +37,7 @@ impl Server {
 
 impl TestEnv {
     /// Runs a bash script with only this test environment's variables and directories.
+    /// Prism's binaries and the programs of `test/e2e/tools` are on its `PATH`.
     ///
     /// # Panics
     /// Panics if a command fails.
@@ -56,7 +57,7 @@ impl TestEnv {
             .stdin(std::process::Stdio::null())
             .args([
                 "-c",
-                &format!("PATH=${{0%/*}}:$PATH\n{SHELL_PRELUDE}{script}"),
+                &format!("PATH=${{0%/*}}:${{PWD%/*}}/tools:$PATH\n{SHELL_PRELUDE}{script}"),
             ])
             .arg(prismctl.get_program());
         self.launch(bash).wait(Duration::from_secs(900)).expect(0);

@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-use crate::procs;
 use crate::program::{Output, Running};
 use crate::wait::{TIMEOUT, until_within};
+use crate::{procs, tools};
 
 /// An isolated set of directories for a test's programs. Dropping it kills every process started in
 /// it and removes the directories. Logs are printed first if the test failed.
@@ -36,6 +36,7 @@ impl TestEnv {
         ] {
             fs::create_dir(directory.path().join(name)).expect("a fresh directory can be filled");
         }
+        tools::install(&directory.path().join("tools")).expect("a fresh directory can be filled");
         Self {
             directory,
             launch_count: AtomicU32::new(0),

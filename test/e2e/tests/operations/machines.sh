@@ -23,7 +23,7 @@ submit() { on "$1" job submit --cpu 50m --memory 32Mi "${@:2}"; }
 works() { soon submit "$1" --wait -- true; }
 # A job `busy` takes all processors of the only machine.
 fill() {
-    cpu=$(on "$1" node info "$1" -o json | python3 -c 'import json, sys; print(json.load(sys.stdin)["capacity"]["cpu"])')
+    cpu=$(on "$1" node info "$1" -o json | field capacity.cpu)
     on "$1" job submit --name busy --cpu "$cpu" --memory 32Mi -- sleep 600; soon says RUNNING on "$1" job get busy
 }
 

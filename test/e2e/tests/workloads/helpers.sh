@@ -8,18 +8,10 @@ apply() {
 }
 logs() { wl logs web "$@" 2>&1; }
 in_web() { wl exec web -- sh -ec "$1"; }
-# Prints the value at a path such as instances.0.id of the JSON on standard input.
-field() {
-    python3 -c 'import json, sys
-value = json.load(sys.stdin)
-for key in sys.argv[1].split("."):
-    value = value[int(key) if key.isdigit() else key]
-print(value if isinstance(value, str) else json.dumps(value))' "$1"
-}
 get() { wl get web -o json | field "$1"; }
 has() { same "$(get "$1")" "$2"; }
 # The Docker containers of `web`, without its network containers.
 containers() { docker ps -aq --filter label=prism.workload=web; }
 # A command that no other test runs, and its PIDs.
 nap="sleep 600.$$"
-naps() { pgrep -xf "$nap"; }
+naps() { find-pids -x "$nap"; }

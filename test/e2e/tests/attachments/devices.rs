@@ -76,7 +76,7 @@ ends 1 prismctl run -- test -e /sys/module/nvidia"#,
 fn exec_keeps_the_group_that_may_open_the_gpu() {
     // The kernel lets an account drop its groups only if it has subordinate IDs.
     let restricted = "chgrp 4242 /dev/kfd /dev/dri/*; chmod 660 /dev/kfd /dev/dri/*
-echo prism-test:300000:65536 > ranges; for file in /etc/sub{u,g}id; do mount --bind ranges $file; done";
+echo nobody:300000:65536 > ranges; for file in /etc/sub{u,g}id; do mount --bind ranges $file; done";
     on_machine_as(
         &AS_USER.replace("--clear-groups", "--groups 4242"),
         &format!("{AMD}\n{restricted}"),

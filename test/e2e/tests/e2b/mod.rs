@@ -82,7 +82,7 @@ fn the_examples_run() {
 #[test]
 fn the_python_example_runs_on_a_server_without_root() {
     let test = pytest("sdk", "sdk/test_examples.py -k python");
-    bash(&format!("SERVER_USER=prism-test {test}"));
+    bash(&format!("SERVER_USER=nobody {test}"));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_node_without_the_tun_device_reports_the_cause() {
     let test = pytest("sdk", "sdk/test_without_tun.py");
     let deny = r#"mount -t tmpfs -o mode=700 none /dev/net && exec "$@""#;
     bash(&format!(
-        "SERVER_USER=prism-test unshare --mount sh -c '{deny}' sh {test}"
+        "SERVER_USER=nobody unshare --mount sh -c '{deny}' sh {test}"
     ));
 }
 

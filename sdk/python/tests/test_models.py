@@ -1,12 +1,16 @@
 """Tests the encoding of Pydantic models."""
 
+# needs: frameworks
+
 import json
 import unittest
 
-from pydantic import AliasChoices, AliasPath, BaseModel, Field, RootModel, SecretStr
+from memory_agent import MemoryAgent
+from pydantic import AliasChoices, AliasPath, BaseModel, Field, RootModel, SecretStr, create_model
+from test_refactoring import ship
 
 import prism
-from prism._json import dumps
+from prism._json import dumps, restore_recorded
 
 
 class Line(BaseModel):
@@ -30,3 +34,12 @@ class Models(unittest.TestCase):
 
         for value in (Login(password="word"), Nested(items=[1])):
             self.assertRaises(TypeError, dumps, value)
+
+    def test_a_nested_model_can_gain_and_lose_fields(self):
+        def order(**fields):
+            line = create_model("Line", __config__={"extra": "forbid"}, id=(int, 1), **fields)
+            return create_model("Order", lines=(list[line], ...))(lines=[{}])
+
+        agent, old, new = MemoryAgent(), order(), order(note=(str, ""))
+        self.assertEqual(agent.run(lambda: ship(old)), agent.run(lambda: ship(new)))
+        self.assertEqual(restore_recorded(type(old), new.model_dump()), old)

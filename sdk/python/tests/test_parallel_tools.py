@@ -1,5 +1,7 @@
 """Tests that a replay repeats the changes of parallel Pydantic AI tools to their `deps`."""
 
+# needs: frameworks
+
 import asyncio
 import contextlib
 import io
@@ -8,15 +10,11 @@ import unittest
 from dataclasses import dataclass, field
 
 from memory_agent import MemoryAgent
+from pydantic_ai import Agent, RunContext
+from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
+from pydantic_ai.models.function import FunctionModel
 
-try:
-    from pydantic_ai import Agent, RunContext
-    from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
-    from pydantic_ai.models.function import FunctionModel
-
-    from prism.pydantic_ai import PrismDurability
-except ImportError:
-    raise unittest.SkipTest("needs pydantic-ai-slim") from None
+from prism.pydantic_ai import PrismDurability
 
 
 @dataclass

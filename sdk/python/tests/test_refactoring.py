@@ -2,7 +2,6 @@
 
 import unittest
 from dataclasses import field, make_dataclass
-from importlib.util import find_spec
 from typing import Optional, Union
 
 from memory_agent import MemoryAgent
@@ -50,18 +49,6 @@ class Fields(unittest.TestCase):
 
     def test_a_union_member_is_not_guessed(self):
         self.assertRaises(TypeError, restore_recorded, Union[Old, New], {"id": "a", "gone": 1})
-
-    @unittest.skipUnless(find_spec("pydantic"), "needs Pydantic")
-    def test_a_nested_model_can_gain_and_lose_fields(self):
-        from pydantic import create_model
-
-        def order(**fields):
-            line = create_model("Line", __config__={"extra": "forbid"}, id=(int, 1), **fields)
-            return create_model("Order", lines=(list[line], ...))(lines=[{}])
-
-        agent, old, new = MemoryAgent(), order(), order(note=(str, ""))
-        self.assertEqual(agent.run(lambda: ship(old)), agent.run(lambda: ship(new)))
-        self.assertEqual(restore_recorded(type(old), new.model_dump()), old)
 
 
 class Functions(unittest.TestCase):

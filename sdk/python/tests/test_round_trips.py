@@ -1,5 +1,7 @@
 """Tests that stored values come back as they went in."""
 
+# needs: frameworks
+
 import json
 import subprocess
 import sys
@@ -13,25 +15,13 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Generic, Literal, NamedTuple, Optional, TypedDict, TypeVar, Union
 
+from choices import Choice, Delete, Keep
 from pydantic import BaseModel, Field, RootModel, SecretStr, field_serializer, field_validator
 
 import prism
 from prism._json import dumps, restore, store
 
 T = TypeVar("T")
-
-
-@dataclass(frozen=True)
-class Keep:
-    path: str
-
-
-@dataclass(frozen=True)
-class Delete:
-    path: str
-
-
-Choice = Union[Keep, Delete]
 
 
 @dataclass(frozen=True)

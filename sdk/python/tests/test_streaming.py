@@ -1,30 +1,26 @@
 """Tests that the adapters pass on a model's tokens as they arrive."""
 
+# needs: frameworks
+
 import asyncio
 import json
 import threading
-import unittest
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
+from langchain_core.callbacks import BaseCallbackHandler
+from langchain_core.exceptions import ModelAPIError
+from langchain_core.language_models import BaseChatModel
+from langchain_core.messages import AIMessage, AIMessageChunk
+from langchain_core.outputs import ChatGeneration, ChatGenerationChunk, ChatResult
+from langgraph.graph import START, StateGraph
+from pydantic_ai import Agent, capture_run_messages
+from pydantic_ai.messages import PartDeltaEvent, PartStartEvent
+from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from test_runner import Case
 
 import prism
-
-try:
-    from langchain_core.callbacks import BaseCallbackHandler
-    from langchain_core.exceptions import ModelAPIError
-    from langchain_core.language_models import BaseChatModel
-    from langchain_core.messages import AIMessage, AIMessageChunk
-    from langchain_core.outputs import ChatGeneration, ChatGenerationChunk, ChatResult
-    from langgraph.graph import START, StateGraph
-    from pydantic_ai import Agent, capture_run_messages
-    from pydantic_ai.messages import PartDeltaEvent, PartStartEvent
-    from pydantic_ai.models.function import DeltaToolCall, FunctionModel
-
-    from prism.langgraph import PrismSaver, invoke
-    from prism.pydantic_ai import PrismDurability
-except ImportError:
-    raise unittest.SkipTest("needs both frameworks") from None
+from prism.langgraph import PrismSaver, invoke
+from prism.pydantic_ai import PrismDurability
 
 PYDANTIC_STEP, GRAPH_STEP = "model.request_stream", "model.stream"
 

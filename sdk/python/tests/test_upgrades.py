@@ -2,8 +2,8 @@
 
 import unittest
 
+from choices import Choice, Delete, Keep
 from memory_agent import MemoryAgent
-from test_round_trips import Choice, Delete, Keep
 
 import prism
 from prism._json import store

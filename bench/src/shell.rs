@@ -134,7 +134,7 @@ pub fn timed(command: &mut Command) -> Result<Duration> {
     let output = command.output()?;
     ensure!(
         output.status.success(),
-        "{}(scripts/setup-test-host installs what benches need)",
+        "{}(scripts/setup-test-host --long installs what benches need)",
         String::from_utf8_lossy(&output.stderr)
     );
     Ok(start.elapsed())

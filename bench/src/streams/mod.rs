@@ -21,7 +21,9 @@ const STALLED_READERS: usize = 8;
 
 pub fn run(scale: Scale) -> Result<Value> {
     if !rustix::process::geteuid().is_root() || !Path::new("/usr/sbin/sshd").exists() {
-        return Ok(json!({"skipped": "needs root and sshd; scripts/setup-test-host installs it"}));
+        return Ok(
+            json!({"skipped": "needs root and sshd; scripts/setup-test-host --long installs it"}),
+        );
     }
     crate::procs::raise_open_file_limit()?;
     let (file_mib, idle) = scale.pick((128, 1_000), (2, 20));
